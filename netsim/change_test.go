@@ -8,8 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Wait predicts the result of Send, if there is no randomness and no link is slower than the one before.
-func TestWaitForetellsSend(t *testing.T) {
+// QueueDelay predicts the result of Send if there is no randomness and no link is slower than its
+// predecessor.
+func TestQueueDelayPredictsSend(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		topo := Regular("t", 2, 2, Path{Delay: 20 * ms, Bandwidth: 8e6}, Path{Bandwidth: 80e6})
 		topo.Zones[1].Down = 8e6
@@ -20,7 +21,7 @@ func TestWaitForetellsSend(t *testing.T) {
 			from := rapid.SampledFrom([]string{"a1", "a2"}).Draw(t, "from")
 			to := rapid.SampledFrom([]string{"a1", "a2", "b1", "b2"}).Draw(t, "to")
 			size := rapid.IntRange(1, MTU).Draw(t, "size")
-			wait, err := m.Wait(now, from, to, size)
+			wait, err := m.QueueDelay(now, from, to, size)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -31,7 +32,7 @@ func TestWaitForetellsSend(t *testing.T) {
 			p := m.pairs[[2]string{from, to}]
 			want := now
 			if from != to {
-				want = now + wait + p.path.Delay + p.path.Bandwidth.span(size)
+				want = now + wait + p.path.Delay + p.path.Bandwidth.transmitTime(size)
 			}
 			if at != want {
 				t.Fatalf("%s to %s: there at %v, foretold %v (a wait of %v)", from, to, at, want, wait)

@@ -1,20 +1,21 @@
-// Package netsim models a network: sites, the nodes in them, and what happens to a packet between two nodes.
+// Package netsim models a network of zones and nodes, and computes the delay or loss of each packet between
+// two nodes.
 //
-// It is usable without the rest of the tree. It opens no socket, reads no clock, starts no goroutine and
-// draws no randomness of its own: a caller says what time it is, hands in a source of random 64-bit words,
-// and is told when a packet arrives. The same calls with the same words give the same answers on every
-// machine, since all arithmetic is in integers.
+// It does not depend on the rest of the project. It opens no sockets, reads no clocks, starts no goroutines
+// and has no random source of its own: the caller supplies the current time and a source of random 64-bit
+// values, and gets back arrival times. All arithmetic is in integers, so the same calls and random values
+// give the same results on every machine.
 //
-// From the bottom up:
+// The main types, from the bottom up:
 //
-//   - A [Topology] describes zones, nodes and paths. [Parse] reads one from TOML; [Preset] gives the built-in
-//     ones.
-//   - A [Model] is a topology at work: [Model.Send] says when a packet arrives or that it is lost; links
-//     queue, nothing overtakes on a pair of nodes, and faults (Cut, Isolate, Degrade and their undoing) apply
-//     to every packet sent after them.
-//   - A [Stream] is one direction of a TCP connection over a Model: ordered bytes, slow start,
-//     retransmission. Loss and cuts become delay; they never break it.
+//   - A [Topology] describes zones, nodes and paths. [Parse] reads one from TOML, and [Preset] returns a
+//     built-in one.
+//   - A [Model] simulates a topology. [Model.Send] returns a packet's arrival time or reports its loss.
+//     Packets queue on links and stay in order between two nodes. Faults (Cut, Isolate, Degrade and their
+//     inverses) apply to the packets sent after them.
+//   - A [Stream] is one direction of a TCP connection over a Model, with ordered delivery, slow start and
+//     retransmission. Packet loss and cuts delay a stream but never break it.
 //
-// Times are durations since an origin of the caller's choice, and never go back. Nothing here is safe for
-// concurrent use. What is modelled, what is not, and why: DESIGN.md.
+// Times are durations since an origin that the caller chooses, and must never decrease. No type in this
+// package is safe for concurrent use. DESIGN.md explains the scope and limits of the model.
 package netsim

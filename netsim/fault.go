@@ -6,33 +6,33 @@ import (
 	"time"
 )
 
-// Faults take the names of nodes or zones, or Any, and apply to packets that are sent later: packets on their
-// way still arrive. Packets from a node to itself are never affected.
+// Fault methods take node names, zone names or Any. They apply to packets sent afterwards, so packets in
+// flight still arrive. Packets from a node to itself are never affected.
 
-// Extra is what Degrade adds to a path. The zero value adds nothing.
-type Extra struct {
-	Delay  time.Duration // may make a path up to DelayMax longer
+// Degradation is the extra delay, jitter and loss that Degrade adds to a path. The zero value adds none.
+type Degradation struct {
+	Delay  time.Duration // at most DelayMax
 	Jitter time.Duration // at most Delay
-	Loss   Loss          // added to the path's own
+	Loss   Loss          // added to the path's own loss rate
 }
 
-// rule is one fault. A lone rule matches packets of which exactly one end matches from.
+// rule is an active network fault. A ruleIsolate matches packets for which exactly one endpoint matches from.
 type rule struct {
 	kind     ruleKind
 	from, to string
-	extra    Extra
+	extra    Degradation
 }
 
 type ruleKind uint8
 
 const (
-	cutting ruleKind = iota
-	lone
-	degrading
+	ruleCut ruleKind = iota
+	ruleIsolate
+	ruleDegrade
 )
 
-// Cut loses every packet between a and b, in both directions. Cut with the same zone twice separates the
-// nodes of that zone from each other. Repeating it changes nothing. Errors: ErrName.
+// Cut drops all packets between a and b, in both directions. Passing the same zone twice separates that
+// zone's nodes from each other. Cut is idempotent. Errors: ErrUnknownName.
 func (m *Model) Cut(a, b string) error {
 	if err := m.CutOneWay(a, b); err != nil {
 		return err
@@ -40,13 +40,14 @@ func (m *Model) Cut(a, b string) error {
 	return m.CutOneWay(b, a)
 }
 
-// CutOneWay loses every packet from one to the other; the way back stays. Errors: ErrName.
+// CutOneWay drops all packets from one node or zone to another, but not in the reverse direction. Errors:
+// ErrUnknownName.
 func (m *Model) CutOneWay(from, to string) error {
-	return m.set(rule{kind: cutting, from: from, to: to})
+	return m.addRule(rule{kind: ruleCut, from: from, to: to})
 }
 
-// Heal undoes Cut and CutOneWay of the same two names, in both directions. Other cuts between the two, made
-// with other names, stay. Errors: ErrName.
+// Heal undoes Cut and CutOneWay for the same two names, in both directions. Overlapping cuts made with other
+// names remain. Errors: ErrUnknownName.
 func (m *Model) Heal(a, b string) error {
 	if err := m.HealOneWay(a, b); err != nil {
 		return err
@@ -54,67 +55,71 @@ func (m *Model) Heal(a, b string) error {
 	return m.HealOneWay(b, a)
 }
 
-// HealOneWay undoes CutOneWay. Errors: ErrName.
+// HealOneWay undoes CutOneWay. Errors: ErrUnknownName.
 func (m *Model) HealOneWay(from, to string) error {
-	return m.unset(rule{kind: cutting, from: from, to: to})
+	return m.removeRule(rule{kind: ruleCut, from: from, to: to})
 }
 
-// Isolate cuts a node, or a zone as a whole, off from all others. Packets inside the zone pass. Errors:
-// ErrName.
-func (m *Model) Isolate(name string) error { return m.set(rule{kind: lone, from: name, to: name}) }
+// Isolate disconnects a node or a whole zone from all other nodes. Packets within an isolated zone are still
+// delivered. Errors: ErrUnknownName.
+func (m *Model) Isolate(name string) error {
+	return m.addRule(rule{kind: ruleIsolate, from: name, to: name})
+}
 
-// Rejoin undoes Isolate. Errors: ErrName.
-func (m *Model) Rejoin(name string) error { return m.unset(rule{kind: lone, from: name, to: name}) }
+// Rejoin undoes Isolate. Errors: ErrUnknownName.
+func (m *Model) Rejoin(name string) error {
+	return m.removeRule(rule{kind: ruleIsolate, from: name, to: name})
+}
 
-// Degrade makes the path from one to the other worse, in that direction only. The latest call for the same
-// two names counts, and a zero Extra undoes it. Calls for different names that match the same pair of nodes
-// add up.
-// Errors: ErrName, ErrTopology (values out of range).
-func (m *Model) Degrade(from, to string, e Extra) error {
-	var c checker
-	c.path("extra", Path{Delay: e.Delay, Jitter: e.Jitter, Loss: e.Loss})
-	if err := c.result(m.topo.Name); err != nil {
+// Degrade adds delay, jitter and loss to the path from one node or zone to another, in that direction only.
+// It replaces an earlier call with the same two names, and a zero Degradation undoes it. Calls with different
+// names that match the same pair of nodes are cumulative.
+//
+// Errors: ErrUnknownName, or ErrTopology for values out of range.
+func (m *Model) Degrade(from, to string, e Degradation) error {
+	var c validator
+	c.checkPath("extra", Path{Delay: e.Delay, Jitter: e.Jitter, Loss: e.Loss})
+	if err := c.toError(m.topo.Name); err != nil {
 		return err
 	}
-	r := rule{kind: degrading, from: from, to: to, extra: e}
-	if e == (Extra{}) {
-		return m.unset(r)
+	r := rule{kind: ruleDegrade, from: from, to: to, extra: e}
+	if e == (Degradation{}) {
+		return m.removeRule(r)
 	}
-	return m.set(r)
+	return m.addRule(r)
 }
 
-// HealAll undoes every cut, whatever its names. Isolate and Degrade stay in force.
+// HealAll undoes all cuts. The effects of Isolate and Degrade remain.
 func (m *Model) HealAll() {
-	m.rules = slices.DeleteFunc(m.rules, func(r rule) bool { return r.kind == cutting })
+	m.rules = slices.DeleteFunc(m.rules, func(r rule) bool { return r.kind == ruleCut })
 }
 
 // Clear undoes every fault.
 func (m *Model) Clear() { m.rules = nil }
 
-// Reaches reports whether packets from one node to the other pass at all: they are neither cut nor certain to
-// be lost.
-// Errors: ErrName.
+// Reaches reports whether any packet can get from one node to the other, meaning that the path is not cut and
+// its loss rate is below 100 %. Errors: ErrUnknownName.
 func (m *Model) Reaches(from, to string) (bool, error) {
-	p, err := m.pair(from, to)
+	p, err := m.lookupPair(from, to)
 	if err != nil {
 		return false, err
 	}
-	cut, extra := m.fault(p)
-	return p.from == p.to || !cut && p.path.Loss+extra.Loss < Certain, nil
+	cut, extra := m.activeFaults(p)
+	return p.from == p.to || !cut && p.path.Loss+extra.Loss < TotalLoss, nil
 }
 
-func (m *Model) set(r rule) error {
-	if err := m.unset(r); err != nil {
+func (m *Model) addRule(r rule) error {
+	if err := m.removeRule(r); err != nil {
 		return err
 	}
 	m.rules = append(m.rules, r)
 	return nil
 }
 
-func (m *Model) unset(r rule) error {
+func (m *Model) removeRule(r rule) error {
 	for _, name := range []string{r.from, r.to} {
 		if name != Any && m.nodes[name] == nil && m.zones[name] == nil {
-			return fmt.Errorf("fault from %q to %q: %q: %w", r.from, r.to, name, ErrName)
+			return fmt.Errorf("fault from %q to %q: %q: %w", r.from, r.to, name, ErrUnknownName)
 		}
 	}
 	m.rules = slices.DeleteFunc(m.rules, func(o rule) bool {
@@ -123,14 +128,14 @@ func (m *Model) unset(r rule) error {
 	return nil
 }
 
-// fault returns what the rules do to packets of p.
-func (m *Model) fault(p *pair) (cut bool, extra Path) {
+// activeFaults returns whether the pair p is cut, and the total degradation of its path.
+func (m *Model) activeFaults(p *nodePair) (cut bool, extra Path) {
 	for _, r := range m.rules {
 		switch {
-		case r.kind == lone:
-			cut = cut || p.from.is(r.from) != p.to.is(r.from)
-		case !p.from.is(r.from) || !p.to.is(r.to):
-		case r.kind == cutting:
+		case r.kind == ruleIsolate:
+			cut = cut || p.from.matches(r.from) != p.to.matches(r.from)
+		case !p.from.matches(r.from) || !p.to.matches(r.to):
+		case r.kind == ruleCut:
 			return true, extra
 		default:
 			extra.Delay += r.extra.Delay
@@ -141,4 +146,4 @@ func (m *Model) fault(p *pair) (cut bool, extra Path) {
 	return cut, extra
 }
 
-func (h *host) is(name string) bool { return name == h.name || name == h.site.name || name == Any }
+func (h *host) matches(name string) bool { return name == h.name || name == h.zone.name || name == Any }

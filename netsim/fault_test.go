@@ -24,7 +24,7 @@ func reach(t interface{ Fatal(...any) }, m *Model) (pairs []string) {
 	return pairs
 }
 
-func TestFaultsPartWhatTheyName(t *testing.T) {
+func TestFaultsAffectOnlyNamedNodes(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		make func(*Model) error
@@ -45,7 +45,7 @@ func TestFaultsPartWhatTheyName(t *testing.T) {
 			[]string{"a1>a2", "a1>b1", "a2>b1", "b1>a2"}},
 		{"isolate a node", func(m *Model) error { return m.Isolate("a1") }, []string{"a2>b1", "b1>a2"}},
 		{"isolate a zone", func(m *Model) error { return m.Isolate("a") }, []string{"a1>a2", "a2>a1"}},
-		{"certain loss", func(m *Model) error { return m.Degrade("a", "b", Extra{Loss: Certain}) },
+		{"certain loss", func(m *Model) error { return m.Degrade("a", "b", Degradation{Loss: TotalLoss}) },
 			[]string{"a1>a2", "a2>a1", "b1>a1", "b1>a2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -89,8 +89,8 @@ func TestFaultsAreUndone(t *testing.T) {
 				check(m.Isolate(from))
 				undo = append(undo, func() error { return m.Rejoin(from) })
 			default:
-				check(m.Degrade(from, to, Extra{Loss: Certain}))
-				undo = append(undo, func() error { return m.Degrade(from, to, Extra{}) })
+				check(m.Degrade(from, to, Degradation{Loss: TotalLoss}))
+				undo = append(undo, func() error { return m.Degrade(from, to, Degradation{}) })
 			}
 		}
 		for _, u := range rapid.Permutation(undo).Draw(t, "order") {
@@ -109,9 +109,9 @@ func TestFaultsAreUndone(t *testing.T) {
 func TestDegradeAddsUp(t *testing.T) {
 	m := mustModel(t, Regular("x", 2, 1, Path{Delay: 10 * ms}, Path{}))
 	if err := errors.Join(
-		m.Degrade("a", "b", Extra{Delay: 100 * ms}),
-		m.Degrade("a", "b", Extra{Delay: 20 * ms}),
-		m.Degrade("a1", Any, Extra{Delay: 5 * ms}),
+		m.Degrade("a", "b", Degradation{Delay: 100 * ms}),
+		m.Degrade("a", "b", Degradation{Delay: 20 * ms}),
+		m.Degrade("a1", Any, Degradation{Delay: 5 * ms}),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -130,14 +130,14 @@ func TestDegradeAddsUp(t *testing.T) {
 	}
 }
 
-func TestFaultsRefuseNonsense(t *testing.T) {
+func TestInvalidFaultsAreRejected(t *testing.T) {
 	m := mustModel(t, Regular("x", 2, 1, Path{}, Path{}))
 	for _, err := range []error{m.Cut("a", "nowhere"), m.Heal("nowhere", "a"), m.Isolate("z"), m.Rejoin("")} {
-		if !errors.Is(err, ErrName) {
+		if !errors.Is(err, ErrUnknownName) {
 			t.Errorf("got %v, want ErrName", err)
 		}
 	}
-	for _, e := range []Extra{{Delay: -1}, {Jitter: ms}, {Loss: Certain + 1}} {
+	for _, e := range []Degradation{{Delay: -1}, {Jitter: ms}, {Loss: TotalLoss + 1}} {
 		if err := m.Degrade("a", "b", e); !errors.Is(err, ErrTopology) {
 			t.Errorf("%+v: got %v, want ErrTopology", e, err)
 		}
@@ -147,11 +147,11 @@ func TestFaultsRefuseNonsense(t *testing.T) {
 	}
 }
 
-// HealAll undoes every cut and nothing else.
+// HealAll undoes every cut and no other fault.
 func TestHealAll(t *testing.T) {
 	m := mustModel(t, Regular("x", 3, 1, Path{}, Path{}))
 	for _, err := range []error{m.Cut("a", "b1"), m.CutOneWay(Any, "b"), m.Cut(Any, Any), m.Isolate("c"),
-		m.Degrade("a", "b", Extra{Loss: Certain})} {
+		m.Degrade("a", "b", Degradation{Loss: TotalLoss})} {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,72 +8,73 @@ import (
 	"time"
 )
 
-// MTU is the size of a packet on the wire, in bytes. Larger packets travel as several, back to back.
+// MTU is the maximum size of a packet on the wire, in bytes. Larger sends are modeled as several back-to-back
+// packets.
 const MTU = 1500
 
-// Draw returns 64 uniform random bits. The Model calls it as often as a packet needs; a *rand.Rand's Uint64
-// will do.
-type Draw func() uint64
+// RandFunc returns 64 uniformly random bits, like (*rand.Rand).Uint64. The Model calls it a varying number of
+// times per packet.
+type RandFunc func() uint64
 
-// ErrName is returned for a name that is no node (or, for a fault, no node, zone or Any).
-var ErrName = errors.New("no such name in the topology")
+// ErrUnknownName means that a name is not a node or, for a fault, not a node, a zone or Any.
+var ErrUnknownName = errors.New("no such name in the topology")
 
-// Model carries packets over a topology.
+// Model simulates packet delivery over a topology. It is not safe for concurrent use.
 //
-// Determinism: a pure function of the topology and the calls, with their times and draws. Not safe for
-// concurrent use.
+// Determinism: its results depend only on the topology and the sequence of calls, including their times and
+// random values.
 type Model struct {
-	topo  Topology
-	now   time.Duration // the latest time seen
-	nodes map[string]*host
-	zones map[string]*site
-	links map[[2]string]Path // as declared
-	pairs map[[2]string]*pair
-	roads map[[2]string]*pipe // links between zones, by pair of zones
-	rules []rule              // faults, in the order they were made
+	topo      Topology
+	now       time.Duration // time of the most recent send
+	nodes     map[string]*host
+	zones     map[string]*zoneState
+	links     map[[2]string]Path // as declared in the topology
+	pairs     map[[2]string]*nodePair
+	zoneLinks map[[2]string]*pipe // shared links, by directed pair of zones
+	rules     []rule              // active faults, in order of creation
 }
 
-// host is a node in the model.
+// host is the model's state for a node.
 type host struct {
 	name string
-	site *site
+	zone *zoneState
 }
 
-// site is a zone in the model. up and down are nil without a limit.
-type site struct {
+// zoneState holds a zone's uplink and downlink, which are nil if their bandwidth is unlimited.
+type zoneState struct {
 	name     string
 	up, down *pipe
 }
 
-// pair is the path from one node to another. Invariant: arrivals on a pair never decrease; last is the
-// latest.
-type pair struct {
+// nodePair is the directed path from one node to another. Invariant: its arrival times never decrease; last
+// is the most recent one.
+type nodePair struct {
 	m        *Model
 	from, to *host
 	path     Path
-	out      []*pipe // links at the sending side, in order
-	in       *pipe   // the link into the receiving site, or nil
+	out      []*pipe // links on the sending side, in order
+	in       *pipe   // downlink of the receiving zone, or nil
 	last     time.Duration
 }
 
-// NewModel returns a model of t at time 0, without faults. It fails as Validate does.
+// NewModel returns a model of t at time 0, without faults. It returns the errors of Topology.Validate.
 func NewModel(t Topology) (*Model, error) {
 	if err := t.Validate(); err != nil {
 		return nil, err
 	}
 	m := &Model{
-		topo: t, nodes: map[string]*host{}, zones: map[string]*site{}, links: map[[2]string]Path{},
-		pairs: map[[2]string]*pair{}, roads: map[[2]string]*pipe{},
+		topo: t, nodes: map[string]*host{}, zones: map[string]*zoneState{}, links: map[[2]string]Path{},
+		pairs: map[[2]string]*nodePair{}, zoneLinks: map[[2]string]*pipe{},
 	}
 	m.topo.Nodes = nil
 	for _, z := range t.Zones {
-		m.zones[z.Name] = &site{name: z.Name, up: newPipe(z.Up), down: newPipe(z.Down)}
+		m.zones[z.Name] = &zoneState{name: z.Name, up: newPipe(z.Up), down: newPipe(z.Down)}
 	}
 	for _, l := range t.Links {
 		m.links[[2]string{l.From, l.To}] = l.Path
 	}
 	for _, n := range t.Nodes {
-		m.place(n)
+		m.addHost(n)
 	}
 	return m, nil
 }
@@ -85,28 +86,29 @@ func newPipe(r Rate) *pipe {
 	return &pipe{rate: r}
 }
 
-func (m *Model) place(n Node) {
+func (m *Model) addHost(n Node) {
 	m.topo.Nodes = append(m.topo.Nodes, n)
-	m.nodes[n.Name] = &host{name: n.Name, site: m.zones[n.Zone]}
+	m.nodes[n.Name] = &host{name: n.Name, zone: m.zones[n.Zone]}
 }
 
-// AddNode adds a node to a zone, with the paths of the zone. Errors: ErrTopology; the model is unchanged.
+// AddNode adds a node, which inherits the paths of its zone. Errors: ErrTopology, in which case the model is
+// unchanged.
 func (m *Model) AddNode(n Node) error {
 	t := m.topo
 	t.Nodes = append(t.Nodes[:len(t.Nodes):len(t.Nodes)], n)
 	if err := t.Validate(); err != nil {
 		return err
 	}
-	m.place(n)
+	m.addHost(n)
 	return nil
 }
 
-// Topology returns the topology with the nodes added. The caller must not change it.
+// Topology returns the current topology, including added nodes. The caller must not modify it.
 func (m *Model) Topology() Topology { return m.topo }
 
-// Path returns the path from one node to another as declared, without faults. Errors: ErrName.
+// Path returns the declared path from one node to another, ignoring faults. Errors: ErrUnknownName.
 func (m *Model) Path(from, to string) (Path, error) {
-	p, err := m.pair(from, to)
+	p, err := m.lookupPair(from, to)
 	if err != nil {
 		return Path{}, err
 	}
@@ -114,17 +116,20 @@ func (m *Model) Path(from, to string) (Path, error) {
 }
 
 // Send sends a packet of size bytes at time now. It returns the time at which the whole packet has arrived,
-// or false if it is lost. A node reaches itself at once.
+// or false if the packet is lost. A packet from a node to itself arrives immediately.
 //
-// Units: size is bytes on the wire, 1 to PacketMax; above MTU it stands for several packets back to back,
-// each with its own jitter and chance of loss. They arrive together with the last one, and are lost if one
-// is.
-// Ordering: packets between the same two nodes, in one direction, arrive in the order in which they were
-// sent, or together.
-// Errors: ErrName. It panics when now goes back or size is out of range.
-// Cost: a few draws; no allocation, but for the first packet of a pair.
-func (m *Model) Send(now time.Duration, from, to string, size int, draw Draw) (time.Duration, bool, error) {
-	p, err := m.pair(from, to)
+// Units: size is bytes on the wire, from 1 to PacketMax. A size above MTU represents several back-to-back
+// packets, each with its own jitter and chance of loss. They arrive together with the slowest one, and are
+// all lost if any is.
+//
+// Ordering: packets from one node to another arrive in the order in which they were sent, possibly at the
+// same time.
+//
+// Errors: ErrUnknownName. Send panics if now decreases or size is out of range.
+//
+// Cost: a few random values. Only the first packet between two nodes allocates.
+func (m *Model) Send(now time.Duration, from, to string, size int, draw RandFunc) (time.Duration, bool, error) {
+	p, err := m.lookupPair(from, to)
 	if err != nil {
 		return 0, false, err
 	}
@@ -132,32 +137,32 @@ func (m *Model) Send(now time.Duration, from, to string, size int, draw Draw) (t
 	return at, ok, nil
 }
 
-// Wait returns how long a packet of size bytes sent at now would wait for busy links, summed over its path.
-// Send itself never refuses a packet; a caller that wants queues of bounded length asks first, and drops the
-// packet. Wait changes nothing. Errors: ErrName.
-func (m *Model) Wait(now time.Duration, from, to string, size int) (time.Duration, error) {
-	p, err := m.pair(from, to)
+// QueueDelay returns the total time that a packet of size bytes sent at now would wait for busy links. It
+// does not modify the model. Send queues without limit, so a caller that wants bounded queues calls
+// QueueDelay first and drops the packet itself. Errors: ErrUnknownName.
+func (m *Model) QueueDelay(now time.Duration, from, to string, size int) (time.Duration, error) {
+	p, err := m.lookupPair(from, to)
 	if err != nil {
 		return 0, err
 	}
 	head := now
 	for _, l := range p.out {
-		_, s := l.find(head, size)
+		_, s := l.findSlot(head, size)
 		head = s.start
 	}
 	wait := head - now
 	if p.in != nil {
-		_, extra := m.fault(p)
-		there := head + p.path.Delay + extra.Delay
-		_, s := p.in.find(there, size)
-		wait += s.start - there
+		_, extra := m.activeFaults(p)
+		arrival := head + p.path.Delay + extra.Delay
+		_, s := p.in.findSlot(arrival, size)
+		wait += s.start - arrival
 	}
 	return wait, nil
 }
 
-// SetLink replaces what the topology says about the path of two zones or two nodes, in that direction, for
-// packets sent afterwards. Packets on their way arrive at their old time, and nothing overtakes them.
-// Reservations of the link's old bandwidth are dropped. Errors: ErrTopology; the model is unchanged.
+// SetLink replaces the directed path between two zones or two nodes, for packets sent afterwards. Packets in
+// flight keep their arrival times and are not overtaken. The link's existing bandwidth reservations are
+// discarded. Errors: ErrTopology, in which case the model is unchanged.
 func (m *Model) SetLink(l Link) error {
 	t, ends := m.topo, [2]string{l.From, l.To}
 	t.Links = slices.Clone(t.Links)
@@ -172,112 +177,113 @@ func (m *Model) SetLink(l Link) error {
 	m.topo = t
 	m.links[ends] = l.Path
 	if m.zones[l.From] != nil {
-		m.roads[ends] = newPipe(l.Bandwidth)
+		m.zoneLinks[ends] = newPipe(l.Bandwidth)
 	}
 	for _, a := range t.Nodes {
 		for _, b := range t.Nodes {
 			if p := m.pairs[[2]string{a.Name, b.Name}]; p != nil {
 				p.out, p.in = nil, nil
-				m.route(p)
+				m.buildRoute(p)
 			}
 		}
 	}
 	return nil
 }
 
-func (m *Model) pair(from, to string) (*pair, error) {
+func (m *Model) lookupPair(from, to string) (*nodePair, error) {
 	ends := [2]string{from, to}
 	if p := m.pairs[ends]; p != nil {
 		return p, nil
 	}
 	a, b := m.nodes[from], m.nodes[to]
 	if a == nil || b == nil {
-		return nil, fmt.Errorf("from %q to %q: %w", from, to, ErrName)
+		return nil, fmt.Errorf("from %q to %q: %w", from, to, ErrUnknownName)
 	}
-	p := &pair{m: m, from: a, to: b}
-	m.route(p)
+	p := &nodePair{m: m, from: a, to: b}
+	m.buildRoute(p)
 	m.pairs[ends] = p
 	return p, nil
 }
 
-// route fills in the path of p and the links it passes: the nodes' own, the way out of the site, the road
-// between the sites, the way in.
-func (m *Model) route(p *pair) {
+// buildRoute sets the path of p and the links that it traverses: the link between the two nodes, the sending
+// zone's uplink, the link between the zones, and the receiving zone's downlink.
+func (m *Model) buildRoute(p *nodePair) {
 	if p.from == p.to {
 		return
 	}
-	away := p.from.site != p.to.site
-	road := [2]string{p.from.site.name, p.to.site.name}
-	between, linked := m.links[road]
+	crossZone := p.from.zone != p.to.zone
+	zonePair := [2]string{p.from.zone.name, p.to.zone.name}
+	between, linked := m.links[zonePair]
 	if !linked {
 		between = m.topo.Inside
-		if away {
+		if crossZone {
 			between = m.topo.Between
 		}
 	}
 	p.path = between
 	if own, ok := m.links[[2]string{p.from.name, p.to.name}]; ok {
 		p.path = own
-		p.through(newPipe(own.Bandwidth))
+		p.appendLink(newPipe(own.Bandwidth))
 	}
-	if away {
-		p.through(p.from.site.up)
-		p.in = p.to.site.down
+	if crossZone {
+		p.appendLink(p.from.zone.up)
+		p.in = p.to.zone.down
 	}
-	if away || linked {
-		if m.roads[road] == nil {
-			m.roads[road] = newPipe(between.Bandwidth)
+	if crossZone || linked {
+		if m.zoneLinks[zonePair] == nil {
+			m.zoneLinks[zonePair] = newPipe(between.Bandwidth)
 		}
-		p.through(m.roads[road])
+		p.appendLink(m.zoneLinks[zonePair])
 	} else {
-		p.through(newPipe(between.Bandwidth))
+		p.appendLink(newPipe(between.Bandwidth))
 	}
 }
 
-// lossy reports whether packets of p may be lost by chance.
-func (p *pair) lossy() bool {
-	_, extra := p.m.fault(p)
+// isLossy reports whether the path has a nonzero random loss rate.
+func (p *nodePair) isLossy() bool {
+	_, extra := p.m.activeFaults(p)
 	return p.path.Loss+extra.Loss > 0
 }
 
-func (p *pair) through(l *pipe) {
+func (p *nodePair) appendLink(l *pipe) {
 	if l != nil {
 		p.out = append(p.out, l)
 	}
 }
 
-// send is Send on a known pair.
+// send implements Model.Send for this pair of nodes.
 //
-// Links in a row are cut through: a packet that finds them idle takes as long as on the slowest link, not the
-// sum. A lost packet uses the links up to the edge of the sending site, and none behind it.
-func (p *pair) send(now time.Duration, size int, draw Draw) (time.Duration, bool) {
-	p.m.advance(now, size)
+// Consecutive links use cut-through forwarding: on idle links, the transmission time is that of the slowest
+// link, not the sum. A lost packet consumes bandwidth on the sending side, but not on the receiving zone's
+// downlink.
+func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Duration, bool) {
+	p.m.advanceClock(now, size)
 	if p.from == p.to {
 		return now, true
 	}
-	cut, extra := p.m.fault(p)
+	cut, extra := p.m.activeFaults(p)
 	if cut {
 		return 0, false
 	}
 	head, tail := now, now
 	for _, l := range p.out {
-		s := l.reserve(now, head, size)
+		s := l.reserveSlot(now, head, size)
 		head, tail = s.start, max(tail, s.end)
 	}
-	delay, lost := p.luck(size, extra, draw)
+	delay, lost := p.sampleDelayAndLoss(size, extra, draw)
 	if lost {
 		return 0, false
 	}
 	head, tail = head+delay, tail+delay
 	if p.in != nil {
-		tail = max(tail, p.in.reserve(now, head, size).end)
+		tail = max(tail, p.in.reserveSlot(now, head, size).end)
 	}
 	p.last = max(p.last, tail)
 	return p.last, true
 }
 
-// advance checks the arguments of a Send.
-func (m *Model) advance(now time.Duration, size int) {
+// advanceClock validates the arguments of a send and advances the model's time.
+func (m *Model) advanceClock(now time.Duration, size int) {
 	if now < m.now {
 		panic(fmt.Sprintf("netsim: time goes back from %v to %v", m.now, now))
 	}
@@ -287,24 +293,25 @@ func (m *Model) advance(now time.Duration, size int) {
 	m.now = now
 }
 
-// luck draws the delay of the slowest of the packets that make up size, and whether one of them is lost.
-func (p *pair) luck(size int, extra Path, draw Draw) (delay time.Duration, lost bool) {
+// sampleDelayAndLoss splits size into MTU-sized packets, and returns the largest of their random delays and
+// whether any of them is lost.
+func (p *nodePair) sampleDelayAndLoss(size int, extra Path, draw RandFunc) (delay time.Duration, lost bool) {
 	loss := p.path.Loss + extra.Loss
 	jitter := p.path.Jitter + extra.Jitter
 	worst := -jitter
 	for range (size + MTU - 1) / MTU {
 		if jitter > 0 {
-			worst = max(worst, time.Duration(below(draw, uint64(2*jitter)+1))-jitter)
+			worst = max(worst, time.Duration(randBelow(draw, uint64(2*jitter)+1))-jitter)
 		}
-		if loss > 0 && Loss(below(draw, uint64(Certain))) < loss {
+		if loss > 0 && Loss(randBelow(draw, uint64(TotalLoss))) < loss {
 			lost = true
 		}
 	}
 	return p.path.Delay + extra.Delay + worst, lost
 }
 
-// below maps one draw to 0 … n-1. The result is uniform except for n parts in 2^64.
-func below(draw Draw, n uint64) uint64 {
+// randBelow maps one random value to the range [0, n). The bias is at most n parts in 2^64.
+func randBelow(draw RandFunc, n uint64) uint64 {
 	hi, _ := bits.Mul64(draw(), n)
 	return hi
 }

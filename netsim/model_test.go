@@ -11,7 +11,7 @@ import (
 
 const ms = time.Millisecond
 
-func seeded(seed uint64) Draw { return rand.NewPCG(seed, 1).Uint64 }
+func seeded(seed uint64) RandFunc { return rand.NewPCG(seed, 1).Uint64 }
 
 func mustModel(t interface {
 	Helper()
@@ -52,7 +52,7 @@ func drawName(t *rapid.T, what string) string {
 	return rapid.SampledFrom([]string{"a1", "a2", "b1", "b2", "c1", "c2"}).Draw(t, what)
 }
 
-// Packets of a pair stay in order and are never early, and on links without limit they are never late.
+// Packets between two nodes stay in order and never arrive early. On unlimited links, they never arrive late.
 func TestPacketsKeepOrderAndBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		topo := drawTopology(t)
@@ -95,7 +95,7 @@ func unlimited(m *Model, from, to string) bool {
 	return p.in == nil && len(p.out) == 0
 }
 
-// The same calls give the same answers; another seed gives others.
+// The same calls and seed give the same arrival times, and another seed gives different ones.
 func TestSameDrawsSameArrivals(t *testing.T) {
 	run := func(seed uint64) (all []time.Duration) {
 		topo, err := Preset("3dc-100ms")
@@ -141,7 +141,7 @@ func TestJitterIsUniform(t *testing.T) {
 	}
 }
 
-func TestLossIsAsOftenAsSaid(t *testing.T) {
+func TestLossRateMatchesConfiguration(t *testing.T) {
 	topo := Regular("l", 2, 1, Path{Loss: 100_000}, Path{})
 	m, draw := mustModel(t, topo), seeded(4)
 	count := func(size int) (lost int) {
@@ -160,8 +160,8 @@ func TestLossIsAsOftenAsSaid(t *testing.T) {
 	}
 }
 
-// All nodes of two sites share the link between them. Two pairs of sites share only the way out of a site and
-// the way into one.
+// All nodes of two zones share the link between them. Different pairs of zones share only uplinks and
+// downlinks.
 func TestLinksAreSharedAsDeclared(t *testing.T) {
 	const size = 12_500 // 1 ms at 100 Mbit/s
 	type ends [][2]string
@@ -199,7 +199,7 @@ func TestLinksAreSharedAsDeclared(t *testing.T) {
 	}
 }
 
-// A packet with a long delay does not hold up one with a short delay that reaches the shared link first.
+// A packet with a long delay does not block a packet with a short delay that reaches the shared link first.
 func TestNearPacketPassesBeforeFarOne(t *testing.T) {
 	topo := Regular("x", 3, 1, Path{Delay: ms}, Path{})
 	topo.Zones[2].Down = 100e6
@@ -213,14 +213,14 @@ func TestNearPacketPassesBeforeFarOne(t *testing.T) {
 }
 
 func TestNodeReachesItself(t *testing.T) {
-	m := mustModel(t, Regular("x", 1, 2, Path{}, Path{Delay: ms, Loss: Certain}))
+	m := mustModel(t, Regular("x", 1, 2, Path{}, Path{Delay: ms, Loss: TotalLoss}))
 	if err := m.Isolate("a1"); err != nil {
 		t.Fatal(err)
 	}
 	if at, ok, err := m.Send(5*ms, "a1", "a1", 100, nil); at != 5*ms || !ok || err != nil {
 		t.Errorf("to itself: %v, %v, %v", at, ok, err)
 	}
-	if _, _, err := m.Send(5*ms, "a1", "nobody", 100, nil); !errors.Is(err, ErrName) {
+	if _, _, err := m.Send(5*ms, "a1", "nobody", 100, nil); !errors.Is(err, ErrUnknownName) {
 		t.Errorf("to nobody: %v, want ErrName", err)
 	}
 }

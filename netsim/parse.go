@@ -9,8 +9,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// The file as TOML has it. Quantities are strings with a unit, so that no float is ever read; nil is left
-// out.
+// These types mirror the TOML file. Quantities are strings with a unit, so that no floats are parsed. A nil
+// pointer means that the key is absent.
 type (
 	file struct {
 		Name    string     `toml:"name"`
@@ -47,66 +47,68 @@ type (
 	}
 )
 
-// Parse reads a topology file.
+// Parse parses a topology file.
 //
-// Format: TOML. [between] and [inside] give delay, jitter, loss and bandwidth (absent: 0, and no limit);
-// [[zone]] has name, up, down; [[node]] has name, zone, address; [[link]] has from, to, both (the same in the
-// other direction) and the values of the path that differ. A link of zones inherits the others from [between]
-// or [inside], and a link of nodes inherits them from its zones, except for the bandwidth. Quantities are
-// strings: "50ms", "0.1%", "200Mbit/s"; their units are h m s ms us ns, % ppm, Gbit/s Mbit/s kbit/s bit/s.
+// Format: TOML. [between] and [inside] set delay, jitter, loss and bandwidth, which default to 0 and
+// unlimited. [[zone]] has name, up and down. [[node]] has name, zone and address. [[link]] has from, to, both
+// (which also sets the reverse direction), and any path settings to override. A zone link inherits its other
+// settings from [between] or [inside], and a node link inherits them from its zones, except for bandwidth.
+// Quantities are strings such as "50ms", "0.1%" and "200Mbit/s". The units are h, m, s, ms, us and ns; % and
+// ppm; and Gbit/s, Mbit/s, kbit/s and bit/s.
 //
-// Errors: ErrTopology. Unknown keys are named with their lines; all faults of the values come in one error.
+// Errors: ErrTopology. One error lists all invalid values, and all unknown keys with their line numbers.
 func Parse(data []byte) (Topology, error) {
 	if len(data) > FileMax {
 		return Topology{}, fmt.Errorf("topology of %d bytes: %w: at most %d", len(data), ErrTopology, FileMax)
 	}
 	var f file
-	var c checker
+	var c validator
 	dec := toml.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(&f)
 	if strict := (*toml.StrictMissingError)(nil); errors.As(err, &strict) {
 		for _, e := range strict.Errors {
 			row, col := e.Position()
-			c.fault("line %d, column %d: unknown key %q", row, col, strings.Join(e.Key(), "."))
+			c.addProblem("line %d, column %d: unknown key %q", row, col, strings.Join(e.Key(), "."))
 		}
 	} else if bad := (*toml.DecodeError)(nil); errors.As(err, &bad) {
 		row, col := bad.Position()
-		c.fault("line %d, column %d: %v", row, col, bad)
-		return Topology{}, c.result(f.Name)
+		c.addProblem("line %d, column %d: %v", row, col, bad)
+		return Topology{}, c.toError(f.Name)
 	} else if err != nil {
 		return Topology{}, fmt.Errorf("topology: %w: %w", ErrTopology, err)
 	}
-	t := c.topology(f)
-	if err := errors.Join(c.result(f.Name), t.Validate()); err != nil {
+	t := c.convertTopology(f)
+	if err := errors.Join(c.toError(f.Name), t.Validate()); err != nil {
 		return Topology{}, err
 	}
 	return t, nil
 }
 
-// topology converts f, and collects the values that cannot be read.
-func (c *checker) topology(f file) Topology {
+// convertTopology converts a decoded file to a Topology, and records the values that cannot be parsed.
+func (c *validator) convertTopology(f file) Topology {
 	t := Topology{Name: f.Name}
-	t.Between = c.inherit("between", f.Between, Path{})
-	t.Inside = c.inherit("inside", f.Inside, Path{})
+	t.Between = c.overridePath("between", f.Between, Path{})
+	t.Inside = c.overridePath("inside", f.Inside, Path{})
 	zoneOf := map[string]string{}
 	for _, z := range f.Zone {
 		what := fmt.Sprintf("zone %q", z.Name)
 		zone := Zone{Name: z.Name}
-		read(c, what+": up", z.Up, rateUnits, &zone.Up)
-		read(c, what+": down", z.Down, rateUnits, &zone.Down)
+		readQuantity(c, what+": up", z.Up, rateUnits, &zone.Up)
+		readQuantity(c, what+": down", z.Down, rateUnits, &zone.Down)
 		t.Zones = append(t.Zones, zone)
 	}
 	for _, n := range f.Node {
 		t.Nodes = append(t.Nodes, Node(n))
 		zoneOf[n.Name] = n.Zone
 	}
-	c.links(&t, f.Link, zoneOf)
+	c.convertLinks(&t, f.Link, zoneOf)
 	return t
 }
 
-// links converts the links of zones first, since those of nodes inherit from them.
-func (c *checker) links(t *Topology, links []fileLink, zoneOf map[string]string) {
+// convertLinks adds the file's links to t. It converts zone links first, because node links inherit from
+// them.
+func (c *validator) convertLinks(t *Topology, links []fileLink, zoneOf map[string]string) {
 	zones := map[[2]string]Path{}
 	for _, ofNodes := range []bool{false, true} {
 		for _, l := range links {
@@ -116,12 +118,12 @@ func (c *checker) links(t *Topology, links []fileLink, zoneOf map[string]string)
 			for _, ends := range l.directions() {
 				from, to, base := ends[0], ends[1], Path{}
 				if ofNodes {
-					base = t.base(zones, zoneOf[from], zoneOf[to])
+					base = t.zonePath(zones, zoneOf[from], zoneOf[to])
 					base.Bandwidth = 0
 				} else {
-					base = t.base(nil, from, to)
+					base = t.zonePath(nil, from, to)
 				}
-				path := c.inherit(fmt.Sprintf("link %q to %q", from, to), l.path(), base)
+				path := c.overridePath(fmt.Sprintf("link %q to %q", from, to), l.pathSettings(), base)
 				t.Links = append(t.Links, Link{From: from, To: to, Path: path})
 				if !ofNodes {
 					zones[ends] = path
@@ -131,8 +133,8 @@ func (c *checker) links(t *Topology, links []fileLink, zoneOf map[string]string)
 	}
 }
 
-// base returns the path between two zones: that of their link, or the default.
-func (t *Topology) base(links map[[2]string]Path, from, to string) Path {
+// zonePath returns the path between two zones: their explicit link if there is one, otherwise the default.
+func (t *Topology) zonePath(links map[[2]string]Path, from, to string) Path {
 	if p, ok := links[[2]string{from, to}]; ok {
 		return p
 	}
@@ -142,7 +144,7 @@ func (t *Topology) base(links map[[2]string]Path, from, to string) Path {
 	return t.Between
 }
 
-func (l fileLink) path() filePath { return filePath{l.Delay, l.Jitter, l.Loss, l.Bandwidth} }
+func (l fileLink) pathSettings() filePath { return filePath{l.Delay, l.Jitter, l.Loss, l.Bandwidth} }
 
 func (l fileLink) directions() [][2]string {
 	if l.Both && l.From != l.To {
@@ -151,42 +153,42 @@ func (l fileLink) directions() [][2]string {
 	return [][2]string{{l.From, l.To}}
 }
 
-// inherit returns base with the values of p that are set.
-func (c *checker) inherit(what string, p filePath, base Path) Path {
-	read(c, what+": delay", p.Delay, timeUnits, &base.Delay)
-	read(c, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
-	read(c, what+": loss", p.Loss, lossUnits, &base.Loss)
-	read(c, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
+// overridePath returns base with the settings present in p applied.
+func (c *validator) overridePath(what string, p filePath, base Path) Path {
+	readQuantity(c, what+": delay", p.Delay, timeUnits, &base.Delay)
+	readQuantity(c, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
+	readQuantity(c, what+": loss", p.Loss, lossUnits, &base.Loss)
+	readQuantity(c, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
 	return base
 }
 
-// With returns p with one setting changed: delay, jitter, loss or bandwidth, as in a topology file. Errors:
-// ErrTopology.
+// With returns a copy of p with one setting (delay, jitter, loss or bandwidth) changed. value has the syntax
+// of a topology file. Errors: ErrTopology.
 func (p Path) With(setting, value string) (Path, error) {
-	var c checker
+	var c validator
 	switch setting {
 	case "delay":
-		read(&c, setting, &value, timeUnits, &p.Delay)
+		readQuantity(&c, setting, &value, timeUnits, &p.Delay)
 	case "jitter":
-		read(&c, setting, &value, timeUnits, &p.Jitter)
+		readQuantity(&c, setting, &value, timeUnits, &p.Jitter)
 	case "loss":
-		read(&c, setting, &value, lossUnits, &p.Loss)
+		readQuantity(&c, setting, &value, lossUnits, &p.Loss)
 	case "bandwidth":
-		read(&c, setting, &value, rateUnits, &p.Bandwidth)
+		readQuantity(&c, setting, &value, rateUnits, &p.Bandwidth)
 	default:
-		c.fault("setting %q: want delay, jitter, loss or bandwidth", setting)
+		c.addProblem("setting %q: want delay, jitter, loss or bandwidth", setting)
 	}
-	return p, c.result("")
+	return p, c.toError("")
 }
 
-// read stores the quantity s, if there is one.
-func read[T ~int64](c *checker, what string, s *string, units []unit, to *T) {
+// readQuantity parses s into *to unless s is nil, and records any error in c.
+func readQuantity[T ~int64](c *validator, what string, s *string, units []unit, to *T) {
 	if s == nil {
 		return
 	}
-	v, err := quantity(*s, units)
+	v, err := parseQuantity(*s, units)
 	if err != nil {
-		c.fault("%s: %v", what, err)
+		c.addProblem("%s: %v", what, err)
 		return
 	}
 	*to = T(v)

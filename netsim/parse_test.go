@@ -78,7 +78,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseNamesEveryFault(t *testing.T) {
+func TestParseReportsEveryError(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		want       []string
@@ -136,26 +136,26 @@ func TestQuantityIsExact(t *testing.T) {
 		{"0.1%", lossUnits, 1000}, {"0.0001%", lossUnits, 1}, {"7ppm", lossUnits, 7},
 		{"2.5Gbit/s", rateUnits, 2_500_000_000}, {"10kbit/s", rateUnits, 10_000},
 	} {
-		if got, err := quantity(c.s, c.units); got != c.want || err != nil {
+		if got, err := parseQuantity(c.s, c.units); got != c.want || err != nil {
 			t.Errorf("%q: %d, %v; want %d", c.s, got, err, c.want)
 		}
 	}
 	for _, s := range []string{
 		"", "ms", ".ms", "1.ms", ".5ms", "1..2ms", "-1ms", "1 ms", "99999999999h", "1e3ms", "1,5ms",
 	} {
-		if got, err := quantity(s, timeUnits); err == nil {
+		if got, err := parseQuantity(s, timeUnits); err == nil {
 			t.Errorf("%q: taken for %d", s, got)
 		}
 	}
 }
 
-// A printed quantity is read back as the same value.
-func TestQuantitiesPrintWhatTheyRead(t *testing.T) {
+// A formatted quantity parses back to the same value.
+func TestQuantitiesRoundTrip(t *testing.T) {
 	for _, v := range []int64{1, 999, 1000, 10_000, 123_456, 1e6, 25e8} {
-		if got, err := quantity(Loss(v).String(), lossUnits); got != v || err != nil {
+		if got, err := parseQuantity(Loss(v).String(), lossUnits); got != v || err != nil {
 			t.Errorf("%v: %d, %v", Loss(v), got, err)
 		}
-		if got, err := quantity(Rate(v).String(), rateUnits); got != v || err != nil {
+		if got, err := parseQuantity(Rate(v).String(), rateUnits); got != v || err != nil {
 			t.Errorf("%v: %d, %v", Rate(v), got, err)
 		}
 	}

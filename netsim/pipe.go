@@ -6,31 +6,31 @@ import (
 	"time"
 )
 
-// pipe is one link of limited bandwidth, shared by all packets that pass it.
+// pipe is a link with limited bandwidth, shared by all packets that traverse it.
 //
-// Invariant: busy holds disjoint spans that do not touch, in ascending order. So no instant is given to two
-// packets, and the bytes carried in any period are at most rate × period.
+// Invariant: busy holds disjoint, non-adjacent intervals in ascending order. No two packets therefore use the
+// link at the same time, and the bytes carried in any interval are at most rate × duration.
 type pipe struct {
 	rate Rate
 	busy []slot
 }
 
-// slot is a period in which the link is busy: start included, end not.
+// slot is a half-open time interval [start, end) during which a link is busy.
 type slot struct{ start, end time.Duration }
 
-// reserve takes the first free period that is long enough for n bytes (at least 1) and does not begin before
-// at. It forgets periods that ended before now. now never goes back, and at is never before now. at may go
-// back: a packet with a long delay reaches a shared link after one that was sent later.
-func (p *pipe) reserve(now, at time.Duration, n int) slot {
-	p.forget(now)
-	i, taken := p.find(at, n)
-	p.insert(i, taken)
+// reserveSlot reserves the first free interval at or after at that fits n bytes (n >= 1), and discards
+// intervals that ended before now. now must never decrease, and at must not be before now. at may decrease
+// between calls, because a packet with a long delay can reach a shared link after one that was sent later.
+func (p *pipe) reserveSlot(now, at time.Duration, n int) slot {
+	p.dropExpired(now)
+	i, taken := p.findSlot(at, n)
+	p.insertSlot(i, taken)
 	return taken
 }
 
-// find returns the first free period for n bytes at or after at, and its index in busy.
-func (p *pipe) find(at time.Duration, n int) (int, slot) {
-	need := p.rate.span(n)
+// findSlot returns the first free interval for n bytes at or after at, and its insertion index in busy.
+func (p *pipe) findSlot(at time.Duration, n int) (int, slot) {
+	need := p.rate.transmitTime(n)
 	i := sort.Search(len(p.busy), func(i int) bool { return p.busy[i].end > at })
 	start := at
 	for ; i < len(p.busy) && p.busy[i].start < start+need; i++ {
@@ -39,7 +39,7 @@ func (p *pipe) find(at time.Duration, n int) (int, slot) {
 	return i, slot{start, start + need}
 }
 
-func (p *pipe) forget(now time.Duration) {
+func (p *pipe) dropExpired(now time.Duration) {
 	i := 0
 	for i < len(p.busy) && p.busy[i].end <= now {
 		i++
@@ -47,8 +47,8 @@ func (p *pipe) forget(now time.Duration) {
 	p.busy = p.busy[i:]
 }
 
-// insert puts s before busy[i], and joins it with the neighbours that it touches.
-func (p *pipe) insert(i int, s slot) {
+// insertSlot inserts s before busy[i] and merges it with adjacent intervals.
+func (p *pipe) insertSlot(i int, s slot) {
 	if i > 0 && p.busy[i-1].end == s.start {
 		i--
 		s.start = p.busy[i].start

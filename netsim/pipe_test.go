@@ -15,7 +15,7 @@ type slowPipe struct {
 }
 
 func (p *slowPipe) reserve(at time.Duration, n int) slot {
-	need := p.rate.span(n)
+	need := p.rate.transmitTime(n)
 	best := time.Duration(-1)
 	free := func(start time.Duration) bool {
 		for _, s := range p.all {
@@ -39,7 +39,7 @@ func (p *slowPipe) reserve(at time.Duration, n int) slot {
 	return taken
 }
 
-func TestPipeReservesAsItsSlowTwin(t *testing.T) {
+func TestPipeMatchesNaiveModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rate := Rate(rapid.SampledFrom([]int64{1_000_000_000, 8_000_000_000, 7_777}).Draw(t, "rate"))
 		fast, slow := pipe{rate: rate}, slowPipe{rate: rate}
@@ -48,7 +48,7 @@ func TestPipeReservesAsItsSlowTwin(t *testing.T) {
 			now += time.Duration(rapid.IntRange(0, 300).Draw(t, "pause"))
 			at := now + time.Duration(rapid.IntRange(0, 2000).Draw(t, "ahead"))
 			n := rapid.IntRange(1, 100).Draw(t, "bytes")
-			if got, want := fast.reserve(now, at, n), slow.reserve(at, n); got != want {
+			if got, want := fast.reserveSlot(now, at, n), slow.reserve(at, n); got != want {
 				t.Fatalf("now %d, at %d, %d bytes: got %v, want %v", now, at, n, got, want)
 			}
 			for i := 1; i < len(fast.busy); i++ {
@@ -60,7 +60,7 @@ func TestPipeReservesAsItsSlowTwin(t *testing.T) {
 	})
 }
 
-// No period carries more than the rate allows, whatever the requests.
+// A link never carries more than its rate in any interval, for any sequence of reservations.
 func TestPipeConservesBandwidth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := pipe{rate: Rate(rapid.Int64Range(int64(RateMin), 1e10).Draw(t, "rate"))}
@@ -68,7 +68,7 @@ func TestPipeConservesBandwidth(t *testing.T) {
 		var sizes []int
 		for range rapid.IntRange(1, 30).Draw(t, "packets") {
 			n := rapid.IntRange(1, 3000).Draw(t, "bytes")
-			slots = append(slots, p.reserve(0, time.Duration(rapid.IntRange(0, 1e6).Draw(t, "at")), n))
+			slots = append(slots, p.reserveSlot(0, time.Duration(rapid.IntRange(0, 1e6).Draw(t, "at")), n))
 			sizes = append(sizes, n)
 		}
 		for i := range slots {
@@ -86,7 +86,7 @@ func TestPipeConservesBandwidth(t *testing.T) {
 	})
 }
 
-func TestSpanRoundsUp(t *testing.T) {
+func TestTransmitTimeRoundsUp(t *testing.T) {
 	for _, c := range []struct {
 		rate Rate
 		n    int
@@ -98,7 +98,7 @@ func TestSpanRoundsUp(t *testing.T) {
 		{RateMax, 1, 1},
 		{RateMin, PacketMax, 8388608 * time.Millisecond},
 	} {
-		if got := c.rate.span(c.n); got != c.want {
+		if got := c.rate.transmitTime(c.n); got != c.want {
 			t.Errorf("%d bytes at %v: %v, want %v", c.n, c.rate, got, c.want)
 		}
 	}

@@ -12,12 +12,13 @@ var presetFiles embed.FS
 // Presets returns the names of the built-in topologies.
 func Presets() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat"} }
 
-// Preset returns a built-in topology.
+// Preset returns a built-in topology:
 //
-//   - lan: 3 nodes in 3 racks of one machine room, 0.1 ms each way between any two, 10 Gbit/s per pair;
-//   - 3dc-100ms: 6 nodes in 3 sites, 2 each; 50 ms ± 10 ms each way between sites, 0.25 ms inside;
-//   - 3dc-100ms-flat: the same without jitter and with nothing inside a site, so that elapsed virtual time
-//     divided by 100 ms counts the round trips.
+//   - lan: 3 nodes in 3 racks, with 0.1 ms one-way latency and 10 Gbit/s between any two.
+//   - 3dc-100ms: 3 zones of 2 nodes, with a one-way latency of 50 ms ± 10 ms between zones and 0.25 ms within
+//     a zone.
+//   - 3dc-100ms-flat: the same without jitter or latency within a zone, so that elapsed virtual time divided
+//     by 100 ms is the number of round trips.
 //
 // Errors: ErrTopology for an unknown name.
 func Preset(name string) (Topology, error) {
@@ -28,8 +29,10 @@ func Preset(name string) (Topology, error) {
 	return Parse(data)
 }
 
-// Load returns the built-in topology of that name, or what read (os.ReadFile, say) finds under it.
-// Errors: ErrTopology; those of read.
+// Load returns the preset with the given name if there is one. Otherwise it parses the file that read (such
+// as os.ReadFile) returns for the name.
+//
+// Errors: ErrTopology, or the error from read.
 func Load(name string, read func(name string) ([]byte, error)) (Topology, error) {
 	if slices.Contains(Presets(), name) {
 		return Preset(name)

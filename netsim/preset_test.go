@@ -15,7 +15,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
-// The paths of each preset, and the fate of a few packets, are those of the reviewed golden file.
+// Each preset's paths, and the arrival times of a few packets, match the reviewed golden file.
 func TestPresetsAreGolden(t *testing.T) {
 	for _, name := range Presets() {
 		t.Run(name, func(t *testing.T) {

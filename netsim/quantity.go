@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Rate is a bandwidth in bits per second. Zero is no limit.
+// Rate is a bandwidth in bits per second. Zero means unlimited.
 type Rate int64
 
-// Loss is a probability in parts per million.
+// Loss is a packet loss probability, in parts per million.
 type Loss int64
 
-// Certain is the Loss of a path that lets nothing through.
-const Certain Loss = 1_000_000
+// TotalLoss is the Loss of a path that drops every packet.
+const TotalLoss Loss = 1_000_000
 
-// unit is the name of a unit, and its value in the smallest unit of its kind.
+// unit is a unit's name and its size as a multiple of the smallest unit of its kind.
 type unit struct {
 	name string
 	size int64
@@ -39,15 +39,15 @@ func (r Rate) String() string {
 	if r == 0 {
 		return "unlimited"
 	}
-	return format(int64(r), rateUnits)
+	return formatQuantity(int64(r), rateUnits)
 }
 
-// String returns the loss in percent where that is a whole number, else in ppm.
-func (l Loss) String() string { return format(int64(l), lossUnits) }
+// String formats the loss in percent if that is a whole number, and otherwise in ppm.
+func (l Loss) String() string { return formatQuantity(int64(l), lossUnits) }
 
-// span returns how long n bytes occupy a link of rate r. It rounds up to a nanosecond, so that a link never
-// carries more than its rate. r must not be zero.
-func (r Rate) span(n int) time.Duration {
+// transmitTime returns how long n bytes occupy a link of rate r, which must not be zero. It rounds up to a
+// nanosecond, so that a link never exceeds its rate.
+func (r Rate) transmitTime(n int) time.Duration {
 	hi, lo := bits.Mul64(uint64(n), 8*uint64(time.Second))
 	q, rest := bits.Div64(hi, lo, uint64(r))
 	if rest > 0 {
@@ -56,7 +56,7 @@ func (r Rate) span(n int) time.Duration {
 	return time.Duration(q)
 }
 
-func format(v int64, units []unit) string {
+func formatQuantity(v int64, units []unit) string {
 	for _, u := range units {
 		if v != 0 && v%u.size == 0 {
 			return strconv.FormatInt(v/u.size, 10) + u.name
@@ -65,15 +65,15 @@ func format(v int64, units []unit) string {
 	return "0"
 }
 
-// quantity parses a decimal number with a unit, such as "0.25ms", exactly. A value that is not a whole number
-// of the smallest unit is refused, not rounded.
-func quantity(s string, units []unit) (int64, error) {
+// parseQuantity parses a decimal number with a unit, such as "0.25ms", exactly. It rejects a value that is
+// not a whole multiple of the smallest unit instead of rounding it.
+func parseQuantity(s string, units []unit) (int64, error) {
 	if s == "0" {
 		return 0, nil
 	}
 	end := strings.IndexFunc(s, func(c rune) bool { return c != '.' && (c < '0' || c > '9') })
 	if end <= 0 {
-		return 0, fmt.Errorf("%q: want a number and a unit (%s)", s, names(units))
+		return 0, fmt.Errorf("%q: want a number and a unit (%s)", s, unitNames(units))
 	}
 	size := int64(0)
 	for _, u := range units {
@@ -82,18 +82,18 @@ func quantity(s string, units []unit) (int64, error) {
 		}
 	}
 	if size == 0 {
-		return 0, fmt.Errorf("%q: unknown unit %q, want one of %s", s, s[end:], names(units))
+		return 0, fmt.Errorf("%q: unknown unit %q, want one of %s", s, s[end:], unitNames(units))
 	}
-	v, ok := scale(s[:end], size)
+	v, ok := scaleDecimal(s[:end], size)
 	if !ok {
 		return 0, fmt.Errorf("%q: too large, or not a whole number of %s", s, units[len(units)-1].name)
 	}
 	return v, nil
 }
 
-// scale multiplies a plain decimal number by size. It reports false if the text is not a number, if the
-// result overflows, or if a fraction remains.
-func scale(number string, size int64) (int64, bool) {
+// scaleDecimal multiplies a decimal string by size. It returns false if the string is not a number, or if the
+// result overflows or is not an integer.
+func scaleDecimal(number string, size int64) (int64, bool) {
 	whole, frac, dotted := strings.Cut(number, ".")
 	if dotted && frac == "" || len(frac) > 12 {
 		return 0, false
@@ -112,7 +112,7 @@ func scale(number string, size int64) (int64, bool) {
 	return v, true
 }
 
-func names(units []unit) string {
+func unitNames(units []unit) string {
 	list := make([]string, len(units))
 	for i, u := range units {
 		list[i] = u.name

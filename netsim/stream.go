@@ -5,207 +5,210 @@ import (
 	"time"
 )
 
-// Stream is one direction of a TCP connection: bytes go in at one node and come out at the other, in order,
-// none lost, none twice. It counts bytes and does not hold them.
+// Stream models one direction of a TCP connection, which delivers bytes from one node to another in order and
+// exactly once. It tracks only byte counts, not the data.
 //
-// The owner drives it: after every call it must ask Due, and call Step at that time, not later. Loss, cuts
-// and a receiver that does not read only delay the stream; it tries again for ever. Model and numbers:
-// DESIGN.md, "The stream".
+// The owner drives it: after every call, the owner must query Due and call Step no later than that time.
+// Packet loss, cuts and a receiver that stops reading only delay the stream, which retransmits forever. See
+// DESIGN.md, "The stream", for the model and its parameters.
 //
-// Invariants: acked <= arrived <= sent <= queued; consumed <= arrived <= consumed + Receive; flight is the
-// sum of the trains in state flying or missing; missing trains exist only while a time-out is armed, or the
-// sender is halted.
+// Invariants: acked <= arrived <= sent <= queued; consumed <= arrived <= consumed + Receive; inFlight is the
+// total size of the trains in state trainInFlight or trainMissing; missing trains exist only while the
+// retransmission timer is armed or the sender is halted.
 type Stream struct {
 	tcp        TCP
-	path, back *pair
-	draw       Draw
-	takes      func(at time.Duration) bool
+	path, back *nodePair
+	draw       RandFunc
+	accepts    func(trainAt time.Duration) bool
 
-	queued, sent, acked int64 // at the sender: bytes handed in; sent at least once; acknowledged
-	arrived, consumed   int64 // at the receiver: bytes received in order; read
-	edge, promised      int64 // end of the receive window: known to the sender; last announced
+	queued, sent, acked      int64 // sender's byte counts: passed to Send; sent at least once; acknowledged
+	arrived, consumed        int64 // receiver's byte counts: received in order; read
+	windowEnd, advertisedEnd int64 // end of the receive window: as known to the sender; as last advertised
 
-	trains []train // ascending, contiguous; trains[0] has number base
-	base   uint64
-	whole  uint64   // all trains before this number have arrived
-	again  []uint64 // numbers of trains to retransmit, ascending
-	lost   int      // trains in state missing
+	trains       []train // ascending, contiguous; trains[0] has number base
+	base         uint64
+	nextExpected uint64   // all trains with lower numbers have arrived
+	retransmits  []uint64 // numbers of trains to retransmit, ascending
+	lost         int      // number of trains in state trainMissing
 
-	twin *Stream // the other direction of the connection, or nil
-	held event   // a delayed acknowledgement that waits for data of the twin, until held.at; 0: none
+	reverse    *Stream // the other direction of the connection, or nil
+	delayedAck event   // acknowledgement waiting for reverse data until delayedAck.at; at is 0 if none
 
-	arrivals, acks fifo
-	alarm          time.Duration // retransmission time-out; 0: none
-	update         time.Duration // when the receiver announces its window again; 0: never
-	watch          bool          // the owner waits for acked to grow
-	halted         bool          // the sender has ended
+	arrivals, acks eventQueue
+	rtoDeadline    time.Duration // expiry of the retransmission timer; 0 if not armed
+	windowUpdateAt time.Duration // when the receiver retries a window update; 0 if none is pending
+	watch          bool          // the owner is waiting for acked to grow
+	halted         bool          // the sender has stopped
 
-	cwnd, ssthresh, flight int64
-	clock                  clock
-	lastSent               time.Duration
-	used                   int64         // the most that was in flight since usedAt
-	usedAt                 time.Duration // when the window was last half full, or last shrank
-	order                  uint64        // transmissions so far
-	recover                uint64        // those before it belong to the last loss episode
+	cwnd, ssthresh, inFlight int64
+	rto                      rtoEstimator
+	lastSent                 time.Duration
+	used                     int64         // peak bytes in flight since usedAt
+	usedAt                   time.Duration // when the window was last half full, or last shrank
+	transmissions            uint64        // number of transmissions so far
+	recover                  uint64        // transmissions before this one belong to the last loss episode
 }
 
-// train is up to TCP.Train segments sent as one.
+// train is a burst of up to TCP.Train segments that is simulated as one packet.
 type train struct {
-	end, size int64 // stream offset of its end; bytes
-	sentAt    time.Duration
-	order     uint64 // of its latest transmission
-	state     trainState
-	there     bool // it has arrived
-	repeated  bool // sent more than once, so useless to measure the round trip
+	end, size     int64 // stream offset of its end, and its size in bytes
+	sentAt        time.Duration
+	order         uint64 // sequence number of its latest transmission
+	state         trainState
+	arrived       bool // the receiver has it
+	retransmitted bool // if set, it yields no round-trip time sample
 }
 
 type trainState uint8
 
 const (
-	flying  trainState = iota // the train or its acknowledgement is in flight
-	missing                   // it or its acknowledgement is lost, and the sender does not know yet
-	waiting                   // counted as lost, to be retransmitted
-	known                     // acknowledged
+	trainInFlight trainState = iota // the train or its acknowledgement is in flight
+	trainMissing                    // the train or its acknowledgement was lost, but the sender has not detected that
+	trainQueued                     // detected as lost, and awaiting retransmission
+	trainAcked                      // acknowledged
 )
 
-// event is an arrival of a train at the receiver, or of an acknowledgement at the sender.
+// event is the arrival of a train at the receiver, or of an acknowledgement at the sender.
 type event struct {
-	at    time.Duration
-	train uint64
-	whole uint64 // acknowledgement: all trains before this number have arrived
-	edge  int64  // acknowledgement: end of the receive window
-	lone  bool   // only announces the window, and acknowledges no train
+	at           time.Duration
+	train        uint64
+	nextExpected uint64 // for an acknowledgement: all trains with lower numbers have arrived
+	windowEnd    int64  // for an acknowledgement: the end of the receive window
+	windowOnly   bool   // a window update that acknowledges no train
 }
 
-// fifo holds events in the order of their times. The model guarantees that order on a pair.
-type fifo []event
+// eventQueue is a FIFO of events. It is sorted by time, because packets between two nodes arrive in order.
+type eventQueue []event
 
-func (f fifo) due() (time.Duration, bool) {
+func (f eventQueue) nextTime() (time.Duration, bool) {
 	if len(f) == 0 {
 		return 0, false
 	}
 	return f[0].at, true
 }
 
-func (f *fifo) pop() event {
+func (f *eventQueue) pop() event {
 	e := (*f)[0]
-	*f = drop(*f, 1)
+	*f = dropFront(*f, 1)
 	return e
 }
 
-// drop removes the first n elements. A short remainder moves to the front, so that a quiet stream allocates
-// nothing.
-func drop[T any](list []T, n int) []T {
+// dropFront removes the first n elements. It moves a short remainder to the front of the array, so that a
+// mostly idle stream does not allocate.
+func dropFront[T any](list []T, n int) []T {
 	if rest := list[n:]; len(rest) <= 8 {
 		return list[:copy(list, rest)]
 	}
 	return list[n:]
 }
 
-// NewStream returns an idle stream from one node to another, whose connection is open. roundTrip is the one
-// measured during opening, or 0. takes is called at every arrival, and tells whether the receiver accepts
-// data; nil means always. Refused data count as lost. Errors: ErrName, ErrTCP.
+// NewStream returns an idle stream on an established connection between two nodes. roundTrip is the
+// round-trip time measured by the handshake, or 0. accepts is called on each arrival and reports whether the
+// receiver accepts data; rejected data counts as lost, and a nil function accepts everything. Errors:
+// ErrUnknownName, ErrTCP.
 func (m *Model) NewStream(
-	from, to string, t TCP, roundTrip time.Duration, draw Draw, takes func(at time.Duration) bool,
+	from, to string, t TCP, roundTrip time.Duration, draw RandFunc, accepts func(at time.Duration) bool,
 ) (*Stream, error) {
 	if err := t.Validate(); err != nil {
 		return nil, err
 	}
-	path, err := m.pair(from, to)
+	path, err := m.lookupPair(from, to)
 	if err != nil {
 		return nil, err
 	}
-	back, err := m.pair(to, from)
+	back, err := m.lookupPair(to, from)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{tcp: t, path: path, back: back, draw: draw, takes: takes}
-	s.edge, s.promised = t.Receive, t.Receive
-	s.cwnd = min(int64(t.Initial*t.Segment), t.Window)
+	s := &Stream{tcp: t, path: path, back: back, draw: draw, accepts: accepts}
+	s.windowEnd, s.advertisedEnd = t.Receive, t.Receive
+	s.cwnd = min(int64(t.InitialWindow*t.Segment), t.Window)
 	s.ssthresh = t.Window
 	if roundTrip > 0 {
-		s.clock.sample(roundTrip)
+		s.rto.addSample(roundTrip)
 	}
 	return s, nil
 }
 
-// Join makes a and b the two directions of one connection: acknowledgements of each travel with the data of
-// the other. It must be called before anything is sent. The owner must ask Due of both after any call of one.
-func Join(a, b *Stream) { a.twin, b.twin = b, a }
+// Join makes a and b the two directions of one connection, so that each stream's acknowledgements are
+// piggybacked on the other's data. Call it before sending. Afterwards, the owner must query Due on both
+// streams after a call on either.
+func Join(a, b *Stream) { a.reverse, b.reverse = b, a }
 
-// Arrived returns the number of bytes that the receiver has in order, since the beginning.
+// Arrived returns the total number of bytes received in order.
 func (s *Stream) Arrived() int64 { return s.arrived }
 
-// Unacked returns the number of bytes that were handed in and not acknowledged yet: the content of a send
-// buffer.
+// Unacked returns the number of bytes passed to Send and not yet acknowledged, which is the occupancy of the
+// send buffer.
 func (s *Stream) Unacked() int64 { return s.queued - s.acked }
 
-// Window returns the congestion window in bytes, for an owner whose send buffer follows it.
+// Window returns the congestion window in bytes, for an owner that sizes its send buffer accordingly.
 func (s *Stream) Window() int64 { return s.cwnd }
 
-// Watch tells whether the owner waits for Unacked to fall. If so, Due includes acknowledgements that change
-// nothing else.
+// Watch sets whether the owner is waiting for Unacked to decrease. If so, Due also includes acknowledgements
+// that have no other effect.
 func (s *Stream) Watch(on bool) { s.watch = on }
 
-// Halt ends the sender: data in flight arrive, and nothing is sent any more.
-func (s *Stream) Halt() { s.halted, s.alarm = true, 0 }
+// Halt stops the sender. Data in flight still arrives, but no more is sent or retransmitted.
+func (s *Stream) Halt() { s.halted, s.rtoDeadline = true, 0 }
 
-// Send hands in n more bytes.
+// Send queues n more bytes for transmission.
 func (s *Stream) Send(now time.Duration, n int) {
 	s.Step(now)
 	s.queued += int64(n)
-	s.pump(now)
+	s.sendPending(now)
 }
 
-// Consume tells that the receiver has read n bytes. It panics if fewer have arrived.
+// Consume records that the receiving application has read n bytes. It panics if fewer have arrived.
 func (s *Stream) Consume(now time.Duration, n int) {
 	s.consumed += int64(n)
 	if s.consumed > s.arrived {
 		panic(fmt.Sprintf("netsim: consumed %d bytes of %d that arrived", s.consumed, s.arrived))
 	}
-	if s.update == 0 && s.consumed+s.tcp.Receive-s.promised >= s.tcp.Receive/2 {
-		s.openWindow(now)
+	if s.windowUpdateAt == 0 && s.consumed+s.tcp.Receive-s.advertisedEnd >= s.tcp.Receive/2 {
+		s.sendWindowUpdate(now)
 	}
 }
 
-// openWindow tells the sender that the receive window has room again. It repeats that until it succeeds.
-func (s *Stream) openWindow(now time.Duration) {
-	s.update = 0
+// sendWindowUpdate advertises a larger receive window to the sender. If the packet is lost, it schedules a
+// retry.
+func (s *Stream) sendWindowUpdate(now time.Duration) {
+	s.windowUpdateAt = 0
 	at, ok := s.back.send(now, s.tcp.Header, s.draw)
 	if !ok {
-		s.update = now + s.clock.timeout(s.tcp)
+		s.windowUpdateAt = now + s.rto.baseRTO(s.tcp)
 		return
 	}
-	s.promised = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, event{at: at, whole: s.whole, edge: s.promised, lone: true})
+	s.advertisedEnd = s.consumed + s.tcp.Receive
+	s.acks = append(s.acks, event{at: at, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd, windowOnly: true})
 }
 
 // Due returns when Step must be called next, or false if no event is pending.
 func (s *Stream) Due() (time.Duration, bool) {
-	due, ok := s.arrivals.due()
+	due, ok := s.arrivals.nextTime()
 	consider := func(at time.Duration, is bool) {
 		if is && (!ok || at < due) {
 			due, ok = at, true
 		}
 	}
-	if !s.halted && (s.watch || s.sent < s.queued || len(s.again) > 0 || s.lost > 0) {
-		consider(s.acks.due())
+	if !s.halted && (s.watch || s.sent < s.queued || len(s.retransmits) > 0 || s.lost > 0) {
+		consider(s.acks.nextTime())
 	}
-	consider(s.alarm, s.alarm != 0)
-	consider(s.update, s.update != 0)
-	consider(s.held.at, s.held.at != 0)
+	consider(s.rtoDeadline, s.rtoDeadline != 0)
+	consider(s.windowUpdateAt, s.windowUpdateAt != 0)
+	consider(s.delayedAck.at, s.delayedAck.at != 0)
 	return due, ok
 }
 
 // Step handles all events up to now.
 func (s *Stream) Step(now time.Duration) {
-	for s.step(now) {
+	for s.stepOnce(now) {
 	}
 }
 
-// step handles the event that is due first. At equal times the order is: arrivals, acknowledgements,
-// time-outs, window updates. It reports false if the event is due after now.
-func (s *Stream) step(now time.Duration) bool {
+// stepOnce handles the earliest event, or returns false if none is due by now. Ties are broken in the order
+// arrivals, acknowledgements, retransmission timeouts, window updates.
+func (s *Stream) stepOnce(now time.Duration) bool {
 	const never = time.Duration(1<<63 - 1)
 	next := func(at time.Duration, ok bool) time.Duration {
 		if !ok {
@@ -213,84 +216,87 @@ func (s *Stream) step(now time.Duration) bool {
 		}
 		return at
 	}
-	arrival, ack := next(s.arrivals.due()), next(s.acks.due())
-	alarm, update := next(s.alarm, s.alarm != 0), next(s.update, s.update != 0)
-	first := min(arrival, ack, alarm, update, next(s.held.at, s.held.at != 0))
+	arrival, ack := next(s.arrivals.nextTime()), next(s.acks.nextTime())
+	alarm, update := next(s.rtoDeadline, s.rtoDeadline != 0), next(s.windowUpdateAt, s.windowUpdateAt != 0)
+	first := min(arrival, ack, alarm, update, next(s.delayedAck.at, s.delayedAck.at != 0))
 	switch {
 	case first > now:
 		return false
 	case first == arrival:
-		s.arrive(s.arrivals.pop())
+		s.handleArrival(s.arrivals.pop())
 	case first == ack:
-		s.acknowledge(s.acks.pop())
+		s.handleAck(s.acks.pop())
 	case first == alarm:
-		// A time-out counts from the sending of a train, so it may be in the past.
-		s.timeout(max(first, s.path.m.now))
+		// The timeout is measured from when the train was sent, so it may be in the past.
+		s.handleRTO(max(first, s.path.m.now))
 	case first == update:
-		s.openWindow(max(first, s.path.m.now))
+		s.sendWindowUpdate(max(first, s.path.m.now))
 	default:
-		s.release(max(first, s.path.m.now))
+		s.sendDelayedAck(max(first, s.path.m.now))
 	}
 	return true
 }
 
-// at returns the train of that number.
-func (s *Stream) at(number uint64) *train { return &s.trains[number-s.base] }
+// trainAt returns the train with the given number.
+func (s *Stream) trainAt(number uint64) *train { return &s.trains[number-s.base] }
 
-// arrive is the receiver's side of a train: store it, advance over all complete data, and acknowledge. A
-// train that arrived before, and whose acknowledgement was lost, is acknowledged again.
-func (s *Stream) arrive(e event) {
-	if s.takes != nil && !s.takes(e.at) {
-		s.unanswered(e.train)
+// handleArrival processes a train at the receiver: it marks the train as arrived, advances over contiguous
+// data, and acknowledges it. A duplicate train, whose earlier acknowledgement was lost, is acknowledged
+// again.
+func (s *Stream) handleArrival(e event) {
+	if s.accepts != nil && !s.accepts(e.at) {
+		s.markAckLost(e.train)
 		return
 	}
-	next := e.train == s.whole
+	next := e.train == s.nextExpected
 	if e.train >= s.base {
-		s.at(e.train).there = true
+		s.trainAt(e.train).arrived = true
 	}
-	for s.whole < s.base+uint64(len(s.trains)) && s.at(s.whole).there {
-		s.arrived = s.at(s.whole).end
-		s.whole++
+	for s.nextExpected < s.base+uint64(len(s.trains)) && s.trainAt(s.nextExpected).arrived {
+		s.arrived = s.trainAt(s.nextExpected).end
+		s.nextExpected++
 	}
-	if s.twin != nil && s.tcp.AckDelay > 0 && s.held.at == 0 && next && s.whole == e.train+1 &&
-		s.at(e.train).size < 2*int64(s.tcp.Segment) {
-		s.held = event{at: e.at + s.tcp.AckDelay, train: e.train}
+	if s.reverse != nil && s.tcp.AckDelay > 0 && s.delayedAck.at == 0 && next && s.nextExpected == e.train+1 &&
+		s.trainAt(e.train).size < 2*int64(s.tcp.Segment) {
+		s.delayedAck = event{at: e.at + s.tcp.AckDelay, train: e.train}
 		return
 	}
 	at, ok := s.back.send(e.at, s.tcp.Header, s.draw)
-	s.answer(e.train, at, ok)
+	s.enqueueAck(e.train, at, ok)
 }
 
-// answer sends an acknowledgement, which arrives at at or is lost. It covers the delayed one.
-func (s *Stream) answer(number uint64, at time.Duration, ok bool) {
-	held := s.held
-	s.held = event{}
+// enqueueAck schedules an acknowledgement to arrive at time at or, if ok is false, records its loss. It also
+// covers any pending delayed acknowledgement.
+func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
+	held := s.delayedAck
+	s.delayedAck = event{}
 	if !ok {
 		if held.at != 0 {
-			s.unanswered(held.train)
+			s.markAckLost(held.train)
 		}
-		s.unanswered(number)
+		s.markAckLost(number)
 		return
 	}
-	s.promised = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, event{at: at, train: number, whole: s.whole, edge: s.promised})
+	s.advertisedEnd = s.consumed + s.tcp.Receive
+	s.acks = append(s.acks, event{at: at, train: number, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd})
 }
 
-// release sends the delayed acknowledgement: no data came to travel with.
-func (s *Stream) release(now time.Duration) {
-	number := s.held.train
-	if s.takes != nil && !s.takes(now) {
-		s.held = event{}
-		s.unanswered(number)
+// sendDelayedAck sends the delayed acknowledgement by itself, because no reverse data was sent in time to
+// carry it.
+func (s *Stream) sendDelayedAck(now time.Duration) {
+	number := s.delayedAck.train
+	if s.accepts != nil && !s.accepts(now) {
+		s.delayedAck = event{}
+		s.markAckLost(number)
 		return
 	}
 	at, ok := s.back.send(now, s.tcp.Header, s.draw)
-	s.answer(number, at, ok)
+	s.enqueueAck(number, at, ok)
 }
 
-// unanswered records that a train in flight will not be acknowledged, unless that happened meanwhile.
-func (s *Stream) unanswered(number uint64) {
-	if number >= s.base && s.at(number).state == flying {
-		s.miss(s.at(number))
+// markAckLost marks a train as missing if it is still in flight.
+func (s *Stream) markAckLost(number uint64) {
+	if number >= s.base && s.trainAt(number).state == trainInFlight {
+		s.markMissing(s.trainAt(number))
 	}
 }

@@ -59,8 +59,8 @@ func TestSlowStartFromTenSegments(t *testing.T) {
 	}
 }
 
-// A warm connection sends a megabyte in one window. A connection that rested for longer than its time-out
-// starts again with the initial window.
+// A warm connection sends a megabyte in one window. A connection that was idle for longer than its
+// retransmission timeout restarts with the initial window.
 func TestRestartAfterIdle(t *testing.T) {
 	for _, c := range []struct {
 		rest time.Duration
@@ -87,7 +87,8 @@ func TestRestartAfterIdle(t *testing.T) {
 	}
 }
 
-// Small messages on a busy connection never open the window, so that a megabyte after them starts slowly.
+// Small messages on a busy connection never grow the congestion window, so a subsequent megabyte goes through
+// slow start.
 func TestSmallMessagesDoNotOpenTheWindow(t *testing.T) {
 	s := mustStream(t, mustModel(t, flat()), DefaultTCP())
 	now := time.Duration(0)
@@ -103,8 +104,7 @@ func TestSmallMessagesDoNotOpenTheWindow(t *testing.T) {
 	}
 }
 
-// Two streams share a link. Together they use its whole rate, and no more, except for the time that slow
-// start takes.
+// Two streams that share a link together use exactly its bandwidth, except during slow start.
 func TestStreamsFillALink(t *testing.T) {
 	topo := flat()
 	topo.Between.Bandwidth = 200e6
@@ -132,10 +132,10 @@ func TestStreamsFillALink(t *testing.T) {
 	}
 }
 
-// A lost packet in a flow is repaired within about one round trip, and the very last packet after the
-// time-out.
+// A packet lost in the middle of a flow is recovered in about one round trip, and a lost final packet after
+// the retransmission timeout.
 func TestLossIsDelay(t *testing.T) {
-	script := func(lost ...int) (Draw, *int) {
+	script := func(lost ...int) (RandFunc, *int) {
 		n := 0
 		return func() uint64 {
 			n++
@@ -182,7 +182,7 @@ func TestLossIsDelay(t *testing.T) {
 }
 
 // A cut delays the bytes. They arrive with the first retransmission after the cut has healed.
-func TestCutHoldsBytesBack(t *testing.T) {
+func TestCutDelaysBytes(t *testing.T) {
 	m := mustModel(t, flat())
 	s := mustStream(t, m, DefaultTCP())
 	if err := m.Cut("a", "b"); err != nil {
@@ -210,8 +210,8 @@ func TestCutHoldsBytesBack(t *testing.T) {
 	}
 }
 
-// If only the way back is cut, bytes arrive until a window is full, each once.
-func TestCutOfTheWayBack(t *testing.T) {
+// If only the return path is cut, bytes arrive exactly once until the window is full.
+func TestCutOfReturnPath(t *testing.T) {
 	m := mustModel(t, flat())
 	s := mustStream(t, m, DefaultTCP())
 	if err := m.CutOneWay("b", "a"); err != nil {
@@ -247,7 +247,7 @@ func TestReceiveWindow(t *testing.T) {
 	}
 }
 
-// When a sender ends, its bytes in flight arrive, and no other event is pending.
+// After Halt, the bytes in flight arrive and no other event is pending.
 func TestHalt(t *testing.T) {
 	m := mustModel(t, flat())
 	s := mustStream(t, m, DefaultTCP())
@@ -284,8 +284,8 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// Whatever the network does, the bytes arrive in order, and none twice. When the network heals, all of them
-// arrive. Due is never in the past.
+// Under any network faults, bytes arrive in order and at most once, and all arrive after the network heals.
+// Due is never in the past.
 func TestStreamsDeliver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := mustModel(t, drawTopology(t))
@@ -377,27 +377,27 @@ func (d *driver) check() {
 	flight, lost, waits := int64(0), 0, 0
 	for _, t := range s.trains {
 		switch t.state {
-		case missing:
+		case trainMissing:
 			lost++
 			flight += t.size
-		case flying:
+		case trainInFlight:
 			flight += t.size
-		case waiting:
+		case trainQueued:
 			waits++
 		}
 	}
-	if flight != s.flight || lost != s.lost || waits != len(s.again) || lost > 0 && s.alarm == 0 {
+	if flight != s.inFlight || lost != s.lost || waits != len(s.retransmits) || lost > 0 && s.rtoDeadline == 0 {
 		d.t.Fatalf("flight %d is %d, lost %d is %d, again %d is %d, alarm %v",
-			s.flight, flight, s.lost, lost, len(s.again), waits, s.alarm)
+			s.inFlight, flight, s.lost, lost, len(s.retransmits), waits, s.rtoDeadline)
 	}
 }
 
-func TestTCPNumbersAreChecked(t *testing.T) {
+func TestTCPValidate(t *testing.T) {
 	m := mustModel(t, flat())
 	if _, err := m.NewStream("a1", "b1", TCP{}, 0, nil, nil); !errors.Is(err, ErrTCP) {
 		t.Errorf("zero numbers: %v", err)
 	}
-	if _, err := m.NewStream("a1", "x", DefaultTCP(), 0, nil, nil); !errors.Is(err, ErrName) {
+	if _, err := m.NewStream("a1", "x", DefaultTCP(), 0, nil, nil); !errors.Is(err, ErrUnknownName) {
 		t.Errorf("no such node: %v", err)
 	}
 }
@@ -428,9 +428,9 @@ func joined(t *testing.T, tcp TCP, topo Topology) (there, back *Stream) {
 	return there, back
 }
 
-// The acknowledgement of a request travels with its answer. Without an answer it leaves after AckDelay. A
-// train of two segments or more is acknowledged at once.
-func TestAcknowledgementsRide(t *testing.T) {
+// A request's acknowledgement is piggybacked on the response, or sent after AckDelay if there is none. A
+// train of two or more segments is acknowledged immediately.
+func TestAcksArePiggybacked(t *testing.T) {
 	for _, c := range []struct {
 		question, answer int
 		known            time.Duration
@@ -462,9 +462,9 @@ func TestAcknowledgementsRide(t *testing.T) {
 	}
 }
 
-// A small flow of data keeps a connection active, and still loses the window: half of the unused part per
-// time-out.
-func TestTrickleLosesTheWindow(t *testing.T) {
+// A low-rate flow keeps a connection active, but still loses half of the unused congestion window per
+// retransmission timeout.
+func TestUnusedWindowDecays(t *testing.T) {
 	s := mustStream(t, mustModel(t, flat()), DefaultTCP())
 	s.Send(0, 4<<20)
 	now := pass(s, time.Hour)

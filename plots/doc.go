@@ -1,36 +1,39 @@
-// Package plots draws figures from data files. It imports no other package of the project. A figure depends
-// only on a CSV file and on a description next to it. So it can be drawn again without running an experiment.
+// Package plots renders SVG figures from CSV files. It imports no other package of the project. A figure
+// depends only on its CSV file and a description next to it, so it can be redrawn without rerunning the
+// experiment.
 //
-// An experiment has a file figures.toml in its folder, with one table for each figure:
+// Each experiment's directory has a file figures.toml with one table per figure:
 //
 //	[[figure]]
-//	file = "latency.svg"              # where to draw it, in the same folder
-//	data = "data.csv"                 # what to draw, in the same folder
+//	file = "latency.svg"              # output file, in the same directory
+//	data = "data.csv"                 # input file, in the same directory
 //	kind = "lines"                    # or "bars"
 //	title = "Latency by distance"
 //	x = { column = "km", label = "distance", unit = "km" }
 //	y = { label = "latency", unit = "ms" }
 //
 //	[[figure.series]]
-//	label = "reads"                   # in the legend; none: no entry
-//	where = { operation = "read" }    # the rows: those whose columns have these texts
-//	y = "mean"                        # the column to draw
-//	low = "min"                       # optional columns: the ends of the error bars
+//	label = "reads"                   # legend entry; optional
+//	where = { operation = "read" }    # selects the rows with these column values
+//	y = "mean"                        # the column to plot
+//	low = "min"                       # optional columns with the ends of the error bars
 //	high = "max"
 //
-// Lines need a number in the x column, and no number twice in a series. Bars need categories instead: an x
-// such as { category = "{zone}, {disk}" } makes one for each distinct text, in order of appearance. The bars
-// of several series stand side by side in it. With only = ["north", "south"] the figure shows those
-// categories, in that order, and no others.
+// A line chart needs a numeric x column, without duplicates within a series. A bar chart needs categories
+// instead: x = { category = "{zone}, {disk}" } creates one category per distinct expansion, in order of
+// appearance, and the series' bars are grouped side by side in each. Adding only = ["north", "south"]
+// restricts the chart to the listed categories, in that order.
 //
-// Further settings: of a figure, height and width in points; of the axes, min and max; of a series of lines,
-// style ("both", "points", "line" or "dashed") and spread ("bars" or "band"), of any series, color (1 to 7;
-// its place in the list by default) and optional = true, which leaves it out when no line is of it. Unknown
+// A figure also accepts height and width, in points, and an axis accepts min and max. A line series accepts
+// style ("both", "points", "line" or "dashed") and spread ("bars" or "band"). Any series accepts color (1 to
+// 7, by default its position in the list) and optional = true, which omits it if no row matches. Unknown
 // settings are errors.
 //
-// The colours are those of Okabe and Ito, which colour-blind readers can distinguish. Every series also has
-// its own mark.
+// The colors are from Okabe and Ito's palette, which color-blind readers can distinguish. Each series also
+// has its own marker.
 //
-// Determinism: the same files give the same bytes. Nothing here reads a clock, or a map in its own order.
-// Errors: every fault of the data names the file and the line.
+// Determinism: the same input files produce the same bytes. The output depends on neither the clock nor map
+// iteration order.
+//
+// Errors: every data error includes the file name and line number.
 package plots

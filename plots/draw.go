@@ -13,8 +13,8 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// DrawAll draws the figures of every folder at root and below that has a file SpecName, and returns their
-// names in order. It stops at the first error; figures that were drawn before stay.
+// DrawAll renders the figures of every SpecName file under root, and returns the paths written, in order. It
+// stops at the first error, and keeps the figures already written.
 func DrawAll(root string) ([]string, error) {
 	var drawn []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -42,38 +42,40 @@ func DrawAll(root string) ([]string, error) {
 	return drawn, err
 }
 
-// Draw returns the figure as SVG, from its data file in folder. f must be valid, as from ReadSpec.
-// Errors: ErrData, those of the file.
-func (f *Figure) Draw(folder string) ([]byte, error) {
-	t, err := ReadTable(filepath.Join(folder, f.Data))
+// Draw renders the figure as SVG from its data file in dir. f must be valid, as returned by ReadSpec.
+//
+// Errors: ErrData, or a file system error.
+func (f *Figure) Draw(dir string) ([]byte, error) {
+	t, err := ReadTable(filepath.Join(dir, f.Data))
 	if err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
-	if f, err = f.present(t); err != nil {
+	if f, err = f.withoutEmptySeries(t); err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
 	p, legend := newPlot(f), newLegend()
-	p.Add(grid())
+	p.Add(newGrid())
 	if f.Kind == Bars {
-		err = f.bars(t, p, &legend)
+		err = f.drawBars(t, p, &legend)
 	} else {
-		err = f.lines(t, p, &legend)
+		err = f.drawLines(t, p, &legend)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
-	if err := f.ranges(p); err != nil {
+	if err := f.setAxisRanges(p); err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
-	return f.render(p, &legend)
+	return f.renderSVG(p, &legend)
 }
 
-// present returns the figure without optional series that have no data. The other series keep their colours.
-func (f *Figure) present(t *Table) (*Figure, error) {
-	there := *f
-	there.Series = nil
+// withoutEmptySeries returns a copy of the figure without the optional series that have no data. The
+// remaining series keep their colors.
+func (f *Figure) withoutEmptySeries(t *Table) (*Figure, error) {
+	result := *f
+	result.Series = nil
 	for i, s := range f.Series {
-		rows, err := t.find(s.Where)
+		rows, err := t.filterRows(s.Where)
 		if err != nil {
 			return f, err
 		}
@@ -81,15 +83,15 @@ func (f *Figure) present(t *Table) (*Figure, error) {
 			s.Color = i%len(palette) + 1
 		}
 		if len(rows) > 0 || !s.Optional {
-			there.Series = append(there.Series, s)
+			result.Series = append(result.Series, s)
 		}
 	}
-	return &there, nil
+	return &result, nil
 }
 
-// ranges sets the ranges of the axes that the description gives. By default x is as wide as the data. y
-// begins at 0, or at a tick if there are negative numbers, and ends at a tick.
-func (f *Figure) ranges(p *plot.Plot) error {
+// setAxisRanges applies the axis ranges from the description. By default, x spans the data, and y runs from 0
+// (or the tick below a negative minimum) to the tick above the maximum.
+func (f *Figure) setAxisRanges(p *plot.Plot) error {
 	p.Y.Min = min(p.Y.Min, 0)
 	low, high := p.Y.Min, p.Y.Max
 	p.Y.Min, p.Y.Max = -roundUp(-high, -low), roundUp(low, high)
@@ -111,7 +113,7 @@ func (f *Figure) ranges(p *plot.Plot) error {
 	return nil
 }
 
-// legend stands beside the plot, so that it covers nothing.
+// legend is drawn beside the plot, so that it does not cover any data.
 type legend struct {
 	plot.Legend
 	entries int
@@ -119,7 +121,7 @@ type legend struct {
 
 func newLegend() legend {
 	l := legend{Legend: plot.NewLegend()}
-	l.TextStyle.Font, l.TextStyle.Color = sans(textSize), ink
+	l.TextStyle.Font, l.TextStyle.Color = sansFont(textSize), textColor
 	l.Top, l.Left = true, true
 	l.Padding = vg.Points(6)
 	l.ThumbnailWidth = vg.Points(24)
@@ -133,8 +135,8 @@ func (l *legend) add(name string, icons ...plot.Thumbnailer) {
 	}
 }
 
-// render draws the plot, and the legend at its right side.
-func (f *Figure) render(p *plot.Plot, l *legend) ([]byte, error) {
+// renderSVG draws the plot, with the legend on its right.
+func (f *Figure) renderSVG(p *plot.Plot, l *legend) ([]byte, error) {
 	side := func(length, otherwise float64) vg.Length {
 		if length == 0 {
 			length = otherwise
@@ -157,5 +159,5 @@ func (f *Figure) render(p *plot.Plot, l *legend) ([]byte, error) {
 	if _, err := svg.WriteTo(&b); err != nil {
 		return nil, err
 	}
-	return []byte(families.Replace(b.String())), nil
+	return []byte(fontFallbacks.Replace(b.String())), nil
 }

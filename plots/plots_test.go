@@ -17,8 +17,8 @@ import (
 
 var update = flag.Bool("update", false, "draw the figures of testdata again instead of comparing them")
 
-// The same data give the same bytes: the committed figures of testdata and of all experiments are up to date.
-func TestFiguresAreOfTheirData(t *testing.T) {
+// Rendering is deterministic, and the committed figures in testdata and in all experiments match their data.
+func TestCommittedFiguresAreUpToDate(t *testing.T) {
 	if *update {
 		if _, err := plots.DrawAll("testdata"); err != nil {
 			t.Fatal(err)
@@ -94,7 +94,7 @@ func texts(t *testing.T, svg []byte) (all []string, elements map[string]int) {
 	}
 }
 
-// A drawing has the names and units of its axes and the names of its series. Text is escaped.
+// A figure contains the labels and units of its axes and the labels of its series, with text escaped.
 func TestText(t *testing.T) {
 	s, err := plots.ReadSpec("testdata/small/figures.toml")
 	if err != nil {
@@ -146,7 +146,7 @@ func swap(old, text string) func(string) string {
 	return func(s string) string { return strings.Replace(s, old, text, 1) }
 }
 
-// Bad data is refused, with file and line.
+// Invalid data is rejected with its file name and line number.
 func TestBadData(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -177,7 +177,8 @@ func TestBadData(t *testing.T) {
 	}
 }
 
-// A bad description is refused. The error has all faults, with the file, and the line if possible.
+// An invalid description is rejected. The error lists all problems with the file name and, if known, the line
+// number.
 func TestBadSpec(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -232,8 +233,8 @@ func refused(t *testing.T, err, kind error, words []string) {
 	}
 }
 
-// Optional series without data are left out, and so are categories that are not in the list.
-func TestLeftOut(t *testing.T) {
+// Optional series without data are omitted, as are categories not listed in x.only.
+func TestOmittedSeriesAndCategories(t *testing.T) {
 	folder := t.TempDir()
 	data := "fruit,colour,mass\npear,green,3\nplum,blue,1\npear,red,4\nfig,green,2\n"
 	if err := os.WriteFile(filepath.Join(folder, "data.csv"), []byte(data), 0o644); err != nil {

@@ -11,50 +11,50 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 )
 
-// dot is one value of a series, with the ends of its error bar.
-type dot struct {
+// point is one value of a series, with the ends of its error bar.
+type point struct {
 	x, y, low, high float64
-	line            int // of the data file
+	line            int // line number in the data file
 }
 
-// dots are the values of a series. It implements plotter.XYer and plotter.YErrorer.
-type dots []dot
+// points holds the values of a series. It implements plotter.XYer and plotter.YErrorer.
+type points []point
 
 // Len implements plotter.XYer.
-func (d dots) Len() int { return len(d) }
+func (d points) Len() int { return len(d) }
 
 // XY implements plotter.XYer.
-func (d dots) XY(i int) (x, y float64) { return d[i].x, d[i].y }
+func (d points) XY(i int) (x, y float64) { return d[i].x, d[i].y }
 
 // YError implements plotter.YErrorer.
-func (d dots) YError(i int) (low, high float64) { return d[i].y - d[i].low, d[i].high - d[i].y }
+func (d points) YError(i int) (low, high float64) { return d[i].y - d[i].low, d[i].high - d[i].y }
 
-// errNotShown is returned by place for a row that the figure leaves out.
+// errNotShown is returned for a row in a category that the figure omits.
 var errNotShown = errors.New("not shown")
 
-// dots reads a series; place returns the position of a row along x.
-func (s *Series) dots(t *Table, place func(Row) (float64, error)) (dots, error) {
-	rows, err := t.pick(s.Where)
+// readPoints reads the series' points from t, sorted by x. xOf returns the x coordinate of a row.
+func (s *Series) readPoints(t *Table, xOf func(Row) (float64, error)) (points, error) {
+	rows, err := t.selectRows(s.Where)
 	if err != nil {
 		return nil, err
 	}
-	var all dots
+	var all points
 	for _, row := range rows {
-		d := dot{line: row.Line}
-		if d.x, err = place(row); errors.Is(err, errNotShown) {
+		d := point{line: row.Line}
+		if d.x, err = xOf(row); errors.Is(err, errNotShown) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		if d.y, err = t.number(row, s.Y); err != nil {
+		if d.y, err = t.parseNumber(row, s.Y); err != nil {
 			return nil, err
 		}
 		d.low, d.high = d.y, d.y
 		if s.Low != "" {
-			if d.low, err = t.number(row, s.Low); err != nil {
+			if d.low, err = t.parseNumber(row, s.Low); err != nil {
 				return nil, err
 			}
-			if d.high, err = t.number(row, s.High); err != nil {
+			if d.high, err = t.parseNumber(row, s.High); err != nil {
 				return nil, err
 			}
 		}
@@ -64,7 +64,7 @@ func (s *Series) dots(t *Table, place func(Row) (float64, error)) (dots, error) 
 		}
 		all = append(all, d)
 	}
-	slices.SortStableFunc(all, func(a, b dot) int {
+	slices.SortStableFunc(all, func(a, b point) int {
 		switch {
 		case a.x < b.x:
 			return -1
@@ -82,36 +82,36 @@ func (s *Series) dots(t *Table, place func(Row) (float64, error)) (dots, error) 
 	return all, nil
 }
 
-// lines draws a figure of lines.
-func (f *Figure) lines(t *Table, p *plot.Plot, l *legend) error {
-	var strokes, spreads, dots []plot.Plotter // above all bands, in this order
+// drawLines draws a line chart.
+func (f *Figure) drawLines(t *Table, p *plot.Plot, l *legend) error {
+	var strokes, spreads, markers []plot.Plotter // drawn above all bands, in this order
 	for i := range f.Series {
 		s := &f.Series[i]
-		all, err := s.dots(t, func(row Row) (float64, error) { return t.number(row, f.X.Column) })
+		all, err := s.readPoints(t, func(row Row) (float64, error) { return t.parseNumber(row, f.X.Column) })
 		if err != nil {
 			return err
 		}
-		look := lookOf(s, i)
+		look := styleOf(s, i)
 		var icons []plot.Thumbnailer
 		if s.Spread == Band {
-			band, err := bandOf(all, look)
+			band, err := newBand(all, look)
 			if err != nil {
 				return err
 			}
 			p.Add(band)
 			icons = append(icons, band)
 		} else if s.Low != "" {
-			bars, err := errorBars(all, look.line())
+			bars, err := errorBars(all, look.lineStyle())
 			if err != nil {
 				return err
 			}
 			spreads = append(spreads, bars)
 		}
-		line, points, err := plotter.NewLinePoints(all)
+		line, scatter, err := plotter.NewLinePoints(all)
 		if err != nil {
 			return err
 		}
-		line.LineStyle, points.GlyphStyle = look.line(), look.glyph()
+		line.LineStyle, scatter.GlyphStyle = look.lineStyle(), look.glyphStyle()
 		if s.Style == Dashed {
 			line.Dashes = []vg.Length{vg.Points(5), vg.Points(3)}
 		}
@@ -119,17 +119,17 @@ func (f *Figure) lines(t *Table, p *plot.Plot, l *legend) error {
 			strokes, icons = append(strokes, line), append(icons, line)
 		}
 		if s.Style != Line && s.Style != Dashed {
-			dots, icons = append(dots, points), append(icons, points)
+			markers, icons = append(markers, scatter), append(icons, scatter)
 		}
 		l.add(s.Label, icons...)
 	}
 	p.Add(strokes...)
 	p.Add(spreads...)
-	p.Add(dots...)
+	p.Add(markers...)
 	return nil
 }
 
-func errorBars(all dots, style draw.LineStyle) (*plotter.YErrorBars, error) {
+func errorBars(all points, style draw.LineStyle) (*plotter.YErrorBars, error) {
 	bars, err := plotter.NewYErrorBars(all)
 	if err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func errorBars(all dots, style draw.LineStyle) (*plotter.YErrorBars, error) {
 	return bars, nil
 }
 
-// bandOf returns the area between the low and the high ends.
-func bandOf(all dots, look look) (*plotter.Polygon, error) {
+// newBand returns the polygon between the low and high values of a series.
+func newBand(all points, look seriesStyle) (*plotter.Polygon, error) {
 	var edge plotter.XYs
 	for _, d := range all {
 		edge = append(edge, plotter.XY{X: d.x, Y: d.high})
@@ -152,19 +152,19 @@ func bandOf(all dots, look look) (*plotter.Polygon, error) {
 	if err != nil {
 		return nil, err
 	}
-	band.Color = look.pale()
+	band.Color = look.bandColor()
 	band.LineStyle.Width = 0
 	return band, nil
 }
 
-// barRoom is the share of a category's width that its bars take.
-const barRoom = 0.8
+// barFraction is the fraction of a category's width that its bars occupy.
+const barFraction = 0.8
 
-// bars draws a figure of bars.
-func (f *Figure) bars(t *Table, p *plot.Plot, l *legend) error {
+// drawBars draws a bar chart.
+func (f *Figure) drawBars(t *Table, p *plot.Plot, l *legend) error {
 	categories := slices.Clone(f.X.Only)
-	place := func(row Row) (float64, error) {
-		text, err := t.fill(f.X.Category, row)
+	xOf := func(row Row) (float64, error) {
+		text, err := t.expandTemplate(f.X.Category, row)
 		if err != nil {
 			return 0, err
 		}
@@ -178,17 +178,17 @@ func (f *Figure) bars(t *Table, p *plot.Plot, l *legend) error {
 		}
 		return float64(i), nil
 	}
-	width := barRoom / float64(len(f.Series))
+	width := barFraction / float64(len(f.Series))
 	for i := range f.Series {
 		s := &f.Series[i]
-		all, err := s.dots(t, place)
+		all, err := s.readPoints(t, xOf)
 		if err != nil {
 			return err
 		}
-		look := lookOf(s, i)
+		look := styleOf(s, i)
 		for k := range all {
-			all[k].x += (float64(i)+0.5)*width - barRoom/2
-			bar, err := barOf(all[k], width, look)
+			all[k].x += (float64(i)+0.5)*width - barFraction/2
+			bar, err := newBar(all[k], width, look)
 			if err != nil {
 				return err
 			}
@@ -198,7 +198,7 @@ func (f *Figure) bars(t *Table, p *plot.Plot, l *legend) error {
 			}
 		}
 		if s.Low != "" {
-			bars, err := errorBars(all, draw.LineStyle{Color: ink})
+			bars, err := errorBars(all, draw.LineStyle{Color: textColor})
 			if err != nil {
 				return err
 			}
@@ -210,7 +210,7 @@ func (f *Figure) bars(t *Table, p *plot.Plot, l *legend) error {
 	return nil
 }
 
-func barOf(d dot, width float64, look look) (*plotter.Polygon, error) {
+func newBar(d point, width float64, look seriesStyle) (*plotter.Polygon, error) {
 	left, right := d.x-width/2, d.x+width/2
 	bar, err := plotter.NewPolygon(plotter.XYs{{X: left}, {X: left, Y: d.y}, {X: right, Y: d.y}, {X: right}})
 	if err != nil {
@@ -221,10 +221,10 @@ func barOf(d dot, width float64, look look) (*plotter.Polygon, error) {
 	return bar, nil
 }
 
-// grid has horizontal lines only, which make values easy to read off.
-func grid() *plotter.Grid {
+// newGrid returns a grid with only horizontal lines.
+func newGrid() *plotter.Grid {
 	g := plotter.NewGrid()
-	g.Horizontal = draw.LineStyle{Color: gridInk, Width: vg.Points(0.6)}
+	g.Horizontal = draw.LineStyle{Color: gridColor, Width: vg.Points(0.6)}
 	g.Vertical.Color = nil
 	return g
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// SpecName is the file that describes the figures of a folder.
+// SpecName is the name of the file that describes a directory's figures.
 const SpecName = "figures.toml"
 
-// ErrSpec is the kind of every fault in a description.
+// ErrSpec is wrapped by all errors about an invalid figure description.
 var ErrSpec = errors.New("bad description of figures")
 
-// The kinds of figures, the styles of lines and the ways to show a spread.
+// Valid values of Figure.Kind, Series.Style and Series.Spread.
 const (
 	Lines = "lines"
 	Bars  = "bars"
@@ -29,12 +29,12 @@ const (
 	Band = "band"
 )
 
-// Spec describes the figures of a folder.
+// Spec describes the figures of one directory.
 type Spec struct {
 	Figures []Figure `toml:"figure"`
 }
 
-// Figure is one drawing.
+// Figure describes one chart.
 type Figure struct {
 	File   string   `toml:"file"`
 	Data   string   `toml:"data"`
@@ -47,7 +47,7 @@ type Figure struct {
 	Series []Series `toml:"series"`
 }
 
-// Axis is the text of an axis, and its range, if that does not follow from the data.
+// Axis holds an axis's label and unit, and optional bounds that override the range of the data.
 type Axis struct {
 	Label string   `toml:"label"`
 	Unit  string   `toml:"unit"`
@@ -55,32 +55,34 @@ type Axis struct {
 	Max   *float64 `toml:"max"`
 }
 
-// XAxis is an Axis with its values: the numbers of a column, or categories.
+// XAxis is an Axis with the source of its values: a numeric column, or a category template.
 type XAxis struct {
 	Axis
 	Column   string `toml:"column"`
-	Category string `toml:"category"` // a template of {column}s
+	Category string `toml:"category"` // a template with {column} placeholders
 	// Only lists the categories to show, in this order. By default all are shown, in order of appearance.
 	Only []string `toml:"only"`
 }
 
-// Series is a list of values with one colour.
+// Series describes one data series, drawn in one color.
 type Series struct {
-	Label string            `toml:"label"` // in the legend; empty: no entry
-	Where map[string]string `toml:"where"` // which lines of the data; empty: all
-	Y     string            `toml:"y"`     // column
-	// Low and High are the columns of the ends of the error bars, both or neither.
+	Label string            `toml:"label"` // legend entry; empty for none
+	Where map[string]string `toml:"where"` // column values that select rows; empty selects all
+	Y     string            `toml:"y"`     // column to plot
+	// Low and High name the columns with the ends of the error bars. Set both or neither.
 	Low    string `toml:"low"`
 	High   string `toml:"high"`
 	Spread string `toml:"spread"` // bars, band; empty: bars
 	Style  string `toml:"style"`  // both, points, line, dashed; empty: both
-	Color  int    `toml:"color"`  // from 1; 0: the place of the series in the list
+	Color  int    `toml:"color"`  // 1-based palette index; 0: the series' position in the list
 	// Optional leaves the series out if it has no data.
 	Optional bool `toml:"optional"`
 }
 
-// ReadSpec reads and validates a description. Errors: ErrSpec, with line and column for a syntax error, and
-// otherwise with all faults at once; those of the file.
+// ReadSpec reads and validates a figure description.
+//
+// Errors: ErrSpec, with the line and column of a syntax error or with all validation problems at once; file
+// system errors.
 func ReadSpec(name string) (*Spec, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -105,14 +107,14 @@ func ReadSpec(name string) (*Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", name, ErrSpec, err)
 	}
-	if faults := s.faults(); faults != nil {
+	if faults := s.listProblems(); faults != nil {
 		return nil, fmt.Errorf("%s: %w:\n%s", name, ErrSpec, strings.Join(faults, "\n"))
 	}
 	return s, nil
 }
 
-// faults lists what is wrong with s.
-func (s *Spec) faults() []string {
+// listProblems returns all validation problems of s.
+func (s *Spec) listProblems() []string {
 	var faults []string
 	if len(s.Figures) == 0 {
 		faults = append(faults, "no [[figure]]")
@@ -124,14 +126,14 @@ func (s *Spec) faults() []string {
 			faults = append(faults, fmt.Sprintf("figure %q: two figures have this file", f.File))
 		}
 		files[f.File] = true
-		for _, fault := range f.faults() {
+		for _, fault := range f.listProblems() {
 			faults = append(faults, fmt.Sprintf("figure %q: %s", f.File, fault))
 		}
 	}
 	return faults
 }
 
-func (f *Figure) faults() []string {
+func (f *Figure) listProblems() []string {
 	var faults []string
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -157,14 +159,14 @@ func (f *Figure) faults() []string {
 	check(len(f.Series) > 0, "no [[figure.series]]")
 	check(len(f.Series) <= seriesMax, "%d series, want at most %d", len(f.Series), seriesMax)
 	for i := range f.Series {
-		for _, fault := range f.Series[i].faults(f.Kind) {
+		for _, fault := range f.Series[i].listProblems(f.Kind) {
 			check(false, "series %d, %q: %s", i+1, f.Series[i].Label, fault)
 		}
 	}
 	return faults
 }
 
-func (s *Series) faults(kind string) []string {
+func (s *Series) listProblems(kind string) []string {
 	var faults []string
 	check := func(ok bool, format string, args ...any) {
 		if !ok {

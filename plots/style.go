@@ -26,10 +26,10 @@ const (
 	capWidth      = 6
 )
 
-// seriesMax is how many series a figure may have.
+// seriesMax is the maximum number of series in a figure.
 const seriesMax = 14
 
-// palette is that of Okabe and Ito without its yellow, which does not show on white.
+// palette is Okabe and Ito's palette without its yellow, which is hard to see on white.
 //
 // Source: M. Okabe, K. Ito, "Color Universal Design", 2008.
 var palette = []color.RGBA{
@@ -42,54 +42,54 @@ var palette = []color.RGBA{
 	{R: 0x00, G: 0x00, B: 0x00, A: 0xff}, // black
 }
 
-// marks go with the colours.
+// marks holds the marker shape for each palette color.
 var marks = []draw.GlyphDrawer{
 	draw.CircleGlyph{}, draw.BoxGlyph{}, draw.PyramidGlyph{}, draw.RingGlyph{}, draw.TriangleGlyph{},
 	draw.SquareGlyph{}, draw.CrossGlyph{},
 }
 
 var (
-	ink     = color.RGBA{R: 0x22, G: 0x22, B: 0x22, A: 0xff}
-	gridInk = color.RGBA{R: 0xdd, G: 0xdd, B: 0xdd, A: 0xff}
+	textColor = color.RGBA{R: 0x22, G: 0x22, B: 0x22, A: 0xff}
+	gridColor = color.RGBA{R: 0xdd, G: 0xdd, B: 0xdd, A: 0xff}
 )
 
-// look is how a series is drawn.
-type look struct {
+// seriesStyle is the color and marker of a series.
+type seriesStyle struct {
 	color color.RGBA
 	mark  draw.GlyphDrawer
 }
 
-// lookOf returns the look of the i-th series, from 0.
-func lookOf(s *Series, i int) look {
+// styleOf returns the style of the series at index i.
+func styleOf(s *Series, i int) seriesStyle {
 	if s.Color > 0 {
 		i = s.Color - 1
 	}
 	i %= len(palette)
-	return look{palette[i], marks[i]}
+	return seriesStyle{palette[i], marks[i]}
 }
 
-func (l look) line() draw.LineStyle {
+func (l seriesStyle) lineStyle() draw.LineStyle {
 	return draw.LineStyle{Color: l.color, Width: vg.Points(lineWidth)}
 }
 
-func (l look) glyph() draw.GlyphStyle {
+func (l seriesStyle) glyphStyle() draw.GlyphStyle {
 	return draw.GlyphStyle{Color: l.color, Radius: vg.Points(markRadius), Shape: l.mark}
 }
 
-// pale returns the colour of a band.
-func (l look) pale() color.Color {
+// bandColor returns a translucent version of the series' color.
+func (l seriesStyle) bandColor() color.Color {
 	c := l.color
 	return color.NRGBA{R: c.R, G: c.G, B: c.B, A: 0x40}
 }
 
-// sans returns the font of all text. Its metrics are built in. A viewer without the font uses one with the
-// same metrics.
-func sans(size vg.Length) font.Font {
+// sansFont returns the font for all text. Its metrics are embedded, and a viewer that lacks the font falls
+// back to a metric-compatible one.
+func sansFont(size vg.Length) font.Font {
 	return font.Font{Typeface: "Liberation", Variant: "Sans", Size: size}
 }
 
-// families adds fallbacks to the font's name in a drawing.
-var families = strings.NewReplacer("font-family:Liberation Sans;",
+// fontFallbacks adds fallback fonts to the font-family declarations in an SVG.
+var fontFallbacks = strings.NewReplacer("font-family:Liberation Sans;",
 	"font-family:Liberation Sans,Arimo,Arial,Helvetica,sans-serif;")
 
 // newPlot returns an empty plot in the style of all figures.
@@ -97,29 +97,29 @@ func newPlot(f *Figure) *plot.Plot {
 	p := plot.New()
 	p.Title.Text = f.Title
 	p.Title.Padding = vg.Points(8)
-	p.Title.TextStyle.Font = sans(titleSize)
-	p.Title.TextStyle.Color = ink
-	p.X.Label.Text, p.Y.Label.Text = f.X.text(), f.Y.text()
+	p.Title.TextStyle.Font = sansFont(titleSize)
+	p.Title.TextStyle.Color = textColor
+	p.X.Label.Text, p.Y.Label.Text = f.X.labelWithUnit(), f.Y.labelWithUnit()
 	for _, axis := range []*plot.Axis{&p.X, &p.Y} {
-		axis.Color, axis.Tick.Color = ink, ink
-		axis.Label.TextStyle.Font, axis.Label.TextStyle.Color = sans(textSize), ink
+		axis.Color, axis.Tick.Color = textColor, textColor
+		axis.Label.TextStyle.Font, axis.Label.TextStyle.Color = sansFont(textSize), textColor
 		axis.Label.Padding = vg.Points(4)
-		axis.Tick.Label.Font, axis.Tick.Label.Color = sans(textSize-1), ink
+		axis.Tick.Label.Font, axis.Tick.Label.Color = sansFont(textSize-1), textColor
 		axis.Tick.Length = vg.Points(5)
 		axis.Tick.Marker = ticks{}
 	}
 	return p
 }
 
-// text returns the text beside the axis.
-func (a Axis) text() string {
+// labelWithUnit returns the axis label, followed by the unit in parentheses.
+func (a Axis) labelWithUnit() string {
 	if a.Unit == "" {
 		return a.Label
 	}
 	return a.Label + " (" + a.Unit + ")"
 }
 
-// ticks are labelled at multiples of 1, 2 or 5 times a power of ten: as many as fit into ticksMax.
+// ticks is a plot.Ticker that labels up to ticksMax multiples of 1, 2 or 5 times a power of ten.
 type ticks struct{}
 
 const ticksMax = 7
@@ -127,18 +127,18 @@ const ticksMax = 7
 // Ticks implements plot.Ticker.
 func (ticks) Ticks(low, high float64) []plot.Tick {
 	var all []plot.Tick
-	step := stepOf(low, high)
-	for i := math.Ceil(low/step - slack); i <= high/step+slack; i++ {
-		all = append(all, plot.Tick{Value: i * step, Label: grouped(i * step)})
+	step := tickStep(low, high)
+	for i := math.Ceil(low/step - tickEpsilon); i <= high/step+tickEpsilon; i++ {
+		all = append(all, plot.Tick{Value: i * step, Label: formatGrouped(i * step)})
 	}
 	return all
 }
 
-// slack makes a number count as a multiple of the step in spite of rounding errors.
-const slack = 1e-9
+// tickEpsilon is the rounding error tolerated when testing for a multiple of the tick step.
+const tickEpsilon = 1e-9
 
-// stepOf returns the distance between the ticks of an axis.
-func stepOf(low, high float64) float64 {
+// tickStep returns the distance between the ticks of an axis.
+func tickStep(low, high float64) float64 {
 	if high <= low {
 		return 1
 	}
@@ -148,20 +148,20 @@ func stepOf(low, high float64) float64 {
 			return step * factor
 		}
 	}
-	if (high-low)/(step*10) > ticksMax-2*slack { // seven steps, except for rounding errors
+	if (high-low)/(step*10) > ticksMax-2*tickEpsilon { // seven steps, up to rounding error
 		return step * 20
 	}
 	return step * 10
 }
 
-// roundUp returns the first multiple of the step at high or above.
+// roundUp rounds high up to a multiple of the axis's tick step.
 func roundUp(low, high float64) float64 {
-	step := stepOf(low, high)
-	return math.Ceil(high/step-slack) * step
+	step := tickStep(low, high)
+	return math.Ceil(high/step-tickEpsilon) * step
 }
 
-// grouped writes v with at most 9 significant digits, and a comma before each three digits of its whole part.
-func grouped(v float64) string {
+// formatGrouped formats v with at most 9 significant digits and with commas as thousands separators.
+func formatGrouped(v float64) string {
 	if v != 0 && (math.Abs(v) >= 1e15 || math.Abs(v) < 1e-6) {
 		return strconv.FormatFloat(v, 'g', 6, 64)
 	}

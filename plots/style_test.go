@@ -7,25 +7,25 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestGrouped(t *testing.T) {
+func TestFormatGrouped(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 5: "5", 999: "999", 1000: "1,000", 12345678: "12,345,678", -1234.5: "-1,234.5",
 		0.1 + 0.2: "0.3", 1e15: "1e+15", 2.5e-7: "2.5e-07", 100 * 1.1: "110",
 	} {
-		if got := grouped(v); got != want {
+		if got := formatGrouped(v); got != want {
 			t.Errorf("grouped(%v) = %q, want %q", v, got, want)
 		}
 	}
 }
 
-// A range of seven steps, less a rounding error.
+// A range of seven tick steps, minus a rounding error, gets valid ticks.
 func TestTicksOfRoundedRange(t *testing.T) {
 	if all := (ticks{}).Ticks(7.300000000000001, 8); len(all) < 2 || len(all) > ticksMax {
 		t.Errorf("%d ticks from 7.3 to 8: %v", len(all), all)
 	}
 }
 
-// Ticks lie inside the range, evenly, and are neither too few nor too many.
+// Ticks are evenly spaced within the range, and their number is within bounds.
 func TestTicks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		scale := math.Pow(10, float64(rapid.IntRange(-5, 9).Draw(t, "scale")))

@@ -11,23 +11,23 @@ import (
 	"strings"
 )
 
-// ErrData is the kind of every fault in a data file, and of a description that does not fit it.
+// ErrData is wrapped by all errors about an invalid data file, or a description that does not match its data.
 var ErrData = errors.New("bad data")
 
-// Table is a data file: CSV whose first line names the columns.
+// Table is a parsed CSV file with a header line.
 type Table struct {
 	Name    string
 	Columns []string
 	Rows    []Row
 }
 
-// Row is a line of a Table.
+// Row is one record of a Table.
 type Row struct {
-	Line  int // in the file, from 1
+	Line  int // 1-based line number in the file
 	Texts []string
 }
 
-// ReadTable reads a data file. Errors: ErrData, those of the file.
+// ReadTable reads a CSV data file. Errors: ErrData, or a file system error.
 func ReadTable(name string) (*Table, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -67,8 +67,8 @@ func ReadTable(name string) (*Table, error) {
 	return t, nil
 }
 
-// column returns the index of a column.
-func (t *Table) column(name string) (int, error) {
+// columnIndex returns the index of the named column.
+func (t *Table) columnIndex(name string) (int, error) {
 	if i := slices.Index(t.Columns, name); i >= 0 {
 		return i, nil
 	}
@@ -76,9 +76,9 @@ func (t *Table) column(name string) (int, error) {
 		strings.Join(t.Columns, ", "))
 }
 
-// number returns the value of row in the column, which must be a finite number.
-func (t *Table) number(row Row, name string) (float64, error) {
-	i, err := t.column(name)
+// parseNumber parses a row's value in the named column, which must be a finite number.
+func (t *Table) parseNumber(row Row, name string) (float64, error) {
+	i, err := t.columnIndex(name)
 	if err != nil {
 		return 0, err
 	}
@@ -90,20 +90,20 @@ func (t *Table) number(row Row, name string) (float64, error) {
 	return v, nil
 }
 
-// pick returns the rows whose columns have the texts of where.
-func (t *Table) pick(where map[string]string) ([]Row, error) {
-	rows, err := t.find(where)
+// selectRows returns the rows that match all column values in where. It fails if there are none.
+func (t *Table) selectRows(where map[string]string) ([]Row, error) {
+	rows, err := t.filterRows(where)
 	if err == nil && rows == nil {
 		err = fmt.Errorf("%s: %w: no line with %v", t.Name, ErrData, where)
 	}
 	return rows, err
 }
 
-// find is pick without an error for an empty result.
-func (t *Table) find(where map[string]string) ([]Row, error) {
+// filterRows is like selectRows, but an empty result is not an error.
+func (t *Table) filterRows(where map[string]string) ([]Row, error) {
 	columns, faults := map[int]string{}, []string(nil)
 	for name, text := range where {
-		i, err := t.column(name)
+		i, err := t.columnIndex(name)
 		if err != nil {
 			faults = append(faults, err.Error())
 		}
@@ -125,8 +125,8 @@ func (t *Table) find(where map[string]string) ([]Row, error) {
 	return rows, nil
 }
 
-// fill replaces each {column} in a template by the text of row.
-func (t *Table) fill(template string, row Row) (string, error) {
+// expandTemplate replaces each {column} in template with the row's value in that column.
+func (t *Table) expandTemplate(template string, row Row) (string, error) {
 	var out strings.Builder
 	for {
 		before, rest, found := strings.Cut(template, "{")
@@ -138,7 +138,7 @@ func (t *Table) fill(template string, row Row) (string, error) {
 		if !closed {
 			return "", fmt.Errorf("category %q: %w: a { without its }", template, ErrData)
 		}
-		i, err := t.column(name)
+		i, err := t.columnIndex(name)
 		if err != nil {
 			return "", err
 		}

@@ -10,22 +10,22 @@ import (
 	"testing"
 )
 
-// Every client and suite has a row in the docs for its result.
+// Every client and suite has a row for its result in the documentation.
 func TestPageHasRows(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("../..", page))
+	text, err := os.ReadFile(filepath.Join("../..", resultsPage))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range labels() {
+	for _, name := range trialLabels() {
 		if !strings.Contains(string(text), "\n| "+name+" |") {
-			t.Errorf("%s has no row for %s", page, name)
+			t.Errorf("%s has no row for %s", resultsPage, name)
 		}
 	}
 }
 
-// A test counts once, even if it is reported twice, and not if it consists of others.
-func TestParse(t *testing.T) {
-	got := parse(`
+// A test is counted once even if it is reported twice, and is not counted if it has subtests.
+func TestParseTestOutput(t *testing.T) {
+	got := parseTestOutput(`
 --- FAIL: TestAll (0.01s)
     --- PASS: TestAll/one (0.00s)
     --- FAIL: TestAll/two (0.00s)
@@ -48,17 +48,18 @@ test aws::tests::tagging ... FAILED
 	}
 }
 
-// A run fails for a new failure, and for a listed one that passes or is gone.
-func TestJudge(t *testing.T) {
+// A run fails on a new failure, and on a listed failure that now passes or no longer runs.
+func TestCheckResults(t *testing.T) {
 	known := map[string]string{"tags": "tags", "versions": "versions", "gone": "tags"}
-	err := judge(map[string]bool{"tags": false, "versions": true, "put": true, "get": false}, known)
+	err := checkResults(map[string]bool{"tags": false, "versions": true, "put": true, "get": false}, known)
 	want := "get fails\ngone did not run, but known.txt has it\nversions passes, but known.txt has it"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
 
-// A run fails for a difference from Dovecot that is not named exactly, and for a named one that is gone.
+// A run fails on a difference from Dovecot that is not listed exactly, and on a listed difference that no
+// longer occurs.
 func TestDifferences(t *testing.T) {
 	const dovecot = "> list\na\nb\n> count\n2\n"
 	const named = "A reason.\n> mutt: count\n- 2\n+ 3\n> curl: list\n- a\n"
@@ -73,7 +74,7 @@ func TestDifferences(t *testing.T) {
 		{"order", "> list\nb\na\n> count\n2\n", "", "> mutt: list\n- a\n- b\n+ b\n+ a\n"},
 		{"ends early", "> list\na\nb\n", "", "section 2"},
 	} {
-		err := judgeDifferences("mutt", differences("mutt", dovecot, c.granary), c.named)
+		err := checkDifferences("mutt", diffOutputs("mutt", dovecot, c.granary), c.named)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}

@@ -21,11 +21,11 @@ import (
 	"granary/bench/harness"
 )
 
-// trial is a client, a race, a vault, a mail client or a suite.
+// trial is a test that produces one row in the results tables: a client, race, vault, mail client or suite.
 type trial interface {
-	// label is its name, in the docs and for -only.
+	// label returns the trial's name, as used in the documentation and by -only.
 	label() string
-	// run returns the other cells of its row.
+	// run executes the trial and returns the remaining cells of its row.
 	run(ctx context.Context, s *scene) (cells []string, err error)
 }
 
@@ -41,7 +41,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
 	h.Flags.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
 	only := h.Flags.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
-		strings.Join(labels(), ","))
+		strings.Join(trialLabels(), ","))
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		return err
 	}
 	var passed, failed int
-	for _, t := range trials() {
-		if !chosen(t, *only) {
+	for _, t := range allTrials() {
+		if !isSelected(t, *only) {
 			continue
 		}
 		began := time.Now()
@@ -64,7 +64,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 			continue
 		}
 		passed++
-		if err := record(page, t.label(), cells); err != nil {
+		if err := updateRow(resultsPage, t.label(), cells); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,8 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return nil
 }
 
-// chosen reports whether -only names a trial.
-func chosen(t trial, only string) bool {
+// isSelected reports whether -only names a trial.
+func isSelected(t trial, only string) bool {
 	_, isMail := t.(*mailClient)
 	names := strings.Split(only, ",")
 	return only == "" || slices.Contains(names, t.label()) || isMail && slices.Contains(names, "mail")
@@ -89,8 +89,8 @@ func verdict(err error) string {
 	return "PASS"
 }
 
-// trials returns all clients, races, vaults, mail clients and suites, in this order.
-func trials() (all []trial) {
+// allTrials returns all clients, races, vaults, mail clients and suites, in that order.
+func allTrials() (all []trial) {
 	for i := range clients {
 		all = append(all, &clients[i])
 	}
@@ -109,8 +109,8 @@ func trials() (all []trial) {
 	return all
 }
 
-func labels() (names []string) {
-	for _, t := range trials() {
+func trialLabels() (names []string) {
+	for _, t := range allTrials() {
 		names = append(names, t.label())
 	}
 	return names

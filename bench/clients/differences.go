@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// differencesFile lists where granary answers differently from Dovecot, and why.
+// differencesFile lists the known differences between granary's and Dovecot's responses, with reasons.
 const differencesFile = "mail/differences.txt"
 
-// section is one observation of a mail client: a line "> TITLE", and the lines up to the next one.
+// section is one observation in a mail client's output: a line "> TITLE" and the lines up to the next title.
 type section struct {
 	title string
 	lines []string
 }
 
-func sections(text string) []section {
+func parseSections(text string) []section {
 	var all []section
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, " \r\n")
@@ -35,10 +35,11 @@ func sections(text string) []section {
 	return all
 }
 
-// differences compares the outputs of a client section by section. Each result has the form of an entry of
-// differencesFile: "> CLIENT: TITLE", Dovecot's own lines after "- ", and granary's after "+ ".
-func differences(client, dovecot, granary string) (found []string) {
-	want, got := sections(dovecot), sections(granary)
+// diffOutputs compares a client's outputs from the two servers section by section. Each result has the format
+// of an entry in differencesFile: "> CLIENT: TITLE", followed by the lines unique to Dovecot prefixed with "-
+// " and the lines unique to granary prefixed with "+ ".
+func diffOutputs(client, dovecot, granary string) (found []string) {
+	want, got := parseSections(dovecot), parseSections(granary)
 	for i := range max(len(want), len(got)) {
 		if i >= len(want) || i >= len(got) || want[i].title != got[i].title {
 			return append(found, fmt.Sprintf("> %s: another title in section %d\n", client, i+1))
@@ -47,17 +48,17 @@ func differences(client, dovecot, granary string) (found []string) {
 		if slices.Equal(a, b) {
 			continue
 		}
-		text := unmatched("- ", a, b) + unmatched("+ ", b, a)
+		text := unmatchedLines("- ", a, b) + unmatchedLines("+ ", b, a)
 		if text == "" { // only the order differs
-			text = unmatched("- ", a, nil) + unmatched("+ ", b, nil)
+			text = unmatchedLines("- ", a, nil) + unmatchedLines("+ ", b, nil)
 		}
 		found = append(found, fmt.Sprintf("> %s: %s\n%s", client, want[i].title, text))
 	}
 	return found
 }
 
-// unmatched returns the lines that others lack, each after a mark.
-func unmatched(mark string, lines, others []string) string {
+// unmatchedLines returns the lines that do not occur in others, each prefixed with mark.
+func unmatchedLines(mark string, lines, others []string) string {
 	left := map[string]int{}
 	for _, line := range others {
 		left[line]++
@@ -71,10 +72,12 @@ func unmatched(mark string, lines, others []string) string {
 	return text.String()
 }
 
-// judgeDifferences returns an error for each difference that is found but not named, or named but not found.
+// checkDifferences returns an error for each difference that was found but is not listed, or is listed but
+// was not found.
 //
-// named has paragraphs. Each begins with a reason, and goes on with the entries that it explains.
-func judgeDifferences(client string, found []string, named string) error {
+// named is the content of differencesFile. Each of its paragraphs starts with a reason, followed by the
+// entries that the reason explains.
+func checkDifferences(client string, found []string, named string) error {
 	var errs []error
 	found = slices.Clone(found)
 	for paragraph := range strings.SplitSeq(strings.TrimSpace(named), "\n\n") {

@@ -16,8 +16,8 @@ import (
 
 const bigSize = 200_000_000
 
-// makeFiles writes the files that clients store: many small ones, the first of them empty, and a big one.
-// Their names have characters that clients and servers encode in different ways.
+// makeFiles writes the test files that clients upload: count small files, the first of which is empty, and
+// one large file. Their names contain characters that clients and servers encode in different ways.
 func makeFiles(folder string, count int) error {
 	for i := range count {
 		path := filepath.Join(folder, fmt.Sprintf("folder %d/file %03d ü+&=.bin", i%10, i))
@@ -40,26 +40,26 @@ func makeFiles(folder string, count int) error {
 	return errors.Join(err, f.Close())
 }
 
-// sum is a SHA-256.
-type sum [sha256.Size]byte
+// fileHash is the SHA-256 digest of a file.
+type fileHash [sha256.Size]byte
 
-// sums returns the sum of every file in a folder, by its path there.
-func sums(folder string) (map[string]sum, error) {
-	all := map[string]sum{}
+// hashFiles returns the digest of every file in a directory, keyed by relative path.
+func hashFiles(folder string) (map[string]fileHash, error) {
+	all := map[string]fileHash{}
 	err := filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
 		name, err := filepath.Rel(folder, path)
 		if err == nil {
-			all[name], err = sumOf(path)
+			all[name], err = hashFile(path)
 		}
 		return err
 	})
 	return all, err
 }
 
-func sumOf(path string) (s sum, err error) {
+func hashFile(path string) (s fileHash, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return s, err

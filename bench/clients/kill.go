@@ -16,9 +16,9 @@ const (
 	aliveFor = 3 * time.Second
 )
 
-// killing kills and restarts nodes, one after the other. stop ends that with all nodes up, and returns the
-// first error.
-func killing(ctx context.Context, nodes []*cluster.Node) (stop func() error) {
+// startKillLoop kills and restarts the nodes in turn in the background. stop ends the loop with all nodes
+// running, and returns the first error.
+func startKillLoop(ctx context.Context, nodes []*cluster.Node) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() {
@@ -38,15 +38,15 @@ func killOne(ctx context.Context, n *cluster.Node) error {
 	if err := n.Kill(always); err != nil {
 		return err
 	}
-	wait(ctx, deadFor)
+	sleep(ctx, deadFor)
 	if _, err := n.Restart(always); err != nil {
 		return fmt.Errorf("after a kill: %w", err)
 	}
-	wait(ctx, aliveFor)
+	sleep(ctx, aliveFor)
 	return nil
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):

@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// page has a table of clients, and one of suites.
-const page = "docs/reference/clients.md"
+// resultsPage is the documentation page with the tables of client and suite results.
+const resultsPage = "docs/reference/clients.md"
 
-// record replaces the row of a table whose first cell is label.
-func record(file, label string, cells []string) error {
+// updateRow replaces the row of a table whose first cell is label.
+func updateRow(file, label string, cells []string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err

@@ -25,36 +25,36 @@ const stepTimeout = 10 * time.Minute
 
 func (c *client) label() string { return c.name }
 
-// run lets a client store, list, fetch, move, copy and delete all files, and compares them.
+// run has the client upload, list, download, move, copy and delete all test files, and verifies the results.
 func (c *client) run(ctx context.Context, s *scene) (cells []string, err error) {
-	version, err := c.onThree(ctx, s, (*work).steps)
+	version, err := c.runOnCluster(ctx, s, (*session).runScenario)
 	return []string{version, c.setting, strconv.Itoa(s.count)}, err
 }
 
-// onThree lets a client use an empty bucket of three nodes, while nodes are killed. The client must empty the
-// bucket at the end. onThree returns the client's version.
-func (c *client) onThree(ctx context.Context, s *scene, use func(*work, context.Context) error) (string,
+// runOnCluster calls use with a session on an empty bucket of a three-node cluster whose nodes are being
+// killed and restarted. The client must leave the bucket empty. runOnCluster returns the client's version.
+func (c *client) runOnCluster(ctx context.Context, s *scene, use func(*session, context.Context) error) (string,
 	error) {
-	if err := s.install(ctx, c.kind); err != nil {
+	if err := s.installClient(ctx, c.kind); err != nil {
 		return "", err
 	}
-	w := work{client: c, scene: s, home: filepath.Join(s.folder, c.name)}
+	w := session{client: c, scene: s, home: filepath.Join(s.folder, c.name)}
 	nodes := cluster.Options{Binary: s.binary, Folder: filepath.Join(w.home, "nodes")}
-	store, err := cluster.Three(ctx, nodes)
+	store, err := cluster.StartThree(ctx, nodes)
 	if err != nil {
 		return "", err
 	}
 	w.store = store
-	w.env = append(s.env(store), "BUCKET=files", "HOME="+w.home)
-	version, err := w.step(ctx, "version")
+	w.env = append(s.clientEnv(store), "BUCKET=files", "HOME="+w.home)
+	version, err := w.runStep(ctx, "version")
 	if err == nil {
-		err = amidKills(ctx, store, func() error { return use(&w, ctx) })
+		err = runDuringKills(ctx, store, func() error { return use(&w, ctx) })
 	}
 	return strings.TrimSpace(version), errors.Join(err, store.Close())
 }
 
-// amidKills makes the bucket, calls use while nodes are killed, and removes the bucket.
-func amidKills(ctx context.Context, store *cluster.Cluster, use func() error) error {
+// runDuringKills makes the bucket, calls use while nodes are killed, and removes the bucket.
+func runDuringKills(ctx context.Context, store *cluster.Cluster, use func() error) error {
 	admin, err := store.Client(0)
 	if err == nil {
 		err = admin.MakeBucket(ctx, "files", minio.MakeBucketOptions{})
@@ -62,37 +62,37 @@ func amidKills(ctx context.Context, store *cluster.Cluster, use func() error) er
 	if err != nil {
 		return err
 	}
-	stop := killing(ctx, store.Nodes[1:])
+	stop := startKillLoop(ctx, store.Nodes[1:])
 	if err := errors.Join(use(), stop()); err != nil {
 		return err
 	}
-	return admin.RemoveBucket(ctx, "files") // refused unless it is empty
+	return admin.RemoveBucket(ctx, "files") // fails unless the bucket is empty
 }
 
-// work is one client at work on one store.
-type work struct {
+// session is one client program configured for one server.
+type session struct {
 	*client
 	*scene
 	store *cluster.Cluster
-	home  string // for its configuration, and for fetched files
+	home  string // directory for the client's configuration and downloads
 	env   []string
 }
 
-// steps runs the scenario.
-func (w *work) steps(ctx context.Context) error {
+// runScenario runs the steps of the file scenario and verifies each listing and download.
+func (w *session) runScenario(ctx context.Context) error {
 	fetched := filepath.Join(w.home, "fetched")
 	for _, step := range [][]string{
-		{"put", w.files(), "a"}, {"list", "a"}, {"get", "a", fetched},
+		{"put", w.filesDir(), "a"}, {"list", "a"}, {"get", "a", fetched},
 		{"move", "a", "b"}, {"list", "b"}, {"copy", "b", "c"}, {"get", "c", fetched},
 		{"delete", "b"}, {"delete", "c"},
 	} {
-		out, err := w.step(ctx, step...)
+		out, err := w.runStep(ctx, step...)
 		switch {
 		case err != nil:
 		case step[0] == "list":
-			err = w.sameNames(out)
+			err = w.checkNames(out)
 		case step[0] == "get":
-			err = w.sameFiles(fetched)
+			err = w.checkFiles(fetched)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", strings.Join(step, " "), err)
@@ -101,8 +101,8 @@ func (w *work) steps(ctx context.Context) error {
 	return nil
 }
 
-// step runs one step of the client's program, and returns its standard output.
-func (w *work) step(ctx context.Context, step ...string) (string, error) {
+// runStep runs one step of the client's program, and returns its standard output.
+func (w *session) runStep(ctx context.Context, step ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	line := append(slices.Clone(w.command), step...)
@@ -110,22 +110,22 @@ func (w *work) step(ctx context.Context, step ...string) (string, error) {
 		line[i] = strings.NewReplacer("$CACHE", w.cache, "$SOURCE", w.source).Replace(line[i])
 	}
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	var out, complaint bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.home, &out, &complaint
+	var out, stderr bytes.Buffer
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.home, &out, &stderr
 	began := time.Now()
 	err := cmd.Run()
 	fmt.Printf("     %5.1f s    %s %s\n", time.Since(began).Seconds(), w.name, step[0])
 	if err != nil {
-		err = fmt.Errorf("%w\n%s", err, tail(complaint.String()+out.String()))
+		err = fmt.Errorf("%w\n%s", err, tail(stderr.String()+out.String()))
 	}
 	return out.String(), err
 }
 
-// sameNames checks that the lines are the names of all files.
-func (s *scene) sameNames(lines string) error {
+// checkNames checks that lines lists exactly the names of the test files.
+func (s *scene) checkNames(lines string) error {
 	got := strings.Split(strings.TrimSuffix(lines, "\n"), "\n")
 	slices.Sort(got)
-	want := slices.Sorted(maps.Keys(s.sums))
+	want := slices.Sorted(maps.Keys(s.hashes))
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
 			return fmt.Errorf("%d names, want %d; the first difference is %q, want %q", len(got), len(want),
@@ -135,21 +135,21 @@ func (s *scene) sameNames(lines string) error {
 	return nil
 }
 
-// sameFiles checks that a folder holds all files and nothing else, byte for byte.
-func (s *scene) sameFiles(folder string) error {
-	got, err := sums(folder)
+// checkFiles checks that a directory contains exactly the test files, byte for byte, and then removes it.
+func (s *scene) checkFiles(folder string) error {
+	got, err := hashFiles(folder)
 	if err != nil {
 		return err
 	}
-	for name, want := range s.sums {
+	for name, want := range s.hashes {
 		if sum, ok := got[name]; !ok {
-			return fmt.Errorf("%d files, want %d; %q is missing", len(got), len(s.sums), name)
+			return fmt.Errorf("%d files, want %d; %q is missing", len(got), len(s.hashes), name)
 		} else if sum != want {
 			return fmt.Errorf("%q has other bytes", name)
 		}
 	}
-	if len(got) != len(s.sums) {
-		return fmt.Errorf("%d files, want %d", len(got), len(s.sums))
+	if len(got) != len(s.hashes) {
+		return fmt.Errorf("%d files, want %d", len(got), len(s.hashes))
 	}
 	return os.RemoveAll(folder)
 }

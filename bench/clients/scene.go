@@ -14,34 +14,35 @@ import (
 	"granary/bench/cluster"
 )
 
-// scene is the state that clients and suites share.
+// scene holds the paths and test files shared by all trials.
 type scene struct {
-	binary string // of granary
-	wan    string // the binary of netsim/cmd/wan
-	source string // the folder of this program's source
-	cache  string // installed programs, kept between runs
-	folder string // data, logs and files of this run
-	count  int    // of small files
-	sums   map[string]sum
+	binary string // path of the granary binary
+	wan    string // path of the netsim/cmd/wan binary
+	source string // source directory of this package
+	cache  string // directory of installed programs, kept between runs
+	folder string // directory for this run's data, logs and files
+	count  int    // number of small test files
+	hashes map[string]fileHash
 }
 
 // prepare makes the files that clients store.
 func (s *scene) prepare() (err error) {
 	s.source, err = filepath.Abs("bench/clients")
 	if err == nil {
-		err = makeFiles(s.files(), s.count)
+		err = makeFiles(s.filesDir(), s.count)
 	}
 	if err == nil {
-		s.sums, err = sums(s.files())
+		s.hashes, err = hashFiles(s.filesDir())
 	}
 	return err
 }
 
-// files returns the folder that clients store.
-func (s *scene) files() string { return filepath.Join(s.folder, "files") }
+// filesDir returns the directory of test files that clients upload.
+func (s *scene) filesDir() string { return filepath.Join(s.folder, "files") }
 
-// env returns the environment in which programs find a store, the cache and the source.
-func (s *scene) env(store *cluster.Cluster) []string {
+// clientEnv returns the environment that points client programs at the store, the cache and the source
+// directory.
+func (s *scene) clientEnv(store *cluster.Cluster) []string {
 	n := store.Nodes[0]
 	var all []string
 	for _, n := range store.Nodes {
@@ -53,8 +54,9 @@ func (s *scene) env(store *cluster.Cluster) []string {
 		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+s.cache, "SOURCE="+s.source)
 }
 
-// install installs a kind of client. If it is installed already, that takes seconds.
-func (s *scene) install(ctx context.Context, kind string) error {
+// installClient runs the install script for a kind of client. It takes only seconds if the client is already
+// installed.
+func (s *scene) installClient(ctx context.Context, kind string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.source, "install"), kind)
 	var out bytes.Buffer
 	cmd.Env = append(os.Environ(), "CACHE="+s.cache, "SOURCE="+s.source)
@@ -65,5 +67,5 @@ func (s *scene) install(ctx context.Context, kind string) error {
 	return nil
 }
 
-// tail returns the end of a program's output, which says why it failed.
+// tail returns the end of a program's output, which usually contains the reason for a failure.
 func tail(text string) string { return text[max(0, len(text)-3000):] }

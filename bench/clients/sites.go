@@ -17,37 +17,37 @@ const (
 	lmtpAddress = "127.0.0.1:1024"
 )
 
-// sites is a cluster of three nodes at three sites, with a network between them that can be cut.
-type sites struct{ *cluster.Sites }
+// wanCluster is a cluster of three nodes in three zones, on an emulated network that can be partitioned.
+type wanCluster struct{ *cluster.WANCluster }
 
-// startSites starts the network and the nodes. env is added to the environment of the nodes.
-func (s *scene) startSites(ctx context.Context, folder string, env []string) (sites, error) {
+// startWANCluster starts the network and the nodes. env is added to the environment of the nodes.
+func (s *scene) startWANCluster(ctx context.Context, folder string, env []string) (wanCluster, error) {
 	topology := netsim.Regular("mail", 3, 1, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{})
 	env = append(env, "GRANARY_MAIL_IMAP_LISTEN="+imapAddress, "GRANARY_MAIL_LMTP_LISTEN="+lmtpAddress)
 	nodes := cluster.Options{Binary: s.binary, Folder: folder, Env: env}
-	c, err := cluster.OnSites(ctx, nodes, s.wan, topology)
-	return sites{c}, err
+	c, err := cluster.StartOnWAN(ctx, nodes, s.wan, topology)
+	return wanCluster{c}, err
 }
 
-// fault is what happens to a node.
+// fault is a kind of node failure.
 type fault string
 
 const (
 	noFault fault = ""
 	killed  fault = "killed"  // by SIGKILL
-	cutOff  fault = "cut off" // every packet to and from other sites is lost
+	cutOff  fault = "cut off" // all packets to and from other zones are dropped
 )
 
-// inject begins a fault.
-func (t sites) inject(ctx context.Context, node int, f fault) error {
+// injectFault kills a node or partitions its zone.
+func (t wanCluster) injectFault(ctx context.Context, node int, f fault) error {
 	if f == killed {
 		return t.Nodes[node].Kill(ctx)
 	}
 	return t.Network.Cut(t.Nodes[node].Zone, netsim.Any)
 }
 
-// heal ends all faults, and waits until all nodes serve.
-func (t sites) heal(ctx context.Context) error {
+// healFaults restores the network, restarts killed nodes, and waits until all nodes are ready and connected.
+func (t wanCluster) healFaults(ctx context.Context) error {
 	err := t.Network.Heal(netsim.Any, netsim.Any)
 	for _, n := range t.Nodes {
 		if !n.Up() {

@@ -20,9 +20,9 @@ import (
 	"granary/bench/cluster"
 )
 
-// suite is the tests that another project has for object stores.
+// suite is another project's test suite for object stores.
 type suite struct {
-	name   string // of its script in suites
+	name   string // name of the suite's script in the suites directory
 	source string // the package with the tests, and its version
 }
 
@@ -42,27 +42,27 @@ const suiteTimeout = 40 * time.Minute
 
 func (t *suite) label() string { return t.name }
 
-// run runs a suite against a store of its own, and compares the failures with the known ones.
+// run runs the suite against a dedicated node and compares its failures with the known ones.
 func (t *suite) run(ctx context.Context, s *scene) (cells []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, suiteTimeout)
 	defer cancel()
 	folder := filepath.Join(s.folder, t.name)
-	store, _, err := cluster.Dev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
-		Env: []string{"GRANARY_S3_SIGNATURE_V2=all"}}) // some tests use that signature
+	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
+		Env: []string{"GRANARY_S3_SIGNATURE_V2=all"}}) // some tests use Signature Version 2
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	cmd := exec.CommandContext(ctx, filepath.Join(s.source, "suites/main.sh"), t.name, t.source)
 	var out bytes.Buffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = s.env(store), &out, &out
+	cmd.Env, cmd.Stdout, cmd.Stderr = s.clientEnv(store), &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the tests, too
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // kill the whole process group
 	exit := cmd.Run()
 	if err := os.WriteFile(filepath.Join(s.folder, t.name+".log"), out.Bytes(), 0o600); err != nil {
 		return nil, err
 	}
-	results := parse(out.String())
+	results := parseTestOutput(out.String())
 	if len(results) == 0 {
 		return nil, fmt.Errorf("no test ran: %v\n%s", exit, tail(out.String()))
 	}
@@ -70,11 +70,11 @@ func (t *suite) run(ctx context.Context, s *scene) (cells []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{t.source}, counts(results, known)...), judge(results, known)
+	return append([]string{t.source}, summarizeResults(results, known)...), checkResults(results, known)
 }
 
-// verdicts match the lines that report a test: of go test, pytest and cargo test.
-var verdicts = []struct {
+// resultPatterns matches the per-test result lines of go test, pytest and cargo test.
+var resultPatterns = []struct {
 	line *regexp.Regexp // with the groups name and verdict
 	pass string
 }{
@@ -83,10 +83,10 @@ var verdicts = []struct {
 	{regexp.MustCompile(`(?m)^test (?<name>\S+) \.\.\. (?<verdict>ok|FAILED)`), "ok"},
 }
 
-// parse returns whether each test passed. A test that consists of others does not count.
-func parse(out string) map[string]bool {
+// parseTestOutput returns whether each test passed. Tests that have subtests are omitted.
+func parseTestOutput(out string) map[string]bool {
 	results := map[string]bool{}
-	for _, v := range verdicts {
+	for _, v := range resultPatterns {
 		for _, m := range v.line.FindAllStringSubmatch(out, -1) {
 			name := m[v.line.SubexpIndex("name")]
 			before, again := results[name]
@@ -117,8 +117,8 @@ func readKnown(file, suite string) (map[string]string, error) {
 	return known, err
 }
 
-// judge returns an error that names every test whose result is not the known one.
-func judge(results map[string]bool, known map[string]string) error {
+// checkResults returns an error that lists every test whose result differs from known.txt.
+func checkResults(results map[string]bool, known map[string]string) error {
 	var wrong []string
 	for name, passed := range results {
 		if _, listed := known[name]; passed && listed {
@@ -139,8 +139,8 @@ func judge(results map[string]bool, known map[string]string) error {
 	return errors.New(strings.Join(wrong, "\n"))
 }
 
-// counts returns how many tests passed, and how many failed for each missing feature.
-func counts(results map[string]bool, known map[string]string) []string {
+// summarizeResults returns how many tests passed, and how many failed for each missing feature.
+func summarizeResults(results map[string]bool, known map[string]string) []string {
 	wants := map[string]int{}
 	for name, passed := range results {
 		if !passed {

@@ -14,47 +14,47 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
-// vault is a client that stores backups in a bucket with object lock. Then somebody has its key and destroys
-// all that the key may destroy. The client must get back every file.
+// vault is a backup client that writes to a bucket with object lock. An attacker with the client's access key
+// then destroys everything that the key permits, and the client must still be able to restore every file.
 type vault struct {
 	client
-	retains bool // the client sets the retention of each object; else the bucket does
+	setsRetention bool // the client sets each object's retention; otherwise the bucket's default retention applies
 }
 
-// run attacks a client's backup.
+// run creates a backup with the client, attacks it, and verifies the restore.
 func (v *vault) run(ctx context.Context, s *scene) (cells []string, err error) {
 	denied := 0
-	version, err := v.onThree(ctx, s, func(w *work, ctx context.Context) error {
-		thief, err := w.lockedBucket(ctx, v.retains)
+	version, err := v.runOnCluster(ctx, s, func(w *session, ctx context.Context) error {
+		thief, err := w.createLockedBucket(ctx, v.setsRetention)
 		if err != nil {
 			return err
 		}
-		if _, err := w.step(ctx, "put", w.files(), "a"); err != nil {
+		if _, err := w.runStep(ctx, "put", w.filesDir(), "a"); err != nil {
 			return err
 		}
-		all, err := versions(ctx, thief)
+		all, err := listVersions(ctx, thief)
 		if err != nil {
 			return err
 		}
-		at := newest(all)
-		wait(ctx, time.Until(at.Add(time.Second))) // times in S3 have whole seconds
-		if denied, err = attack(ctx, thief, all); err != nil {
+		at := newestModTime(all)
+		sleep(ctx, time.Until(at.Add(time.Second))) // S3 timestamps have a resolution of one second
+		if denied, err = attackBucket(ctx, thief, all); err != nil {
 			return err
 		}
 		fetched := filepath.Join(w.home, "fetched")
-		if _, err := w.step(ctx, "recover", at.UTC().Format(time.RFC3339), "a", fetched); err != nil {
+		if _, err := w.runStep(ctx, "recover", at.UTC().Format(time.RFC3339), "a", fetched); err != nil {
 			return err
 		}
-		return w.sameFiles(fetched)
+		return w.checkFiles(fetched)
 	})
 	return []string{version, v.setting, strconv.Itoa(denied)}, err
 }
 
 const vaultBucket = "vault"
 
-// lockedBucket makes a bucket with object lock, and gives the client a key that may read and write there. It
-// returns what else uses this key.
-func (w *work) lockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
+// createLockedBucket creates a bucket with object lock and gives the session an access key with read and
+// write permission on it. It returns a second S3 client with the same key, for the attacker.
+func (w *session) createLockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
 	owner, err := w.store.Client(0)
 	if err == nil {
 		err = owner.MakeBucket(ctx, vaultBucket, minio.MakeBucketOptions{ObjectLocking: true})
@@ -74,12 +74,12 @@ func (w *work) lockedBucket(ctx context.Context, retains bool) (*minio.Core, err
 	if err != nil {
 		return nil, err
 	}
-	w.env = append(w.scene.env(&theirs), "BUCKET="+vaultBucket, "HOME="+w.home, "GRANARY="+w.binary)
+	w.env = append(w.scene.clientEnv(&theirs), "BUCKET="+vaultBucket, "HOME="+w.home, "GRANARY="+w.binary)
 	return theirs.Client(0)
 }
 
-// versions lists all versions and delete markers.
-func versions(ctx context.Context, c *minio.Core) (all []minio.ObjectInfo, err error) {
+// listVersions lists all versions and delete markers.
+func listVersions(ctx context.Context, c *minio.Core) (all []minio.ObjectInfo, err error) {
 	for o := range c.Client.ListObjects(ctx, vaultBucket, minio.ListObjectsOptions{Recursive: true,
 		WithVersions: true}) {
 		if o.Err != nil {
@@ -90,9 +90,9 @@ func versions(ctx context.Context, c *minio.Core) (all []minio.ObjectInfo, err e
 	return all, nil
 }
 
-// newest returns the time of the newest version, by the clock of the store. That may be some seconds ahead
-// after the crash of a node.
-func newest(all []minio.ObjectInfo) (at time.Time) {
+// newestModTime returns the modification time of the newest version, according to the store's clock. That
+// clock may be several seconds ahead after a node crash.
+func newestModTime(all []minio.ObjectInfo) (at time.Time) {
 	for _, o := range all {
 		if o.LastModified.After(at) {
 			at = o.LastModified
@@ -101,9 +101,9 @@ func newest(all []minio.ObjectInfo) (at time.Time) {
 	return at
 }
 
-// attack deletes and overwrites all that a key can reach. It returns how many versions it could not delete:
-// all that there were.
-func attack(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (denied int, err error) {
+// attackBucket tries to permanently delete every version, and then overwrites and deletes its key. Every
+// permanent deletion must be denied; it returns their number.
+func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (denied int, err error) {
 	for _, o := range all {
 		if o.IsDeleteMarker {
 			continue
@@ -121,11 +121,11 @@ func attack(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (denied 
 		}
 		denied++
 	}
-	return denied, settingsHold(ctx, c)
+	return denied, checkSettingsProtected(ctx, c)
 }
 
-// settingsHold checks that a key cannot change the settings that protect the bucket.
-func settingsHold(ctx context.Context, c *minio.Core) error {
+// checkSettingsProtected checks that a key cannot change the settings that protect the bucket.
+func checkSettingsProtected(ctx context.Context, c *minio.Core) error {
 	rules := lifecycle.NewConfiguration()
 	rules.Rules = []lifecycle.Rule{{ID: "all", Status: "Enabled",
 		NoncurrentVersionExpiration: lifecycle.NoncurrentVersionExpiration{NoncurrentDays: 1}}}

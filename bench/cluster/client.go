@@ -14,12 +14,12 @@ import (
 // connectTimeout bounds the time to connect to a node.
 const connectTimeout = 10 * time.Second
 
-// Client returns an S3 client of one node, with connections of its own. It never repeats a request, so that
-// the caller knows every request. If the server is silent for a minute, the request fails.
+// Client returns an S3 client for one node, with its own connection pool. The client never retries, so the
+// caller observes every request. A request fails if the server sends no response headers within a minute.
 func (c *Cluster) Client(node int) (*minio.Core, error) {
 	dialer := net.Dialer{Timeout: connectTimeout}
-	if c.From != nil {
-		dialer.LocalAddr = &net.TCPAddr{IP: c.From}
+	if c.SourceIP != nil {
+		dialer.LocalAddr = &net.TCPAddr{IP: c.SourceIP}
 	}
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64,
 		ResponseHeaderTimeout: time.Minute, DisableCompression: true}

@@ -14,31 +14,32 @@ import (
 	"time"
 )
 
-// Region is the region of every cluster.
+// Region is the S3 region of every test cluster.
 const Region = "us-east-1"
 
-// Options say what to run. Binary and Folder must be set.
+// Options configures the processes of a cluster. Binary and Folder are required.
 type Options struct {
 	Binary string   // path of granary
-	Folder string   // an empty folder, created if it is missing; Close leaves it
+	Folder string   // empty directory for data and logs; created if missing, and not removed by Close
 	Env    []string // added to the environment of every process, as KEY=value
 }
 
 // Key is an access key that may create buckets.
 type Key struct{ ID, Secret string }
 
-// Cluster is a store of running nodes. It belongs to one goroutine.
+// Cluster is a set of running node processes. It is not safe for concurrent use.
 type Cluster struct {
-	Nodes []*Node
-	Key   Key
-	From  net.IP // local address of new clients; nil: any
+	Nodes    []*Node
+	Key      Key
+	SourceIP net.IP // local address for new clients; nil means any
 
-	// dial connects to an address as a node sees it. It is nil if all nodes are in this process's network.
+	// dial connects to an address from a node's network namespace. It is nil if all nodes share this
+	// process's network.
 	dial func(node int, address string) (net.Conn, error)
 }
 
-// Dev starts a --dev store, waits until it is ready, and returns how long that took.
-func Dev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {
+// StartDev starts a single node with --dev, waits until it is ready, and returns the startup time.
+func StartDev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, 0, err
 	}
@@ -57,7 +58,7 @@ func Dev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {
 	return c, took, nil
 }
 
-// devKey reads the key that a --dev store keeps in its folder.
+// devKey reads the access key that a --dev node stores in its data directory.
 func (n *Node) devKey() (Key, error) {
 	var k struct {
 		ID     string `json:"key_id"`
@@ -70,15 +71,16 @@ func (n *Node) devKey() (Key, error) {
 	return Key(k), err
 }
 
-// Three makes a cluster of three nodes in three zones as a user would: init on one, join on two, a key.
-func Three(ctx context.Context, o Options) (*Cluster, error) {
+// StartThree creates a cluster of three nodes in three zones as an operator would: it runs init on one node
+// and join on the other two, and creates an access key.
+func StartThree(ctx context.Context, o Options) (*Cluster, error) {
 	c, err := Init(ctx, o, 3)
 	if err != nil {
 		return nil, err
 	}
-	err = c.Grow(ctx, o)
+	err = c.AddNode(ctx, o)
 	if err == nil {
-		err = c.Grow(ctx, o)
+		err = c.AddNode(ctx, o)
 	}
 	if err == nil {
 		err = c.MakeKey(ctx)
@@ -89,7 +91,8 @@ func Three(ctx context.Context, o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Init makes the first node of a cluster, which waits for more unless replicas is 1.
+// Init starts the first node of a new cluster. Unless replicas is 1, the node waits for others to join before
+// it serves requests.
 func Init(ctx context.Context, o Options, replicas int) (*Cluster, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
@@ -105,46 +108,46 @@ func Init(ctx context.Context, o Options, replicas int) (*Cluster, error) {
 	return c, nil
 }
 
-// Init starts the node by granary init, and waits for a join token.
+// Init starts the node with "granary init" and waits until it prints a join token.
 func (n *Node) Init(ctx context.Context, replicas int) error {
-	if err := n.launch("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
+	if err := n.startProcess("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
 		return err
 	}
-	return n.await(ctx, "create a cluster", func() error { _, err := n.tokens(); return err })
+	return n.awaitCondition(ctx, "create a cluster", func() error { _, err := n.joinTokens(); return err })
 }
 
-var tokenForm = regexp.MustCompile(`granary-join-[A-Za-z0-9_-]+`)
+var tokenPattern = regexp.MustCompile(`granary-join-[A-Za-z0-9_-]+`)
 
-// tokens returns the join tokens that the node has printed.
-func (n *Node) tokens() ([]string, error) {
+// joinTokens returns the join tokens that the node has printed.
+func (n *Node) joinTokens() ([]string, error) {
 	raw, err := os.ReadFile(n.Log)
 	if err != nil {
 		return nil, err
 	}
-	found := tokenForm.FindAllString(string(raw), -1)
+	found := tokenPattern.FindAllString(string(raw), -1)
 	if len(found) == 0 {
 		return nil, errors.New("no join token in its output")
 	}
 	return found, nil
 }
 
-// Place says where a node runs. Other nodes choose their own ports on loopback.
-type Place struct {
+// NodeSpec describes a node with explicit addresses. Nodes created without one listen on free loopback ports.
+type NodeSpec struct {
 	Name, Zone string
-	S3, Peers  string   // host:port to listen at
-	K2V        string   // host:port to listen at; empty: none
-	Gateway    bool     // it stores nothing
-	Prefix     []string // before every command line of the node, for example to enter its network
+	S3, Peers  string   // listen addresses, as host:port
+	K2V        string   // listen address, as host:port; empty disables K2V
+	Gateway    bool     // the node stores no data
+	Prefix     []string // prepended to every command line of the node, for example to enter its network namespace
 }
 
-// At makes a cluster with three replicas at places, and a key. The first node creates it. Without gateways,
-// the places must be in three zones or more.
-func At(ctx context.Context, o Options, places []Place) (*Cluster, error) {
+// StartAt creates a cluster with three replicas from the given node specs, and an access key. The first node
+// initializes the cluster. The storage nodes must span at least three zones.
+func StartAt(ctx context.Context, o Options, specs []NodeSpec) (*Cluster, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
 	}
 	c := &Cluster{}
-	err := c.settle(ctx, o, places)
+	err := c.startNodes(ctx, o, specs)
 	if err == nil {
 		err = c.MakeKey(ctx)
 	}
@@ -154,64 +157,64 @@ func At(ctx context.Context, o Options, places []Place) (*Cluster, error) {
 	return c, nil
 }
 
-// settle starts the nodes one after the other, and applies a layout that includes all of them.
-func (c *Cluster) settle(ctx context.Context, o Options, places []Place) error {
-	for i, p := range places {
-		n := o.node(p)
+// startNodes starts the nodes one at a time and applies a layout that includes all of them.
+func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) error {
+	for i, p := range specs {
+		n := o.prepareNode(p)
 		args := []string{"init", "--replicas", "3", "--min-zones", "3", "--zone", p.Zone}
-		member := func() error { _, err := n.tokens(); return err }
+		member := func() error { _, err := n.joinTokens(); return err }
 		if i > 0 {
-			token, err := c.Token(ctx, i-1)
+			token, err := c.JoinToken(ctx, i-1)
 			if err != nil {
 				return err
 			}
 			args = []string{"join", token, "--zone", p.Zone}
-			member = func() error { return n.inCluster(ctx) }
+			member = func() error { return n.checkMember(ctx) }
 		}
 		if p.Gateway {
 			args = append(args, "--gateway")
 		}
 		c.Nodes = append(c.Nodes, n)
-		if err := n.launch(args...); err != nil {
+		if err := n.startProcess(args...); err != nil {
 			return err
 		}
-		if err := n.await(ctx, "become a member", member); err != nil {
+		if err := n.awaitCondition(ctx, "become a member", member); err != nil {
 			return err
 		}
 	}
 	if err := c.WaitReady(ctx); err != nil {
 		return err
 	}
-	// The first layout was made when three zones were there. This one includes later nodes. It is refused
-	// until the first node knows that all others are up.
+	// The initial layout was created as soon as three zones were present, so a second one is needed for the
+	// later nodes. Applying it fails until the first node sees all others online.
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	return c.Nodes[0].await(ctx, "apply the layout", func() error {
+	return c.Nodes[0].awaitCondition(ctx, "apply the layout", func() error {
 		_, err := c.Nodes[0].Run(ctx, "layout", "apply")
 		return err
 	})
 }
 
-// Grow adds a node in a zone of its own, with a token of the first node.
-func (c *Cluster) Grow(ctx context.Context, o Options) error {
+// AddNode starts a node in a new zone and joins it to the cluster with a token from the first node.
+func (c *Cluster) AddNode(ctx context.Context, o Options) error {
 	index := len(c.Nodes) + 1
 	n, err := newNode(o, fmt.Sprint("node", index), fmt.Sprint("zone", index))
 	if err != nil {
 		return err
 	}
-	token, err := c.Token(ctx, index-2)
+	token, err := c.JoinToken(ctx, index-2)
 	if err != nil {
 		return err
 	}
 	c.Nodes = append(c.Nodes, n)
-	if err := n.launch("join", token, "--zone", n.Zone); err != nil {
+	if err := n.startProcess("join", token, "--zone", n.Zone); err != nil {
 		return err
 	}
-	return n.await(ctx, "join", func() error { return n.inCluster(ctx) })
+	return n.awaitCondition(ctx, "join", func() error { return n.checkMember(ctx) })
 }
 
-// Rejoin removes the data folder of a node, except its key, and lets the node join again with a token of the
-// first one.
+// Rejoin wipes a node's data directory except for its node key, and joins the node again with a token from
+// the first node.
 func (c *Cluster) Rejoin(ctx context.Context, n *Node) error {
 	if err := n.Kill(ctx); err != nil {
 		return err
@@ -225,35 +228,37 @@ func (c *Cluster) Rejoin(ctx context.Context, n *Node) error {
 	if err != nil {
 		return err
 	}
-	token, err := c.Token(ctx, len(c.Nodes))
+	token, err := c.JoinToken(ctx, len(c.Nodes))
 	if err != nil {
 		return err
 	}
-	if err := n.launch("join", token, "--zone", n.Zone); err != nil {
+	if err := n.startProcess("join", token, "--zone", n.Zone); err != nil {
 		return err
 	}
 	return n.WaitReady(ctx)
 }
 
-// Token returns the first node's join token of that index, or a new one.
-func (c *Cluster) Token(ctx context.Context, index int) (string, error) {
+// JoinToken returns the join token with the given index from the first node's output, or creates a new token
+// if the node printed fewer.
+func (c *Cluster) JoinToken(ctx context.Context, index int) (string, error) {
 	first := c.Nodes[0]
-	if found, err := first.tokens(); err != nil || index < len(found) {
+	if found, err := first.joinTokens(); err != nil || index < len(found) {
 		return found[index], err
 	}
 	out, err := first.Run(ctx, "node", "invite")
 	if err != nil {
 		return "", err
 	}
-	token := tokenForm.FindString(out)
+	token := tokenPattern.FindString(out)
 	if token == "" {
 		return "", fmt.Errorf("granary node invite printed no token: %q", out)
 	}
 	return token, nil
 }
 
-// Outsider runs a command of a node without a cluster, to its end, and returns its standard output.
-func Outsider(ctx context.Context, o Options, args ...string) (string, error) {
+// RunStandalone runs a command to completion on a node that belongs to no cluster, and returns its standard
+// output.
+func RunStandalone(ctx context.Context, o Options, args ...string) (string, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return "", err
 	}
@@ -266,8 +271,8 @@ func Outsider(ctx context.Context, o Options, args ...string) (string, error) {
 	return n.Run(ctx, args...)
 }
 
-// inCluster returns why the node belongs to no cluster, nil if it does. It may still wait for others.
-func (n *Node) inCluster(ctx context.Context) error {
+// checkMember returns nil if the node belongs to a cluster, even one that is still waiting for more nodes.
+func (n *Node) checkMember(ctx context.Context) error {
 	err := n.Ready(ctx)
 	if errors.Is(err, errNotReady) && !strings.Contains(err.Error(), "no cluster") {
 		return nil
@@ -275,7 +280,7 @@ func (n *Node) inCluster(ctx context.Context) error {
 	return err
 }
 
-// WaitReady waits until every node serves.
+// WaitReady waits until every node is ready to serve requests.
 func (c *Cluster) WaitReady(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		if err := n.WaitReady(ctx); err != nil {
@@ -290,7 +295,7 @@ func (c *Cluster) WaitConnected(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for _, n := range c.Nodes {
-		err := n.await(ctx, "connect to all others", func() error { return n.connected(ctx) })
+		err := n.awaitCondition(ctx, "connect to all others", func() error { return n.checkConnected(ctx) })
 		if err != nil {
 			return err
 		}
@@ -298,12 +303,12 @@ func (c *Cluster) WaitConnected(ctx context.Context) error {
 	return nil
 }
 
-// WaitStable waits until the migration to the last layout has ended at all nodes.
+// WaitStable waits until every node has completed the migration to the latest layout.
 func (c *Cluster) WaitStable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if err := Poll(ctx, time.Second, func() error { return n.stable(ctx) }); err != nil {
+		if err := Poll(ctx, time.Second, func() error { return n.checkStable(ctx) }); err != nil {
 			return err
 		}
 	}
@@ -349,7 +354,7 @@ func (c *Cluster) Usage() (Usage, error) {
 	return sum, nil
 }
 
-// Stop stops all nodes concurrently, and fails if one does not end cleanly.
+// Stop stops all nodes concurrently, and returns an error if any does not exit cleanly.
 func (c *Cluster) Stop(ctx context.Context) error {
 	errs := make([]error, len(c.Nodes))
 	var wait sync.WaitGroup
@@ -360,7 +365,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Close kills all processes that still run.
+// Close kills all processes that are still running.
 func (c *Cluster) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()

@@ -1,6 +1,7 @@
-// Package cluster runs granary as a user does: the binary, with folders, ports and signals. Tests and
-// benchmarks of real processes use it.
+// Package cluster runs clusters of real granary processes for tests and benchmarks, controlling them as an
+// operator would: through the binary, data directories, ports and signals.
 //
-// The caller gives one folder for everything: the data folders, and a log file of each node, to which later
-// starts append. All listeners are on loopback. A process dies with the program that started it.
+// The caller supplies one directory, which receives each node's data directory and log file. Restarts append
+// to the log. All listeners are on loopback, and every process is killed when the program that started it
+// exits.
 package cluster

@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// garageConfig has Garage's defaults, except that writes are synced, as those of granary are.
+// garageConfig uses Garage's defaults, except that it enables fsync to match granary.
 const garageConfig = `metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
 metadata_fsync = true
@@ -30,17 +30,17 @@ api_bind_addr = %[7]q
 admin_token = %[4]q
 `
 
-// GarageCluster is a cluster of Garage 2, the store that granary is compared with. Clients, usage and signals
-// work as for granary. Node.Run runs commands of Garage.
+// GarageCluster is a cluster of Garage 2 nodes, used for comparison with granary. Clients, resource usage and
+// signals work as for a granary Cluster, and Node.Run runs Garage commands.
 type GarageCluster struct {
 	Cluster
 	Admin string // URL of the admin API of one node
-	Token string // of the admin API
+	Token string // token for the admin API
 }
 
-// Garage starts nodes of Garage, each in its own zone and with a copy of all data, and makes a key.
-// o.Binary is the path of garage.
-func Garage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
+// StartGarage starts Garage nodes, each in its own zone and with a full replica of the data, and creates an
+// access key. o.Binary is the path of the garage binary.
+func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	g := &GarageCluster{Token: randomHex(32)}
@@ -50,7 +50,7 @@ func Garage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
 		err = g.addNode(ctx, o, nodes)
 	}
 	if err == nil {
-		err = g.open(ctx)
+		err = g.finishSetup(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, g.Close())
@@ -71,17 +71,17 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) er
 		return err
 	}
 	name := fmt.Sprint("garage", len(g.Nodes)+1)
-	n := o.node(Place{Name: name, Zone: name, S3: ports[0], Peers: ports[1]})
+	n := o.prepareNode(NodeSpec{Name: name, Zone: name, S3: ports[0], Peers: ports[1]})
 	g.Admin = "http://" + ports[2]
 	config := fmt.Appendf(nil, garageConfig, n.Data, replicas, n.Peers, g.Token, Region, n.S3, ports[2])
 	if err := os.WriteFile(n.Data+".toml", config, 0o600); err != nil {
 		return err
 	}
 	n.Setenv("GARAGE_CONFIG_FILE=" + n.Data + ".toml")
-	n.Setenv("RUST_LOG=warn") // else it logs every request
+	n.Setenv("RUST_LOG=warn") // by default Garage logs every request
 	others := g.Nodes
 	g.Nodes = append(g.Nodes, n)
-	if err := errors.Join(n.launch("server"), n.runWhenReady(ctx, "status")); err != nil {
+	if err := errors.Join(n.startProcess("server"), n.runWhenReady(ctx, "status")); err != nil {
 		return err
 	}
 	address, err := n.Run(ctx, "node", "id", "-q")
@@ -97,8 +97,8 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) er
 	return g.Nodes[0].runWhenReady(ctx, "layout", "assign", "-z", n.Zone, "-c", "100G", id)
 }
 
-// open applies the layout, makes the key, and waits until all nodes accept it.
-func (g *GarageCluster) open(ctx context.Context) error {
+// finishSetup applies the layout, imports the access key, and waits until all nodes accept it.
+func (g *GarageCluster) finishSetup(ctx context.Context) error {
 	for _, args := range [][]string{
 		{"layout", "apply", "--version", "1"},
 		{"key", "import", "--yes", "-n", "bench", g.Key.ID, g.Key.Secret},
@@ -111,7 +111,7 @@ func (g *GarageCluster) open(ctx context.Context) error {
 	for i, n := range g.Nodes {
 		client, err := g.Client(i)
 		if err == nil {
-			err = n.await(ctx, "serve", func() error { return listBuckets(ctx, client) })
+			err = n.awaitCondition(ctx, "serve", func() error { return listBuckets(ctx, client) })
 		}
 		if err != nil {
 			return err
@@ -127,5 +127,5 @@ func listBuckets(ctx context.Context, client *minio.Core) error {
 
 // runWhenReady repeats a command until it succeeds.
 func (n *Node) runWhenReady(ctx context.Context, args ...string) error {
-	return n.await(ctx, "accept a command", func() error { _, err := n.Run(ctx, args...); return err })
+	return n.awaitCondition(ctx, "accept a command", func() error { _, err := n.Run(ctx, args...); return err })
 }

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// Count returns the sum of some of the node's counters, each named with its labels. A counter that has not
-// counted yet is 0.
-func (n *Node) Count(ctx context.Context, counters ...string) (sum int64, err error) {
+// SumCounters returns the sum of the given Prometheus counters of the node, each named with its labels. A
+// counter that is not exported yet counts as 0.
+func (n *Node) SumCounters(ctx context.Context, counters ...string) (sum int64, err error) {
 	text, err := n.Metrics(ctx)
 	for line := range strings.Lines(text) {
 		at := strings.LastIndexByte(line, ' ')
@@ -26,8 +26,9 @@ func (n *Node) Count(ctx context.Context, counters ...string) (sum int64, err er
 	return sum, err
 }
 
-// RowsCopiedTo counts the rows that a node has fetched, and those that the other running nodes have sent to
-// anybody. Rows count at the end of a sync session, and some count twice.
+// RowsCopiedTo estimates the rows copied to the node late: the rows it has fetched, plus the rows that the
+// other running nodes have sent to any peer. Rows are counted at the end of an anti-entropy session, and some
+// are counted twice.
 func (c *Cluster) RowsCopiedTo(ctx context.Context, late *Node) (sum int64, err error) {
 	for _, n := range c.Nodes {
 		if !n.Up() {
@@ -38,7 +39,7 @@ func (c *Cluster) RowsCopiedTo(ctx context.Context, late *Node) (sum int64, err 
 			counters = []string{`granary_table_entropy_rows_total{to="this node"}`,
 				"granary_layout_taken_rows_total"}
 		}
-		rows, err := n.Count(ctx, counters...)
+		rows, err := n.SumCounters(ctx, counters...)
 		if err != nil {
 			return 0, err
 		}
@@ -49,5 +50,5 @@ func (c *Cluster) RowsCopiedTo(ctx context.Context, late *Node) (sum int64, err 
 
 // BlocksResynced counts the missing blocks that the node has fetched since its start.
 func (n *Node) BlocksResynced(ctx context.Context) (int64, error) {
-	return n.Count(ctx, "granary_block_resync_total")
+	return n.SumCounters(ctx, "granary_block_resync_total")
 }

@@ -19,28 +19,28 @@ import (
 	"time"
 )
 
-// Time limits of a node.
+// Timeouts for node operations.
 const (
 	readyTimeout  = 30 * time.Second
-	stableTimeout = 3 * time.Minute  // of a migration without data
-	stopTimeout   = 40 * time.Second // the binary itself takes 30 s at most
+	stableTimeout = 3 * time.Minute  // for a layout migration without data
+	stopTimeout   = 40 * time.Second // the binary limits its own shutdown to 30 s
 )
 
-// Node is a granary process and its data. It belongs to one goroutine.
+// Node is a granary process and its data directory. It is not safe for concurrent use.
 type Node struct {
 	Name string
 	Zone string // empty for a --dev store
-	Data string // its data folder
-	Log  string // the file with all its output
+	Data string // path of the data directory
+	Log  string // path of the file that receives the process's output
 	S3   string // host:port
 	K2V  string // host:port
-	// Peers is the host:port for other nodes.
+	// Peers is the host:port on which the node accepts connections from other nodes.
 	Peers string
 
 	binary string
-	prefix []string // of every command line
+	prefix []string // prepended to every command line
 	env    []string
-	proc   *process // nil: never started
+	proc   *process // nil until the node is first started
 }
 
 // newNode prepares a node on free ports, without starting it.
@@ -49,11 +49,11 @@ func newNode(o Options, name, zone string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o.node(Place{Name: name, Zone: zone, S3: ports[0], Peers: ports[1], K2V: ports[2]}), nil
+	return o.prepareNode(NodeSpec{Name: name, Zone: zone, S3: ports[0], Peers: ports[1], K2V: ports[2]}), nil
 }
 
-// node prepares a node at a place, without starting it.
-func (o Options) node(p Place) *Node {
+// prepareNode creates a Node from a spec, without starting it.
+func (o Options) prepareNode(p NodeSpec) *Node {
 	n := &Node{Name: p.Name, Zone: p.Zone, Data: filepath.Join(o.Folder, p.Name),
 		Log: filepath.Join(o.Folder, p.Name+".log"),
 		S3:  p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
@@ -69,11 +69,11 @@ func (o Options) node(p Place) *Node {
 	return n
 }
 
-// Ports for servers. The kernel gives those above to any connection, also before a server has started, or
-// while it is down.
+// The port range for servers. It lies below the kernel's ephemeral range, whose ports could be taken by an
+// outgoing connection before a server starts or while it is down.
 const portFirst, portCount = 20_000, 12_768
 
-// Ports are tried in turn, so that a process uses none twice. Each process begins elsewhere.
+// Ports are tried sequentially so that a process never reuses one. Each process starts at a random offset.
 var (
 	portOffset = rand.Int64N(portCount)
 	portsTried atomic.Int64
@@ -93,28 +93,29 @@ func FreePorts(count int) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// Binary is the path of granary.
+// Binary returns the path of the node's executable.
 func (n *Node) Binary() string { return n.binary }
 
-// SetBinary changes the program of commands and starts from now on.
+// SetBinary changes the executable used for subsequent commands and starts.
 func (n *Node) SetBinary(path string) { n.binary = path }
 
-// Env returns the environment of the node's commands, with its folder and ports, and without variables of
-// other stores.
+// Env returns the environment of the node's commands. It sets the node's data directory and ports, and omits
+// inherited GRANARY_ and AWS_ variables.
 func (n *Node) Env() []string { return slices.Clone(n.env) }
 
-// command returns a command of the binary for this node. Folder and ports are in its environment.
-func (n *Node) command(args ...string) *exec.Cmd {
+// newCommand returns a command that runs the binary with the node's environment, which sets its data
+// directory and ports.
+func (n *Node) newCommand(args ...string) *exec.Cmd {
 	line := append(append(slices.Clone(n.prefix), n.binary), args...)
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env, cmd.Dir = n.env, filepath.Dir(n.Data)
 	return cmd
 }
 
-// Run runs a command of the binary for this node to its end, and returns its standard output. An error
-// contains its standard error.
+// Run runs the binary with the given arguments in the node's environment, waits for it to exit, and returns
+// its standard output. On failure, the error includes its standard error.
 func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
-	plain := n.command(args...)
+	plain := n.newCommand(args...)
 	cmd := exec.CommandContext(ctx, plain.Path, plain.Args[1:]...)
 	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, DieWithParent()
 	out, err := cmd.Output()
@@ -128,23 +129,23 @@ func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// launch starts the node's process by a command that serves in the foreground.
-func (n *Node) launch(args ...string) error {
+// startProcess starts the node with a command that serves in the foreground, such as init, join or server.
+func (n *Node) startProcess(args ...string) error {
 	if n.Up() {
 		return fmt.Errorf("node %s runs already", n.Name)
 	}
 	var err error
-	n.proc, err = start(n.command(args...), n.Log)
+	n.proc, err = startLogged(n.newCommand(args...), n.Log)
 	if err != nil {
 		return fmt.Errorf("start of %s: %w", n.Name, err)
 	}
 	return nil
 }
 
-// Up reports whether the process runs.
-func (n *Node) Up() bool { return n.proc != nil && !n.proc.ended() }
+// Up reports whether the node's process is running.
+func (n *Node) Up() bool { return n.proc != nil && !n.proc.hasExited() }
 
-// Restart starts a node whose process has ended, and returns how long it took to be ready.
+// Restart starts a stopped node, waits until it is ready, and returns the startup time.
 func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	if err := n.Start(); err != nil {
@@ -154,7 +155,8 @@ func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// ReplaceDisk stops the node, removes its blocks, and starts it with an empty disk at a path.
+// ReplaceDisk stops the node, deletes its blocks, and restarts it with an empty block directory at the path
+// disk.
 func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	if err := n.Stop(ctx); err != nil {
 		return err
@@ -167,30 +169,31 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	return err
 }
 
-// Start starts a node whose process has ended. A node is ready only once it reaches a quorum.
+// Start starts a stopped node without waiting for it. A node becomes ready only once it can reach a quorum.
 func (n *Node) Start() error {
 	args := []string{"server"}
 	if n.Zone == "" {
 		args = append(args, "--dev")
 	}
-	return n.launch(args...)
+	return n.startProcess(args...)
 }
 
 // WaitReady polls /readyz until the node is ready. It fails at once if the process ends.
 func (n *Node) WaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	return n.await(ctx, "be ready", func() error { return n.Ready(ctx) })
+	return n.awaitCondition(ctx, "be ready", func() error { return n.Ready(ctx) })
 }
 
-// awaitEvery is the interval between two looks at a node.
-const awaitEvery = 20 * time.Millisecond
+// pollInterval is the interval between checks of a node's state.
+const pollInterval = 20 * time.Millisecond
 
-// await polls f. An error contains the end of the log.
-func (n *Node) await(ctx context.Context, what string, f func() error) error {
+// awaitCondition polls f until it succeeds, the context ends or the process exits. The error includes the end
+// of the node's log.
+func (n *Node) awaitCondition(ctx context.Context, what string, f func() error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	err := Poll(ctx, awaitEvery, func() error {
+	err := Poll(ctx, pollInterval, func() error {
 		if !n.Up() {
 			cancel(errors.New("its process has ended"))
 		}
@@ -202,24 +205,25 @@ func (n *Node) await(ctx context.Context, what string, f func() error) error {
 	return nil
 }
 
-// errNotReady means that a node answers, but does not serve yet.
+// errNotReady means that a node responds but is not yet ready to serve requests.
 var errNotReady = errors.New("not ready")
 
-// Setenv changes the environment of commands and starts from now on.
+// Setenv adds a KEY=value pair to the environment of subsequent commands and starts.
 func (n *Node) Setenv(keyValue string) { n.env = append(n.env, keyValue) }
 
-// Ready requests /readyz once, over the socket in the data folder. nil means that the node serves.
+// Ready requests /readyz once over the admin socket in the data directory, and returns nil if the node is
+// ready.
 func (n *Node) Ready(ctx context.Context) error {
-	code, text, err := n.admin(ctx, "/readyz", 1<<10)
+	code, text, err := n.adminGet(ctx, "/readyz", 1<<10)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("%w: %d %s: %s", errNotReady, code, http.StatusText(code), strings.TrimSpace(text))
 	}
 	return err
 }
 
-// connected returns why the node is not connected to all others, nil if it is.
-func (n *Node) connected(ctx context.Context) error {
-	code, text, err := n.admin(ctx, "/v1/status", 1<<20)
+// checkConnected returns nil if the node is connected to all other nodes.
+func (n *Node) checkConnected(ctx context.Context) error {
+	code, text, err := n.adminGet(ctx, "/v1/status", 1<<20)
 	if err != nil {
 		return err
 	}
@@ -240,9 +244,9 @@ func (n *Node) connected(ctx context.Context) error {
 	return nil
 }
 
-// stable returns nil if the node knows of no migration from one layout to the next.
-func (n *Node) stable(ctx context.Context) error {
-	code, text, err := n.admin(ctx, "/v1/status", 1<<20)
+// checkStable returns nil if the node reports no layout migration in progress.
+func (n *Node) checkStable(ctx context.Context) error {
+	code, text, err := n.adminGet(ctx, "/v1/status", 1<<20)
 	if err == nil && (code != http.StatusOK || strings.Contains(text, `"layout_change"`)) {
 		err = fmt.Errorf("the layout is not stable at %s: status %d: %s", n.Name, code, text)
 	}
@@ -251,15 +255,15 @@ func (n *Node) stable(ctx context.Context) error {
 
 // Metrics returns the node's metrics in the text format of Prometheus.
 func (n *Node) Metrics(ctx context.Context) (string, error) {
-	code, text, err := n.admin(ctx, "/metrics", 1<<22)
+	code, text, err := n.adminGet(ctx, "/metrics", 1<<22)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("metrics of %s: status %d", n.Name, code)
 	}
 	return text, err
 }
 
-// admin sends a GET to the socket in the data folder.
-func (n *Node) admin(ctx context.Context, path string, most int64) (code int, text string, err error) {
+// adminGet sends a GET request to the admin socket in the data directory.
+func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code int, text string, err error) {
 	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
@@ -274,14 +278,14 @@ func (n *Node) admin(ctx context.Context, path string, most int64) (code int, te
 		return 0, "", err
 	}
 	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, most))
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxBytes))
 	return resp.StatusCode, string(raw), err
 }
 
-// Kill ends the process by SIGKILL, as a crash would.
-func (n *Node) Kill(ctx context.Context) error { return n.signal(ctx, syscall.SIGKILL) }
+// Kill terminates the process with SIGKILL to simulate a crash, and waits for it to exit.
+func (n *Node) Kill(ctx context.Context) error { return n.signalAndWait(ctx, syscall.SIGKILL) }
 
-// Signal sends a signal that does not end the process.
+// Signal sends a signal to the process without waiting for it to exit.
 func (n *Node) Signal(s syscall.Signal) error {
 	if !n.Up() {
 		return fmt.Errorf("node %s does not run", n.Name)
@@ -289,23 +293,23 @@ func (n *Node) Signal(s syscall.Signal) error {
 	return n.proc.cmd.Process.Signal(s)
 }
 
-// WaitEnd waits for the process to end by itself, for a limited time, and reports whether it did.
-func (n *Node) WaitEnd(ctx context.Context, most time.Duration) bool {
+// WaitExit waits up to timeout for the process to exit on its own, and reports whether it did.
+func (n *Node) WaitExit(ctx context.Context, timeout time.Duration) bool {
 	if n.proc == nil {
 		return true
 	}
 	select {
 	case <-n.proc.done:
 		return true
-	case <-time.After(most):
+	case <-time.After(timeout):
 	case <-ctx.Done():
 	}
 	return false
 }
 
-// Stop ends the process by SIGTERM, and fails if it does not end cleanly.
+// Stop terminates the process with SIGTERM, and returns an error if it does not exit cleanly.
 func (n *Node) Stop(ctx context.Context) error {
-	if err := n.signal(ctx, syscall.SIGTERM); err != nil {
+	if err := n.signalAndWait(ctx, syscall.SIGTERM); err != nil {
 		return err
 	}
 	if n.proc != nil && n.proc.err != nil {
@@ -314,19 +318,19 @@ func (n *Node) Stop(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) signal(ctx context.Context, s syscall.Signal) error {
+func (n *Node) signalAndWait(ctx context.Context, s syscall.Signal) error {
 	if !n.Up() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	if err := n.proc.signal(ctx, s); err != nil {
+	if err := n.proc.signalAndWait(ctx, s); err != nil {
 		return fmt.Errorf("node %s: %w", n.Name, err)
 	}
 	return nil
 }
 
-// Usage returns what the process has used since its start.
+// Usage returns the CPU time and memory used by the running process.
 func (n *Node) Usage() (Usage, error) {
 	if !n.Up() {
 		return Usage{}, fmt.Errorf("node %s does not run", n.Name)

@@ -13,17 +13,17 @@ import (
 // process is one run of the binary.
 type process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
-	err  error         // of Wait, valid after done
+	done chan struct{} // closed when the process has exited
+	err  error         // result of cmd.Wait; valid once done is closed
 }
 
-// start runs a command in the background with its output appended to the file log.
-func start(cmd *exec.Cmd, log string) (*process, error) {
+// startLogged runs a command in the background with its output appended to the file log.
+func startLogged(cmd *exec.Cmd, log string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close() // the child has its own
+	defer out.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = DieWithParent()
 	if err := cmd.Start(); err != nil {
@@ -37,8 +37,8 @@ func start(cmd *exec.Cmd, log string) (*process, error) {
 	return p, nil
 }
 
-// ended reports whether the process has ended.
-func (p *process) ended() bool {
+// hasExited reports whether the process has ended.
+func (p *process) hasExited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -47,8 +47,8 @@ func (p *process) ended() bool {
 	}
 }
 
-// signal sends a signal and waits for the end.
-func (p *process) signal(ctx context.Context, s syscall.Signal) error {
+// signalAndWait sends a signal and waits for the process to exit.
+func (p *process) signalAndWait(ctx context.Context, s syscall.Signal) error {
 	if err := p.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
@@ -61,8 +61,8 @@ func (p *process) signal(ctx context.Context, s syscall.Signal) error {
 }
 
 // Poll calls f until it returns nil or the context ends, and returns the last error of f.
-func Poll(ctx context.Context, every time.Duration, f func() error) error {
-	tick := time.NewTicker(every)
+func Poll(ctx context.Context, interval time.Duration, f func() error) error {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		err := f()

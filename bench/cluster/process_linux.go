@@ -2,7 +2,8 @@ package cluster
 
 import "syscall"
 
-// DieWithParent makes the kernel kill a child when this program ends, however it ends.
+// DieWithParent returns process attributes that make the kernel kill the child when this program exits for
+// any reason.
 func DieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -15,7 +15,7 @@ type Usage struct {
 	CPU  time.Duration // user and system time
 	Peak int64         // the largest resident size (VmHWM), in bytes
 	RSS  int64         // the resident size now (VmRSS), in bytes
-	Anon int64         // the part without mapped files, such as the database (RssAnon)
+	Anon int64         // resident size excluding mapped files such as the database (RssAnon), in bytes
 }
 
 // usageOf reads the usage of a process on Linux.
@@ -38,11 +38,11 @@ func usageOf(pid int) (Usage, error) {
 	return u, nil
 }
 
-// cpuClock returns the clock that counts the CPU time of a process, as clock_getcpuclockid(3) does. The times
-// in /proc have steps of 10 ms.
+// cpuClock returns the ID of a process's CPU-time clock, like clock_getcpuclockid(3). The times in /proc have
+// a resolution of only 10 ms.
 func cpuClock(pid int) int32 { return ^int32(pid)<<3 | 2 }
 
-// parseStatus returns a size in bytes.
+// parseStatus returns the named field of a /proc/PID/status file, in bytes.
 func parseStatus(status []byte, name string) (int64, error) {
 	for line := range strings.Lines(string(status)) {
 		if rest, ok := strings.CutPrefix(line, name+":"); ok {
@@ -53,8 +53,8 @@ func parseStatus(status []byte, name string) (int64, error) {
 	return 0, fmt.Errorf("no %s", name)
 }
 
-// FamilyUsage sums the CPU time and memory of a process and of its children that run now.
-func FamilyUsage(pid int) (Usage, error) {
+// UsageWithChildren sums the CPU time and memory of a process and its running children.
+func UsageWithChildren(pid int) (Usage, error) {
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
 	if err != nil {
 		return Usage{}, err
@@ -62,7 +62,7 @@ func FamilyUsage(pid int) (Usage, error) {
 	sum, err := usageOf(pid)
 	for word := range strings.FieldsSeq(string(children)) {
 		child, _ := strconv.Atoi(word)
-		if u, err := usageOf(child); err == nil { // else it has ended meanwhile
+		if u, err := usageOf(child); err == nil { // on error, the child has exited in the meantime
 			sum = Usage{sum.CPU + u.CPU, sum.Peak + u.Peak, sum.RSS + u.RSS, sum.Anon + u.Anon}
 		}
 	}

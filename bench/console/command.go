@@ -39,55 +39,57 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	c := scenes[*scene]()
 	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
 	at := admin.Console{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
-	api, link := c.admin(at), httptest.NewRecorder()
-	c.bridge(api.Trusted()).ServeHTTP(link,
+	api, link := c.adminHandler(at), httptest.NewRecorder()
+	c.bridgeHandler(api.Trusted()).ServeHTTP(link,
 		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
 	fmt.Print(link.Body)
-	go func() { check(http.Serve(s3, console.CrossOrigin(at.URL, c.bridge(c.Machines[0].Node.S3())))) }()
-	http.Handle("/", console.Pages(at.S3, c.bridge(api.Guarded())))
+	go func() {
+		fatalOnError(http.Serve(s3, console.AllowOrigin(at.URL, c.bridgeHandler(c.Machines[0].Node.S3()))))
+	}()
+	http.Handle("/", console.NewHandler(at.S3, c.bridgeHandler(api.Guarded())))
 	http.HandleFunc("POST /tick", func(http.ResponseWriter, *http.Request) {
-		c.turn.Lock()
-		defer c.turn.Unlock()
-		check(c.Sched.Run(1013 * time.Millisecond)) // at whole seconds the timers of all nodes are due
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		fatalOnError(c.Sched.Run(1013 * time.Millisecond)) // avoid whole seconds, at which the timers of all nodes fire
 	})
-	go func() { check(http.Serve(pages, nil)) }()
+	go func() { fatalOnError(http.Serve(pages, nil)) }()
 	<-ctx.Done()
 	return nil
 }
 
-// cluster is a simulated cluster whose first node serves real requests, one at a time.
+// cluster is a simulated cluster whose first node serves real HTTP requests, one at a time.
 type cluster struct {
 	*world.World
-	turn sync.Mutex
+	mu sync.Mutex
 }
 
-// on runs f as a task of a machine, and the simulation until f has returned.
-func (c *cluster) on(m *world.Machine, f func(context.Context)) {
-	c.turn.Lock()
-	defer c.turn.Unlock()
+// runOn runs f as a task of a machine and advances the simulation until f returns.
+func (c *cluster) runOn(m *world.Machine, f func(context.Context)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	done := false
 	m.Env.Go("console", func() {
 		f(m.Env.Background())
 		done = true
 	})
-	check(c.Sched.RunUntil(time.Hour, func() bool { return done }))
+	fatalOnError(c.Sched.RunUntil(time.Hour, func() bool { return done }))
 }
 
-// admin returns the admin API of the first node.
-func (c *cluster) admin(at admin.Console) (api *admin.Handler) {
+// adminHandler returns the admin API of the first node.
+func (c *cluster) adminHandler(at admin.Console) (api *admin.Handler) {
 	m := c.Machines[0]
-	facts := func(context.Context) admin.Facts {
-		return admin.Facts{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
+	facts := func(context.Context) admin.ProcessInfo {
+		return admin.ProcessInfo{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
 			MetadataFsync: true, BlocksFsync: true}
 	}
-	c.on(m, func(context.Context) {
-		api = m.Node.Admin(admin.Config{Facts: facts, Ready: m.Node.Serving, Console: at})
+	c.runOn(m, func(context.Context) {
+		api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.Serving, Console: at})
 	})
 	return api
 }
 
-// bridge passes real requests to a handler of the first node.
-func (c *cluster) bridge(h http.Handler) http.Handler {
+// bridgeHandler runs each real HTTP request through a handler inside the simulation of the first node.
+func (c *cluster) bridgeHandler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -96,20 +98,20 @@ func (c *cluster) bridge(h http.Handler) http.Handler {
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		answer := httptest.NewRecorder()
-		c.on(c.Machines[0], func(ctx context.Context) { h.ServeHTTP(answer, r.WithContext(ctx)) })
+		c.runOn(c.Machines[0], func(ctx context.Context) { h.ServeHTTP(answer, r.WithContext(ctx)) })
 		maps.Copy(w.Header(), answer.Header())
 		w.WriteHeader(answer.Code)
 		answer.Body.WriteTo(w)
 	})
 }
 
-func check(err error) {
+func fatalOnError(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
 func must[T any](v T, err error) T {
-	check(err)
+	fatalOnError(err)
 	return v
 }

@@ -16,18 +16,18 @@ import (
 	"granary/sim/world"
 )
 
-// scenes make the clusters that can be shown.
+// scenes maps each scene name to a function that builds a cluster in that state.
 var scenes = map[string]func() *cluster{
-	"healthy":         small,
-	"site-down":       func() *cluster { return sitesDown("lyon") },
-	"two-sites-down":  func() *cluster { return sitesDown("lyon", "lille") },
+	"healthy":         smallCluster,
+	"site-down":       func() *cluster { return zonesDown("lyon") },
+	"two-sites-down":  func() *cluster { return zonesDown("lyon", "lille") },
 	"disk-lost":       diskLost,
 	"layout-changing": layoutChanging,
-	"large":           large,
+	"large":           largeCluster,
 }
 
-// form makes a cluster with as many nodes in each site.
-func form(perSite int, capacity uint64, sites ...string) *cluster {
+// formCluster creates a cluster with perSite nodes in each of the given zones.
+func formCluster(perSite int, capacity uint64, sites ...string) *cluster {
 	t := netsim.Topology{Name: "console"}
 	for _, site := range sites {
 		t.Zones = append(t.Zones, netsim.Zone{Name: site})
@@ -40,14 +40,14 @@ func form(perSite int, capacity uint64, sites ...string) *cluster {
 	o := world.Default(1, t)
 	o.Capacity, o.Replicas = capacity, min(3, len(sites))
 	c := &cluster{World: must(world.New(o))}
-	check(c.Form())
+	fatalOnError(c.FormCluster())
 	return c
 }
 
-// store makes a bucket with some objects.
-func (c *cluster) store(name string, objects int, size int64) {
+// populateBucket creates a bucket with the given number of objects.
+func (c *cluster) populateBucket(name string, objects int, size int64) {
 	client := stopwatch.NewClient(c.World, 0, must(c.MakeBucket(name)))
-	check(c.Do(time.Hour, func(context.Context) error {
+	fatalOnError(c.Do(time.Hour, func(context.Context) error {
 		for i := range objects {
 			must(client.Do("PUT", fmt.Sprintf("/%s/%03d.jpg", name, i), size))
 		}
@@ -55,57 +55,58 @@ func (c *cluster) store(name string, objects int, size int64) {
 	}))
 }
 
-func small() *cluster {
-	c := form(2, 100e6, "paris", "lyon", "lille")
-	c.store("photos", 60, 500e3)
-	check(c.Sched.Run(time.Minute))
+func smallCluster() *cluster {
+	c := formCluster(2, 100e6, "paris", "lyon", "lille")
+	c.populateBucket("photos", 60, 500e3)
+	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-func sitesDown(sites ...string) *cluster {
-	c := small()
+func zonesDown(sites ...string) *cluster {
+	c := smallCluster()
 	for _, m := range c.Machines {
 		if slices.Contains(sites, m.Zone) {
 			c.Crash(m)
 		}
 	}
-	check(c.Sched.Run(time.Minute))
+	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-// diskLost gives a node an empty disk, and stops the time while the node fetches its blocks.
+// diskLost returns a cluster in which one node has an empty disk, paused while the node resyncs its blocks.
 func diskLost() *cluster {
-	c := small()
+	c := smallCluster()
 	m := c.Machines[1]
 	c.Crash(m)
 	c.LoseBlocks(m)
 	c.Start(m)
-	check(c.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
-	c.throttle()
-	// A real node does that by itself, since a real disk that is new has another id.
-	c.on(m, func(context.Context) { m.Node.Blocks().StartScrub() })
-	check(c.Sched.Run(time.Minute))
+	fatalOnError(c.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
+	c.throttleJobs()
+	// A real node starts this scrub automatically, because a new physical disk has a different ID.
+	c.runOn(m, func(context.Context) { m.Node.Blocks().StartScrub() })
+	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-// layoutChanging enlarges the first node, and stops the time while data moves there.
+// layoutChanging returns a cluster whose first node has been enlarged, paused in the middle of the layout
+// migration.
 func layoutChanging() *cluster {
-	c := small()
+	c := smallCluster()
 	m := c.Machines[0]
-	c.throttle()
-	c.on(m, func(ctx context.Context) {
-		check(m.Node.Cluster().Stage(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
-		check(m.Node.Cluster().Retire(ctx, c.Machines[3].ID))
+	c.throttleJobs()
+	c.runOn(m, func(ctx context.Context) {
+		fatalOnError(m.Node.Cluster().Stage(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
+		fatalOnError(m.Node.Cluster().Retire(ctx, c.Machines[3].ID))
 		must(m.Node.Cluster().Apply(ctx))
 	})
-	check(c.Sched.Run(time.Minute))
+	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-// throttle lets copying take minutes.
-func (c *cluster) throttle() {
+// throttleJobs limits the speed of all background jobs, so that copying data takes minutes.
+func (c *cluster) throttleJobs() {
 	for _, m := range c.Machines {
-		c.on(m, func(context.Context) {
+		c.runOn(m, func(context.Context) {
 			for _, j := range m.Node.Jobs().All() {
 				m.Node.Jobs().Find(j.Name).SetSpeed(50e3)
 			}
@@ -113,31 +114,31 @@ func (c *cluster) throttle() {
 	}
 }
 
-// large has 100 nodes and 10,000 buckets. To create each by consensus of all would take long. So a cluster of
-// one node creates them, and all nodes merge its rows.
-func large() *cluster {
+// largeCluster returns a cluster with 100 nodes and 10,000 buckets. Creating each bucket by consensus would
+// be slow, so a single-node cluster creates them and all nodes merge its rows.
+func largeCluster() *cluster {
 	log.Print("forming a cluster of 100 nodes")
-	c := form(20, 4e12, "paris", "lyon", "lille", "nantes", "nice")
-	c.store("photos", 60, 1e3)
+	c := formCluster(20, 4e12, "paris", "lyon", "lille", "nantes", "nice")
+	c.populateBucket("photos", 60, 1e3)
 	log.Print("creating 10,000 buckets")
 	rows := bucketRows(10_000)
 	for _, m := range c.Machines {
-		c.on(m, func(ctx context.Context) {
+		c.runOn(m, func(ctx context.Context) {
 			for some := range slices.Chunk(rows, 500) {
-				check(m.Node.Tables().Apply(ctx, replica.GlobalPK(), some))
+				fatalOnError(m.Node.Tables().Apply(ctx, replica.GlobalPK(), some))
 			}
 		})
 	}
-	check(c.Sched.Run(15 * time.Second))
-	runtime.GC() // not while the first pages are timed
+	fatalOnError(c.Sched.Run(15 * time.Second))
+	runtime.GC() // collect now, so that it does not distort the timing of the first pages
 	return c
 }
 
-// bucketRows returns the rows of so many buckets, and of an access key for each hundred.
+// bucketRows returns the table rows for n buckets, with one access key per hundred buckets.
 func bucketRows(n int) (rows []replica.Row) {
-	c := form(1, 1e12, "source")
+	c := formCluster(1, 1e12, "source")
 	defer c.Close()
-	c.on(c.Machines[0], func(ctx context.Context) {
+	c.runOn(c.Machines[0], func(ctx context.Context) {
 		store, key := c.Machines[0].Node.Buckets(), bucket.Key{}
 		for i := range n {
 			if i%100 == 0 {
@@ -145,7 +146,7 @@ func bucketRows(n int) (rows []replica.Row) {
 			}
 			must(store.Create(ctx, fmt.Sprintf("project-%04d", i), key.ID))
 		}
-		for _, saved := range must(store.Save(ctx)) {
+		for _, saved := range must(store.Backup(ctx)) {
 			value := saved.Row[2 : len(saved.Row)-4] // without the kind, version and checksum of codec.Seal
 			row := replica.Row{Table: replica.Bucket, Sort: []byte(saved.Bucket), Value: value}
 			if saved.Bucket == "" {

@@ -1,5 +1,5 @@
-// Package content makes object contents that a reader can verify. The first bytes hold the content's number
-// and size, from which all others follow. No two contents share a block.
+// Package content generates self-verifying object bodies. The header holds an ID and the size, from which all
+// remaining bytes are derived. No two bodies with different IDs share a block.
 package content
 
 import (
@@ -9,17 +9,19 @@ import (
 	"io"
 )
 
-// HeaderSize is the smallest size of a content, in bytes: its number and size.
+// HeaderSize is the size in bytes of the header, which holds the ID and size. It is also the minimum size of
+// a Content.
 const HeaderSize = 16
 
-// Content is what one write stores.
+// Content identifies a generated object body by its ID and size.
 type Content struct {
 	ID   uint64
 	Size int64 // at least HeaderSize
 }
 
-// word returns the eight bytes at 8·i. The mixing is that of SplitMix64 (Steele, Lea, Flood 2014).
-func (c Content) word(i int64) uint64 {
+// wordAt returns the eight bytes at offset 8·i. It uses the mixing function of SplitMix64 (Steele, Lea, Flood
+// 2014).
+func (c Content) wordAt(i int64) uint64 {
 	switch i {
 	case 0:
 		return c.ID
@@ -36,12 +38,12 @@ func (c Content) word(i int64) uint64 {
 func (c Content) Fill(p []byte, offset int64) {
 	i := offset / 8
 	for len(p) >= 8 {
-		binary.LittleEndian.PutUint64(p, c.word(i))
+		binary.LittleEndian.PutUint64(p, c.wordAt(i))
 		p, i = p[8:], i+1
 	}
 	if len(p) > 0 {
 		var last [8]byte
-		binary.LittleEndian.PutUint64(last[:], c.word(i))
+		binary.LittleEndian.PutUint64(last[:], c.wordAt(i))
 		copy(p, last[:])
 	}
 }
@@ -53,16 +55,16 @@ func (c Content) Bytes() []byte {
 	return p
 }
 
-// Reader returns the content as a stream. It can seek, which clients need to repeat a request.
+// Reader returns the content as a seekable stream, which clients need in order to retry a request.
 func (c Content) Reader() io.ReadSeeker {
-	return io.NewSectionReader(at(c), 0, c.Size)
+	return io.NewSectionReader(readerAt(c), 0, c.Size)
 }
 
-// at implements io.ReaderAt.
-type at Content
+// readerAt adapts a Content to io.ReaderAt.
+type readerAt Content
 
 // ReadAt implements io.ReaderAt.
-func (a at) ReadAt(p []byte, off int64) (n int, err error) {
+func (a readerAt) ReadAt(p []byte, off int64) (n int, err error) {
 	if off >= a.Size {
 		return 0, io.EOF
 	}
@@ -71,65 +73,66 @@ func (a at) ReadAt(p []byte, off int64) (n int, err error) {
 	}
 	if skew := off % 8; skew != 0 {
 		var word [8]byte
-		binary.LittleEndian.PutUint64(word[:], Content(a).word(off/8))
+		binary.LittleEndian.PutUint64(word[:], Content(a).wordAt(off/8))
 		n = copy(p, word[skew:])
 	}
 	Content(a).Fill(p[n:], off+int64(n))
 	return len(p), err
 }
 
-// ErrWrong means that the bytes are not those of a content.
-var ErrWrong = errors.New("wrong bytes")
+// ErrCorrupt means that the bytes read do not match any generated content.
+var ErrCorrupt = errors.New("wrong bytes")
 
-// ErrCut means that a stream broke off. The bytes until then were right.
-var ErrCut = errors.New("cut off")
+// ErrTruncated means that a stream was interrupted. All bytes before the interruption were correct.
+var ErrTruncated = errors.New("cut off")
 
-// stream distinguishes a broken stream, as net/http reports it, from one that ended.
-type stream struct{ io.Reader }
+// truncationReader wraps the io.ErrUnexpectedEOF of net/http in ErrTruncated, so that an interrupted stream
+// can be distinguished from one that ended normally.
+type truncationReader struct{ io.Reader }
 
 // Read implements io.Reader.
-func (s stream) Read(p []byte) (int, error) {
+func (s truncationReader) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: %w", ErrCut, err)
+		err = fmt.Errorf("%w: %w", ErrTruncated, err)
 	}
 	return n, err
 }
 
-// Read reads a whole content and checks every byte of it.
+// Read reads a complete content from r and verifies every byte.
 //
-// Errors: ErrWrong, with the number and size that were read; ErrCut; those of r.
+// Errors: ErrCorrupt, returned together with the ID and size from the header; ErrTruncated; the errors of r.
 func Read(r io.Reader) (Content, error) {
-	r = stream{r}
+	r = truncationReader{r}
 	var head [HeaderSize]byte
 	if n, err := io.ReadFull(r, head[:]); err != nil {
-		if ended(err) {
-			err = fmt.Errorf("%w: %d bytes, shorter than any content", ErrWrong, n)
+		if isCleanEOF(err) {
+			err = fmt.Errorf("%w: %d bytes, shorter than any content", ErrCorrupt, n)
 		}
 		return Content{}, err
 	}
 	c := Content{binary.LittleEndian.Uint64(head[:]), int64(binary.LittleEndian.Uint64(head[8:]))}
-	return c, c.check(r)
+	return c, c.verifyBody(r)
 }
 
-// check compares r with the content after its header.
-func (c Content) check(r io.Reader) error {
+// verifyBody compares r with the part of the content that follows the header.
+func (c Content) verifyBody(r io.Reader) error {
 	const step = 64 << 10
 	got, want := make([]byte, step), make([]byte, step)
 	for off := int64(HeaderSize); ; {
 		n, err := io.ReadFull(r, got)
 		if off+int64(n) > c.Size {
-			return fmt.Errorf("%w: longer than the %d bytes of content %d", ErrWrong, c.Size, c.ID)
+			return fmt.Errorf("%w: longer than the %d bytes of content %d", ErrCorrupt, c.Size, c.ID)
 		}
 		c.Fill(want[:n], off)
 		if string(got[:n]) != string(want[:n]) {
-			return fmt.Errorf("%w: content %d differs between its bytes %d and %d", ErrWrong, c.ID, off,
+			return fmt.Errorf("%w: content %d differs between its bytes %d and %d", ErrCorrupt, c.ID, off,
 				off+int64(n))
 		}
 		off += int64(n)
-		if ended(err) {
+		if isCleanEOF(err) {
 			if off != c.Size {
-				return fmt.Errorf("%w: content %d ends after %d of %d bytes", ErrWrong, c.ID, off, c.Size)
+				return fmt.Errorf("%w: content %d ends after %d of %d bytes", ErrCorrupt, c.ID, off, c.Size)
 			}
 			return nil
 		}
@@ -139,7 +142,7 @@ func (c Content) check(r io.Reader) error {
 	}
 }
 
-// ended reports whether io.ReadFull reached the end of the stream.
-func ended(err error) bool {
-	return !errors.Is(err, ErrCut) && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))
+// isCleanEOF reports whether io.ReadFull reached the end of the stream.
+func isCleanEOF(err error) bool {
+	return !errors.Is(err, ErrTruncated) && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))
 }

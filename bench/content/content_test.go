@@ -15,8 +15,8 @@ func draw(t *rapid.T) Content {
 	return Content{rapid.Uint64().Draw(t, "id"), rapid.Int64Range(HeaderSize, 200_000).Draw(t, "size")}
 }
 
-// TestReturns shows that Read accepts a content, and that Bytes, Reader and ReadAt agree.
-func TestReturns(t *testing.T) {
+// TestReadAcceptsContent shows that Read accepts a content, and that Bytes, Reader and ReadAt agree.
+func TestReadAcceptsContent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := draw(t)
 		got, err := Read(iotest.HalfReader(c.Reader()))
@@ -24,15 +24,15 @@ func TestReturns(t *testing.T) {
 			t.Fatalf("Read: %v, %v, want %v", got, err, c)
 		}
 		off := rapid.Int64Range(0, c.Size).Draw(t, "offset")
-		p, err := io.ReadAll(io.NewSectionReader(at(c), off, 99))
+		p, err := io.ReadAll(io.NewSectionReader(readerAt(c), off, 99))
 		if want := c.Bytes()[off:min(off+99, c.Size)]; err != nil || !bytes.Equal(p, want) {
 			t.Fatalf("ReadAt(%d): %x, %v, want %x", off, p, err, want)
 		}
 	})
 }
 
-// TestNotices shows that a changed, missing or added byte is found.
-func TestNotices(t *testing.T) {
+// Read detects a changed, missing or extra byte.
+func TestReadDetectsCorruption(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := draw(t)
 		p := c.Bytes()
@@ -48,19 +48,19 @@ func TestNotices(t *testing.T) {
 		case 2:
 			p = append(p, 0)
 		}
-		if got, err := Read(bytes.NewReader(p)); !errors.Is(err, ErrWrong) {
+		if got, err := Read(bytes.NewReader(p)); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("Read: %v, %v, want ErrWrong", got, err)
 		}
 	})
 }
 
-// TestTellsCuts shows that a broken stream does not count as a wrong content.
-func TestTellsCuts(t *testing.T) {
+// An interrupted stream is reported as truncated, not as corrupt.
+func TestTruncationIsNotCorruption(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := draw(t)
 		n := rapid.Int64Range(0, c.Size).Draw(t, "cut after")
 		broken := io.MultiReader(io.LimitReader(c.Reader(), n), iotest.ErrReader(io.ErrUnexpectedEOF))
-		if got, err := Read(broken); !errors.Is(err, ErrCut) || errors.Is(err, ErrWrong) {
+		if got, err := Read(broken); !errors.Is(err, ErrTruncated) || errors.Is(err, ErrCorrupt) {
 			t.Fatalf("Read: %v, %v, want ErrCut", got, err)
 		}
 	})

@@ -21,7 +21,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.IntVar(&o.Kills, "kills", 50, "number of kills")
 	h.Flags.Uint64Var(&o.Seed, "seed", uint64(time.Now().UnixNano()),
 		"seed of the random choices; it does not determine the timing of the kills")
-	h.Flags.DurationVar(&o.Most, "most", 0, "approximate time limit for the kills; 0: none")
+	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "", "run one part: kills, frozen, full, network or leaks (which takes 20 minutes)")
 	if err := h.Setup(ctx); err != nil {
@@ -37,7 +37,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		run  func(context.Context, Options) error
 	}{
 		{"kills", runKills},
-		{"frozen", StandStill},
+		{"frozen", FreezeNodes},
 		{"full", FullDisk},
 		{"network", NetworkFaults},
 		{"leaks", Leaks},

@@ -1,11 +1,11 @@
-// Package crash breaks clusters of real processes while clients use them. The checkers of sim/check then
-// judge what the clients saw. Every acknowledged object must be there at the end, byte for byte, and no read
+// Package crash injects faults into clusters of real processes under client load, and verifies the clients'
+// history with the checkers of sim/check. Every acknowledged object must be intact at the end, and no read
 // may be stale.
 //
-// A node is killed by SIGKILL at a random moment. A binary with failpoints can also kill itself between two
-// durable steps; see [Points]. Before the next start, granary check reads everything on the disk, and must
-// find no fault.
+// Nodes are killed with SIGKILL at random times. A binary built with failpoints can also kill itself between
+// two durable steps; see [Points]. Before a node restarts, granary check reads all of its data and must
+// report no errors.
 //
-// Other tests freeze a node, fill a disk, and drop packets ([NetworkFaults]). Killed processes do not lose
-// what a power cut loses; the simulator tests that.
+// Other tests freeze a node, fill a disk and drop packets ([NetworkFaults]). Killing a process does not
+// discard unsynced writes as a power failure does; the simulator covers that case.
 package crash

@@ -7,34 +7,34 @@ import (
 	"time"
 )
 
-// Latency is the duration of successful operations through nodes that were never down.
+// Latency summarizes the latency of successful operations through nodes that stayed up.
 type Latency struct {
 	Median, P99, Max time.Duration
 	Slowest          string // the operation that took Max
 }
 
-// String returns it in milliseconds.
+// String formats the latencies in milliseconds.
 func (l Latency) String() string {
 	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 	return fmt.Sprintf("median %.1f ms, 99%% within %.0f ms, all within %.0f ms (%s)", ms(l.Median),
 		ms(l.P99), ms(l.Max), l.Slowest)
 }
 
-// Freeze stops a node by SIGSTOP while clients use the others. The node then refuses no connection, but
-// answers nothing. Freeze resumes it after d, and waits until it serves. It returns the latency through the
-// other nodes, for a time d before the stop and during it.
+// Freeze suspends a node with SIGSTOP while clients use the others. A frozen node accepts connections but
+// never responds. Freeze resumes it after d and waits until it is ready. It returns the latency through the
+// other nodes during a period of length d before the freeze, and during the freeze.
 func (l *Load) Freeze(ctx context.Context, node int, d time.Duration) (before, meanwhile Latency, err error) {
 	n := l.cluster.Nodes[node]
-	l.avoid.Store(true)
-	defer l.avoid.Store(false)
+	l.avoidDown.Store(true)
+	defer l.avoidDown.Store(false)
 	calm := newProgress()
 	l.progress.Store(calm)
 	if err := sleep(ctx, d); err != nil {
 		return before, meanwhile, err
 	}
 	frozen := newProgress()
-	l.downs.down(node)
-	defer l.downs.back()
+	l.outages.markDown(node)
+	defer l.outages.markUp()
 	l.progress.Store(frozen)
 	if err := n.Signal(syscall.SIGSTOP); err != nil {
 		return before, meanwhile, err
@@ -50,17 +50,17 @@ func (l *Load) Freeze(ctx context.Context, node int, d time.Duration) (before, m
 	return before, meanwhile, n.WaitReady(ctx)
 }
 
-// standFor is how long a node is frozen. slowest is the longest that an operation through another node may
-// take then. That is half of what a request would take that waits for the frozen node.
+// freezeDuration is how long a node stays frozen. frozenLatencyMax is the highest acceptable latency through
+// the other nodes during the freeze: half the latency of a request that waits for the frozen node.
 const (
-	standFor = 6 * time.Second
-	slowest  = 5 * time.Second
+	freezeDuration   = 6 * time.Second
+	frozenLatencyMax = 5 * time.Second
 )
 
-// StandStill freezes every node of a cluster in turn. All operations through the others must succeed, none of
-// them after a timeout.
-func StandStill(ctx context.Context, o Options) error {
-	c, l, err := o.loaded(ctx, "frozen")
+// FreezeNodes freezes each node of a cluster in turn. All operations through the other nodes must succeed
+// without waiting for a timeout.
+func FreezeNodes(ctx context.Context, o Options) error {
+	c, l, err := o.startLoadedCluster(ctx, "frozen")
 	if err != nil {
 		return err
 	}
@@ -68,17 +68,17 @@ func StandStill(ctx context.Context, o Options) error {
 	stop := l.Start(ctx)
 	defer stop()
 	for i, n := range c.Nodes {
-		before, meanwhile, err := l.Freeze(ctx, i, standFor)
+		before, meanwhile, err := l.Freeze(ctx, i, freezeDuration)
 		if err != nil {
 			return err
 		}
-		o.Note("%s is frozen for %v: before, %v; meanwhile, %v", n.Name, standFor, before, meanwhile)
-		if meanwhile.Max > slowest {
-			return fmt.Errorf("an operation through another node took %v, at most %v", meanwhile.Max, slowest)
+		o.Note("%s is frozen for %v: before, %v; meanwhile, %v", n.Name, freezeDuration, before, meanwhile)
+		if meanwhile.Max > frozenLatencyMax {
+			return fmt.Errorf("an operation through another node took %v, at most %v", meanwhile.Max, frozenLatencyMax)
 		}
 	}
 	stop()
-	if n, first := l.Refused(); n > 0 {
+	if n, first := l.Failures(); n > 0 {
 		return fmt.Errorf("%d operations through other nodes failed, the first: %w", n, first)
 	}
 	if err := l.Verify(ctx); err != nil {

@@ -16,23 +16,23 @@ import (
 	"granary/bench/content"
 )
 
-// The disk that is filled, and its reserve for metadata and deletions.
+// The size of the disk under test, and its reserve for metadata and deletions.
 const (
 	diskSize    = "192m"
 	diskLarger  = "384m"
 	diskReserve = "64Mi"
-	fillSize    = 1 << 20  // of large objects
-	smallSize   = 20 << 10 // of small objects, which are stored in the metadata
+	fillSize    = 1 << 20  // size of large objects
+	smallSize   = 20 << 10 // size of small objects, which are stored inline in the metadata
 	fillMax     = 400      // more objects than the disk holds
-	// roomMax is how long the space of deleted objects may take to be freed when that is asked for.
-	roomMax = 10 * time.Minute
+	// reclaimTimeout is the time allowed for freeing the space of deleted objects after granary reclaim.
+	reclaimTimeout = 10 * time.Minute
 )
 
-// FullDisk fills the disk of a store, which is a tmpfs. Large and small writes must then be refused with the
-// cause. Reads, listings and deletions must go on, also after a kill. Writes must work again on a larger
-// disk, and some time after objects were deleted.
+// FullDisk fills the disk of a node, which is a tmpfs. Large and small writes must then be rejected with an
+// error that names the cause, while reads, listings and deletions keep working, also after a kill. Writes
+// must succeed again once the disk is enlarged, and once the space of deleted objects has been reclaimed.
 //
-// It needs root. Without, it prints a line and does nothing.
+// It requires root; otherwise it prints a note and returns nil.
 func FullDisk(ctx context.Context, o Options) (err error) {
 	folder := filepath.Join(o.Folder, "full")
 	if os.Getuid() != 0 {
@@ -42,7 +42,7 @@ func FullDisk(ctx context.Context, o Options) (err error) {
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		return err
 	}
-	if err := mount("-t", "tmpfs", "-o", "size="+diskSize, "granary-full", folder); err != nil {
+	if err := runMount("-t", "tmpfs", "-o", "size="+diskSize, "granary-full", folder); err != nil {
 		return err
 	}
 	defer func() {
@@ -50,16 +50,16 @@ func FullDisk(ctx context.Context, o Options) (err error) {
 			err = errors.Join(err, fmt.Errorf("umount %s: %w: %s", folder, e, out))
 		}
 	}()
-	c, _, err := cluster.Dev(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
+	c, _, err := cluster.StartDev(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
 		Env: []string{"GRANARY_DATA_RESERVE=" + diskReserve}})
 	if err != nil {
 		return err
 	}
-	err = o.fullDisk(ctx, c, folder)
+	err = o.checkFullDisk(ctx, c, folder)
 	return errors.Join(err, c.Close())
 }
 
-func mount(args ...string) error {
+func runMount(args ...string) error {
 	if out, err := exec.Command("mount", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("mount %s: %w: %s", strings.Join(args, " "), err, out)
 	}
@@ -69,16 +69,16 @@ func mount(args ...string) error {
 // fullBucket is the first bucket of a --dev store.
 const fullBucket = "demo"
 
-func (o Options) fullDisk(ctx context.Context, c *cluster.Cluster, folder string) error {
+func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder string) error {
 	client, err := c.Client(0)
 	if err != nil {
 		return err
 	}
-	large, err := fill(ctx, client, "large", fillSize)
+	large, err := fillDisk(ctx, client, "large", fillSize)
 	if err != nil {
 		return err
 	}
-	small, err := fill(ctx, client, "small", smallSize)
+	small, err := fillDisk(ctx, client, "small", smallSize)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (o Options) fullDisk(ctx context.Context, c *cluster.Cluster, folder string
 	if err != nil {
 		return err
 	}
-	if err := stillServes(ctx, client, large); err != nil {
+	if err := checkReadsAndDeletes(ctx, client, large); err != nil {
 		return err
 	}
 	if err := c.Nodes[0].Kill(ctx); err != nil {
@@ -103,10 +103,10 @@ func (o Options) fullDisk(ctx context.Context, c *cluster.Cluster, folder string
 	if _, err := c.Nodes[0].Restart(ctx); err != nil {
 		return err
 	}
-	if err := stillServes(ctx, client, large-1); err != nil {
+	if err := checkReadsAndDeletes(ctx, client, large-1); err != nil {
 		return fmt.Errorf("after a kill: %w", err)
 	}
-	if err := mount("-o", "remount,size="+diskLarger, folder); err != nil {
+	if err := runMount("-o", "remount,size="+diskLarger, folder); err != nil {
 		return err
 	}
 	for _, size := range []int64{fillSize, smallSize} {
@@ -115,19 +115,19 @@ func (o Options) fullDisk(ctx context.Context, c *cluster.Cluster, folder string
 			return fmt.Errorf("with more room: %w", err)
 		}
 	}
-	if err := mount("-o", "remount,size="+diskSize, folder); err != nil {
+	if err := runMount("-o", "remount,size="+diskSize, folder); err != nil {
 		return err
 	}
-	return o.wayOut(ctx, c.Nodes[0], client, large)
+	return o.reclaimSpace(ctx, c.Nodes[0], client, large)
 }
 
-// wayOut recovers from a full disk as docs/how-to/disk-space.md describes: it deletes objects and reclaims
+// reclaimSpace recovers from a full disk as docs/how-to/disk-space.md describes: it deletes objects and reclaims
 // their space immediately. Writes must then succeed again.
-func (o Options) wayOut(ctx context.Context, n *cluster.Node, client *minio.Core, large int) error {
+func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *minio.Core, large int) error {
 	for i := range large {
 		key := fmt.Sprint("large/", i)
 		if err := client.RemoveObject(ctx, fullBucket, key, minio.RemoveObjectOptions{}); err != nil {
-			return wrap("DELETE", key, err)
+			return wrapError("DELETE", key, err)
 		}
 	}
 	if out, err := n.Run(ctx, "reclaim", "--now", "--yes"); err != nil {
@@ -140,7 +140,7 @@ func (o Options) wayOut(ctx context.Context, n *cluster.Node, client *minio.Core
 			o.Note("%.0f s after granary reclaim --now writes work again", time.Since(began).Seconds())
 			return nil
 		}
-		if !isFull(err) || time.Since(began) > roomMax {
+		if !isFull(err) || time.Since(began) > reclaimTimeout {
 			return fmt.Errorf("%v after all large objects were deleted: %w", time.Since(began), err)
 		}
 		select {
@@ -161,12 +161,12 @@ func isFull(err error) bool {
 func put(ctx context.Context, client *minio.Core, key string, what content.Content) error {
 	_, err := client.PutObject(ctx, fullBucket, key, what.Reader(), what.Size, "", "",
 		minio.PutObjectOptions{})
-	return wrap("PUT", key, err)
+	return wrapError("PUT", key, err)
 }
 
-// fill writes objects of one size until one is refused because the disk is full. It returns the number of
-// objects.
-func fill(ctx context.Context, client *minio.Core, prefix string, size int64) (n int, err error) {
+// fillDisk writes objects of one size until a write is rejected because the disk is full, and returns the
+// number of objects written.
+func fillDisk(ctx context.Context, client *minio.Core, prefix string, size int64) (n int, err error) {
 	for ; n < fillMax; n++ {
 		what := content.Content{ID: uint64(n + 1), Size: size}
 		err := put(ctx, client, fmt.Sprintf("%s/%d", prefix, n), what)
@@ -180,8 +180,9 @@ func fill(ctx context.Context, client *minio.Core, prefix string, size int64) (n
 	return n, fmt.Errorf("%d objects of %d bytes fit, which is more than the disk holds", n, size)
 }
 
-// stillServes reads all large objects, lists them, deletes the last one, and checks the deletion.
-func stillServes(ctx context.Context, client *minio.Core, large int) error {
+// checkReadsAndDeletes reads all large objects, deletes the last one, and checks that a listing reflects the
+// deletion.
+func checkReadsAndDeletes(ctx context.Context, client *minio.Core, large int) error {
 	for i := range large {
 		key := fmt.Sprint("large/", i)
 		body, _, _, err := client.GetObject(ctx, fullBucket, key, minio.GetObjectOptions{})
@@ -195,7 +196,7 @@ func stillServes(ctx context.Context, client *minio.Core, large int) error {
 	}
 	last := fmt.Sprint("large/", large-1)
 	if err := client.RemoveObject(ctx, fullBucket, last, minio.RemoveObjectOptions{}); err != nil {
-		return wrap("DELETE", last, err)
+		return wrapError("DELETE", last, err)
 	}
 	page, err := client.ListObjectsV2(fullBucket, "large/", "", "", "", 1000)
 	if err == nil && len(page.Contents) != large-1 {

@@ -9,40 +9,41 @@ import (
 // Kill describes how to kill a node.
 type Kill struct {
 	Node int
-	// Point is where the node kills itself. The zero Point means SIGKILL, at once.
+	// Point is the failpoint at which the node kills itself. The zero Point means an immediate SIGKILL.
 	Point Point
-	// AtStart kills the node by SIGKILL, and arms the Point for its next start.
+	// AtStart kills the node with SIGKILL and arms Point for its next startup.
 	AtStart bool
-	// Dead is how long the node stays down. Alive is how long Kill waits after the restart.
-	Dead, Alive time.Duration
+	// DownFor is how long the node stays down. UpFor is how long Load.Kill waits after the restart.
+	DownFor, UpFor time.Duration
 }
 
-// Death is the result of a Kill.
-type Death struct {
+// KillResult describes a completed kill and restart.
+type KillResult struct {
 	Node  string
-	Cause string        // "SIGKILL", or the point
+	Cause string        // "SIGKILL", or the name of the failpoint
 	Check time.Duration // duration of granary check
 	Ready time.Duration // from the start of the process until it was ready
-	// Reads and Writes are the longest times without a success, through any node, since the kill.
-	Reads, Writes time.Duration
+	// ReadStall and WriteStall are the longest periods since the kill without a successful read or write
+	// through any node.
+	ReadStall, WriteStall time.Duration
 }
 
-// pointWait is how long a node may take to reach a point. After that it is killed by SIGKILL.
-const pointWait = 5 * time.Second
+// pointTimeout is how long a node may take to reach a failpoint before it is killed with SIGKILL instead.
+const pointTimeout = 5 * time.Second
 
 // Kill kills a node, checks its data with granary check, and starts it again.
-func (l *Load) Kill(ctx context.Context, k Kill) (Death, error) {
+func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
 	n := l.cluster.Nodes[k.Node]
-	d := Death{Node: n.Name, Cause: "SIGKILL"}
+	d := KillResult{Node: n.Name, Cause: "SIGKILL"}
 	p := newProgress()
 	l.progress.Store(p)
-	l.downs.down(k.Node)
-	defer l.downs.back()
+	l.outages.markDown(k.Node)
+	defer l.outages.markUp()
 	if k.Point != (Point{}) && !k.AtStart {
 		if err := k.Point.arm(n, true); err != nil {
 			return d, err
 		}
-		if n.WaitEnd(ctx, pointWait) {
+		if n.WaitExit(ctx, pointTimeout) {
 			d.Cause = k.Point.String()
 		}
 	}
@@ -50,7 +51,7 @@ func (l *Load) Kill(ctx context.Context, k Kill) (Death, error) {
 		return d, err
 	}
 	if k.Point != (Point{}) && k.AtStart {
-		died, err := l.dieStarting(ctx, k)
+		died, err := l.killDuringStartup(ctx, k)
 		if err != nil {
 			return d, err
 		}
@@ -58,7 +59,7 @@ func (l *Load) Kill(ctx context.Context, k Kill) (Death, error) {
 			d.Cause = k.Point.String() + ", at the start"
 		}
 	}
-	if err := sleep(ctx, k.Dead); err != nil {
+	if err := sleep(ctx, k.DownFor); err != nil {
 		return d, err
 	}
 	began := time.Now()
@@ -70,15 +71,15 @@ func (l *Load) Kill(ctx context.Context, k Kill) (Death, error) {
 	if d.Ready, err = n.Restart(ctx); err != nil {
 		return d, fmt.Errorf("after %s: %w", d.Cause, err)
 	}
-	l.downs.back()
-	err = sleep(ctx, k.Alive)
-	d.Reads, d.Writes = p.longest()
+	l.outages.markUp()
+	err = sleep(ctx, k.UpFor)
+	d.ReadStall, d.WriteStall = p.longestStalls()
 	return d, err
 }
 
-// dieStarting starts a node that kills itself at a point. It reports false if the node serves without passing
-// the point.
-func (l *Load) dieStarting(ctx context.Context, k Kill) (died bool, err error) {
+// killDuringStartup starts a node with a failpoint armed. It reports false if the node became ready without
+// reaching the failpoint.
+func (l *Load) killDuringStartup(ctx context.Context, k Kill) (died bool, err error) {
 	n := l.cluster.Nodes[k.Node]
 	if err := k.Point.arm(n, false); err != nil {
 		return false, err

@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// leakKills is how many kills leave something over.
+	// leakKills is the number of kills used to leave unreferenced data behind.
 	leakKills = 30
-	// leakWait is how long the nodes then have to free it, with a request limit of a minute. Each reference
-	// is looked up once in six minutes.
+	// leakWait is the time that nodes get to reclaim the unreferenced data, with requests limited to one
+	// minute. Each reference is checked once every six minutes.
 	leakWait = 15 * time.Minute
 )
 
-// Leaks kills nodes under load, and waits until everything must be free that no object needs. Then granary
-// check must find no block without an object.
+// Leaks kills nodes under load and then waits long enough for all unreferenced data to be reclaimed. granary
+// check must then find no block that belongs to no object.
 func Leaks(ctx context.Context, o Options) error {
-	c, l, err := o.loaded(ctx, "leaks", "GRANARY_RECLAIM_REQUEST_MAX=1m")
+	c, l, err := o.startLoadedCluster(ctx, "leaks", "GRANARY_RECLAIM_REQUEST_MAX=1m")
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	r, points := rand.New(rand.NewPCG(o.Seed, 0)), CanDie(c.Nodes[0])
+	r, points := rand.New(rand.NewPCG(o.Seed, 0)), HasFailpoints(c.Nodes[0])
 	stop := l.Start(ctx)
 	defer stop()
 	for range leakKills {

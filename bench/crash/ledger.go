@@ -9,32 +9,32 @@ import (
 	"granary/sim/check"
 )
 
-// ledger records the requests and answers of clients for the checkers. It may be used by many goroutines.
-type ledger struct {
+// recorder records the requests and responses of clients for the checkers. It is safe for concurrent use.
+type recorder struct {
 	began time.Time
 
-	mu      sync.Mutex
-	history check.History
-	values  uint64
+	mu        sync.Mutex
+	history   check.History
+	lastValue uint64
 }
 
-// newValue returns the number of a content that no other write has.
-func (l *ledger) newValue() uint64 {
+// newValue returns a unique content ID for a write.
+func (l *recorder) newValue() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.values++
-	return l.values
+	l.lastValue++
+	return l.lastValue
 }
 
 // begin records the call of an operation.
-func (l *ledger) begin(op check.Op) int {
+func (l *recorder) begin(op check.Op) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.history.Begin(time.Since(l.began), op)
 }
 
-// end records the return of an operation. Before that, change records its result.
-func (l *ledger) end(i int, o check.Outcome, change func(*check.Op)) {
+// end records the completion of operation i. If change is not nil, it is called first to fill in the result.
+func (l *recorder) end(i int, o check.Outcome, change func(*check.Op)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if change != nil {
@@ -43,18 +43,19 @@ func (l *ledger) end(i int, o check.Outcome, change func(*check.Op)) {
 	l.history.End(time.Since(l.began), i, o)
 }
 
-// tick returns an event number.
-func (l *ledger) tick() int64 {
+// nextEvent returns a new event number in the history's logical order.
+func (l *recorder) nextEvent() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.history.Tick()
 }
 
-// judge runs all checkers over the history. Every key must have been read at the event number since or later.
-func (l *ledger) judge(since int64) error {
+// checkHistory runs all checkers on the history. Every key must have been read at or after event number
+// since.
+func (l *recorder) checkHistory(since int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	verdict, err := check.Agree(&l.history, 0)
+	verdict, err := check.CrossCheck(&l.history, 0)
 	if err != nil {
 		return err
 	}
@@ -82,13 +83,13 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 	return fmt.Errorf("%s", text)
 }
 
-// sums counts the recorded operations.
-type sums struct{ ok, failed, unknown, puts, deletes, gets, lists int }
+// opCounts holds the number of recorded operations by outcome and by kind.
+type opCounts struct{ ok, failed, unknown, puts, deletes, gets, lists int }
 
-func (l *ledger) sums() sums {
+func (l *recorder) countOps() opCounts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := sums{ok: l.history.Count(check.OK), failed: l.history.Count(check.Failed),
+	s := opCounts{ok: l.history.Count(check.OK), failed: l.history.Count(check.Failed),
 		unknown: l.history.Count(check.Unknown)}
 	for i := range l.history.Ops {
 		switch l.history.Ops[i].Kind {

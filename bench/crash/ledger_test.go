@@ -9,62 +9,61 @@ import (
 )
 
 // write records an acknowledged put.
-func (l *ledger) write(key string) check.ValueID {
+func (l *recorder) write(key string) check.ValueID {
 	v := check.ValueID(l.newValue())
 	l.end(l.begin(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
 	return v
 }
 
 // read records a read of a value, of nothing if it is 0.
-func (l *ledger) read(key string, v check.ValueID) {
+func (l *recorder) read(key string, v check.ValueID) {
 	l.end(l.begin(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
 		op.Value, op.Absent = v, v == 0
 	})
 }
 
-// TestJudges shows that the ledger accepts correct histories, and names objects that were lost, stale or
-// never read again.
-func TestJudges(t *testing.T) {
+// The recorder accepts correct histories, and reports objects that were lost, read stale or never read again.
+func TestRecorderDetectsViolations(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		play func(l *ledger) (since int64)
+		play func(l *recorder) (since int64)
 		want string // empty: passes
 	}{
-		{"honest", func(l *ledger) int64 {
-			v, since := l.write("k"), l.tick()
+		{"honest", func(l *recorder) int64 {
+			v, since := l.write("k"), l.nextEvent()
 			l.read("k", v)
 			return since
 		}, ""},
-		{"unknown outcomes may have happened or not", func(l *ledger) int64 {
+		{"unknown outcomes may have happened or not", func(l *recorder) int64 {
 			v := l.write("k")
 			w := check.ValueID(l.newValue())
 			l.end(l.begin(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
-			since := l.tick()
+			since := l.nextEvent()
 			l.read("k", v)
 			l.read("k", w)
 			return since
 		}, ""},
-		{"lost", func(l *ledger) int64 {
+		{"lost", func(l *recorder) int64 {
 			l.write("k")
-			since := l.tick()
+			since := l.nextEvent()
 			l.read("k", 0)
 			return since
 		}, "lost"},
-		{"stale", func(l *ledger) int64 {
+		{"stale", func(l *recorder) int64 {
 			v := l.write("k")
-			w, since := l.write("k"), l.tick()
+			w, since := l.write("k"), l.nextEvent()
 			l.read("k", w)
 			l.read("k", v)
 			return since
 		}, "stale"},
-		{"never read again", func(l *ledger) int64 {
+		{"never read again", func(l *recorder) int64 {
 			l.read("k", l.write("k"))
-			return l.tick()
+			return l.nextEvent()
 		}, "unreadable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := &ledger{began: time.Now()}
-			err := l.judge(c.play(l))
+			l := &recorder{began: time.Now()}
+			err := l.checkHistory(c.play(l))
 			if c.want == "" && err != nil {
 				t.Error(err)
 			}

@@ -15,28 +15,30 @@ import (
 	"granary/bench/cluster"
 )
 
-// Load is a set of clients that use all nodes of a cluster. work.go has their operations.
+// Load is a set of clients that send requests to all nodes of a cluster. Their operations are defined in
+// work.go.
 type Load struct {
-	cluster  *cluster.Cluster
-	clients  []*minio.Core
-	ledger   *ledger
-	seed     uint64
-	pace     time.Duration
-	progress atomic.Pointer[progress]
-	downs    downs
-	avoid    atomic.Bool  // the node that is down does not refuse connections: do not use it
-	refused  atomic.Int64 // failures through nodes that were up
+	cluster   *cluster.Cluster
+	clients   []*minio.Core
+	recorder  *recorder
+	seed      uint64
+	pace      time.Duration
+	progress  atomic.Pointer[progress]
+	outages   outageLog
+	avoidDown atomic.Bool  // the down node is frozen and would hang connections, so clients must not use it
+	failures  atomic.Int64 // failures through nodes that were up
 
-	mu    sync.Mutex
-	first error
+	mu           sync.Mutex
+	firstFailure error
 }
 
 const loadBucket = "under-load"
 
-// NewLoad makes a bucket for the load. Every client waits for pace between its operations, to leave CPU time
-// for the servers.
+// NewLoad creates a bucket and the clients for a load. Each client pauses for pace between operations, to
+// leave CPU time for the servers.
 func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Duration) (*Load, error) {
-	l := &Load{cluster: c, ledger: &ledger{began: time.Now()}, seed: seed, pace: pace, downs: downs{at: -1}}
+	l := &Load{cluster: c, recorder: &recorder{began: time.Now()}, seed: seed, pace: pace,
+		outages: outageLog{current: -1}}
 	for i := range c.Nodes {
 		client, err := c.Client(i)
 		if err != nil {
@@ -48,9 +50,9 @@ func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Dur
 	return l, l.clients[0].MakeBucket(ctx, loadBucket, minio.MakeBucketOptions{})
 }
 
-// loaded starts three nodes in a folder of that name, and makes a load for them.
-func (o Options) loaded(ctx context.Context, name string, env ...string) (*cluster.Cluster, *Load, error) {
-	c, err := cluster.Three(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, name),
+// startLoadedCluster starts three nodes in the named subdirectory and creates a Load for them.
+func (o Options) startLoadedCluster(ctx context.Context, name string, env ...string) (*cluster.Cluster, *Load, error) {
+	c, err := cluster.StartThree(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, name),
 		Env: env})
 	if err != nil {
 		return nil, nil, err
@@ -62,9 +64,9 @@ func (o Options) loaded(ctx context.Context, name string, env ...string) (*clust
 	return c, l, nil
 }
 
-// Start starts the workers. stop ends them and waits.
+// Start starts the workers. The returned function stops them and waits for them to finish.
 func (l *Load) Start(ctx context.Context) (stop func()) {
-	return repeat(ctx, workers, func(id int) func() {
+	return runWorkers(ctx, workers, func(id int) func() {
 		k := l.newWorker(id)
 		return func() { k.step(ctx) }
 	})
@@ -75,9 +77,9 @@ func (l *Load) newWorker(id int) *worker {
 	return &worker{Load: l, id: id, rand: rand.New(rand.NewPCG(l.seed, uint64(id)))}
 }
 
-// repeat starts n goroutines, each of which repeats the step that newStep returns for its index. stop ends
-// them and waits for the steps in progress.
-func repeat(ctx context.Context, n int, newStep func(index int) func()) (stop func()) {
+// runWorkers starts n goroutines, each of which repeatedly calls the step function that newStep returns for
+// its index. stop ends the goroutines and waits for steps in progress.
+func runWorkers(ctx context.Context, n int, newStep func(index int) func()) (stop func()) {
 	done := make(chan struct{})
 	var wait sync.WaitGroup
 	for i := range n {
@@ -101,47 +103,47 @@ func repeat(ctx context.Context, n int, newStep func(index int) func()) (stop fu
 	})
 }
 
-// refuse records a failure through a node that was up.
-func (l *Load) refuse(err error) {
-	l.refused.Add(1)
+// recordFailure records a failure through a node that was up.
+func (l *Load) recordFailure(err error) {
+	l.failures.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.first == nil {
-		l.first = err
+	if l.firstFailure == nil {
+		l.firstFailure = err
 	}
 }
 
-// Refused returns how many operations failed through a node that was up, and the first failure.
-func (l *Load) Refused() (int64, error) {
+// Failures returns how many operations failed through a node that was up, and the first failure.
+func (l *Load) Failures() (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.refused.Load(), l.first
+	return l.failures.Load(), l.firstFailure
 }
 
 // Summary returns the number of operations by kind and by outcome.
 func (l *Load) Summary() string {
-	s := l.ledger.sums()
+	s := l.recorder.countOps()
 	return fmt.Sprintf("%d operations: %d puts, %d deletes, %d reads, %d listings; %d acknowledged, "+
 		"%d failed, %d of unknown outcome", s.ok+s.failed+s.unknown, s.puts, s.deletes, s.gets, s.lists,
 		s.ok, s.failed, s.unknown)
 }
 
-// Verify reads every key through every node, and compares the usage of the bucket with a listing. Then the
-// checkers judge the whole history. The load must have stopped.
+// Verify reads every key through every node, compares the bucket's reported usage with a listing, and runs
+// the checkers on the whole history. The load must have stopped.
 //
-// Errors: keys that could not be read; a wrong usage; violations that the checkers found.
+// Errors: unreadable keys; incorrect usage; violations found by the checkers.
 func (l *Load) Verify(ctx context.Context) error {
-	since := l.ledger.tick()
+	since := l.recorder.nextEvent()
 	if err := l.readAll(ctx); err != nil {
 		return err
 	}
 	if err := l.checkUsage(ctx); err != nil {
 		return err
 	}
-	return l.ledger.judge(since)
+	return l.recorder.checkHistory(since)
 }
 
-// readAll reads every key through every node. The ledger records the results.
+// readAll reads every key through every node and records the results in the history.
 func (l *Load) readAll(ctx context.Context) error {
 	errs := make([]error, len(l.clients))
 	var wait sync.WaitGroup
@@ -149,9 +151,9 @@ func (l *Load) readAll(ctx context.Context) error {
 		wait.Go(func() {
 			k := &worker{Load: l, id: workers + i}
 			for key := range keys {
-				if err := k.get(ctx, i, keyOf(key)); err != nil {
+				if err := k.get(ctx, i, keyName(key)); err != nil {
 					errs[i] = errors.Join(errs[i],
-						fmt.Errorf("%s through %s: %w", keyOf(key), l.cluster.Nodes[i].Name, err))
+						fmt.Errorf("%s through %s: %w", keyName(key), l.cluster.Nodes[i].Name, err))
 				}
 			}
 		})

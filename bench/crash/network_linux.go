@@ -20,48 +20,48 @@ const (
 	slowSync = 5 * time.Second
 )
 
-// fault is one way in which a node, the victim, fails.
+// fault is a failure mode that is applied to one node, the victim.
 type fault struct {
 	name string
-	// set starts the fault or ends it.
+	// set enables or disables the fault.
 	set func(ctx context.Context, r *networkRun, victim int, on bool) error
-	// bounded means that the stall of conditional writes must be within stallLimit.
+	// bounded means that the p99 latency of conditional writes must stay within stallLimit.
 	bounded bool
 	// throughVictim means that the victim still reaches a quorum, and coordinates one write of each race.
 	throughVictim bool
 }
 
-// victimLinks are all links from and to the victim, as dropPackets takes them.
+// victimLinks lists all links to and from the victim, in the form that dropPackets expects.
 var victimLinks = [][2]int{{0, 1}, {0, 2}, {1, 0}, {2, 0}}
 
-// faults are run in this order. The first is the reference for the stall. The last gives the replicas time to
-// converge before they are checked.
+// faults lists the faults in execution order. The first provides the reference latency for stallLimit, and
+// the last gives the replicas time to converge before they are checked.
 var faults = []fault{
 	{name: "killed", set: setKilled},
-	{name: "silent", set: dropPackets(netsim.Certain, victimLinks), bounded: true},
-	{name: "one-way loss", set: dropPackets(netsim.Certain, [][2]int{{1, 0}, {2, 0}}), bounded: true},
+	{name: "silent", set: dropPackets(netsim.TotalLoss, victimLinks), bounded: true},
+	{name: "one-way loss", set: dropPackets(netsim.TotalLoss, [][2]int{{1, 0}, {2, 0}}), bounded: true},
 	{name: "slow syncs", set: setSlow, bounded: true},
-	{name: "bridge", set: dropPackets(netsim.Certain, [][2]int{{0, 1}, {1, 0}}), throughVictim: true},
-	{name: "20 % loss", set: dropPackets(netsim.Certain/5, victimLinks)},
+	{name: "bridge", set: dropPackets(netsim.TotalLoss, [][2]int{{0, 1}, {1, 0}}), throughVictim: true},
+	{name: "20 % loss", set: dropPackets(netsim.TotalLoss/5, victimLinks)},
 	{name: "none", set: dropPackets(0, nil), throughVictim: true},
 }
 
 func setKilled(ctx context.Context, r *networkRun, victim int, on bool) error {
 	if on {
-		return r.sites.Nodes[victim].Kill(ctx)
+		return r.cluster.Nodes[victim].Kill(ctx)
 	}
-	_, err := r.sites.Nodes[victim].Restart(ctx)
+	_, err := r.cluster.Nodes[victim].Restart(ctx)
 	return err
 }
 
 func setSlow(ctx context.Context, r *networkRun, victim int, on bool) error {
 	if on {
-		return delaySyncs(ctx, r.sites.Nodes[victim], slowSync)
+		return delaySyncs(ctx, r.cluster.Nodes[victim], slowSync)
 	}
-	if err := delaySyncs(ctx, r.sites.Nodes[victim], 0); err != nil {
+	if err := delaySyncs(ctx, r.cluster.Nodes[victim], 0); err != nil {
 		return err
 	}
-	return sleep(ctx, slowSync) // for the syncs in progress
+	return sleep(ctx, slowSync) // wait for the syncs in progress
 }
 
 // dropPackets returns a fault that loses packets on links. Each link is a sender and a receiver, as indexes
@@ -72,9 +72,9 @@ func dropPackets(loss netsim.Loss, links [][2]int) func(context.Context, *networ
 		if on {
 			path.Loss = loss
 		}
-		zone := func(i int) string { return r.sites.Nodes[(victim+i)%len(r.sites.Nodes)].Zone }
+		zone := func(i int) string { return r.cluster.Nodes[(victim+i)%len(r.cluster.Nodes)].Zone }
 		for _, link := range links {
-			err := r.sites.Network.SetLink(netsim.Link{From: zone(link[0]), To: zone(link[1]), Path: path})
+			err := r.cluster.Network.SetLink(netsim.Link{From: zone(link[0]), To: zone(link[1]), Path: path})
 			if err != nil {
 				return err
 			}
@@ -83,41 +83,41 @@ func dropPackets(loss netsim.Loss, links [][2]int) func(context.Context, *networ
 	}
 }
 
-// healthyPath connects two zones. It loses one packet in a million, since a network that starts without any
-// loss cannot be given some later.
+// healthyPath is the fault-free path between two zones. It drops one packet in a million, because loss cannot
+// be enabled later on a network that started without any.
 var healthyPath = netsim.Path{Delay: 250 * time.Microsecond, Loss: 1}
 
 // networkRun is a cluster on an emulated network, with its clients.
 type networkRun struct {
 	Options
-	sites      *cluster.Sites
+	cluster    *cluster.WANCluster
 	load       *Load
 	versions   *versionLoad
 	conditions *conditionLoad
 	webhook    *webhook
 }
 
-// NetworkFaults runs three nodes in network namespaces, and lets one after the other fail in each way of
-// faults. Meanwhile clients use plain objects, versions, object lock and conditional writes, and a webhook
-// receives the events. Requests through the other two nodes must succeed, and the checkers judge all
-// histories. It prints the latency of competing conditional writes under each fault.
+// NetworkFaults runs three nodes in network namespaces and applies each entry of faults to one node in turn.
+// Meanwhile clients exercise plain objects, versioning, object lock and conditional writes, and a webhook
+// receives event notifications. Requests through the other two nodes must succeed, and all histories must
+// pass the checkers. It prints the latency of competing conditional writes under each fault.
 //
-// Errors: errors.ErrUnsupported without root or /dev/net/tun; violations; a stall beyond stallLimit.
+// Errors: errors.ErrUnsupported without root or /dev/net/tun; checker violations; a latency above stallLimit.
 func NetworkFaults(ctx context.Context, o Options) (err error) {
-	if err := wan.Check(); err != nil {
+	if err := wan.CheckPrivileges(); err != nil {
 		return fmt.Errorf("%w: network faults need root and /dev/net/tun: %w", errors.ErrUnsupported, err)
 	}
-	// Tombstones are collected during the run, so that conditional writes meet purge marks.
+	// Tombstones are collected during the run, so that conditional writes encounter purge marks.
 	nodes := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "network"),
 		Env: []string{"GRANARY_RECLAIM_REQUEST_MAX=1m"}}
 	topology := netsim.Regular("crash", 3, 1, healthyPath, netsim.Path{})
-	sites, err := cluster.OnSites(ctx, nodes, o.Wan, topology)
+	sites, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
 	if err != nil {
 		return err
 	}
-	r := &networkRun{Options: o, sites: sites, webhook: newWebhook()}
+	r := &networkRun{Options: o, cluster: sites, webhook: newWebhook()}
 	defer func() { err = errors.Join(err, r.webhook.server.Close(), sites.Close()) }()
-	if err := r.prepare(ctx); err != nil {
+	if err := r.prepareLoads(ctx); err != nil {
 		return err
 	}
 	stalls, err := r.runFaults(ctx)
@@ -130,13 +130,13 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	return sites.Stop(ctx)
 }
 
-// prepare creates the buckets, and a webhook at the loopback address of every node.
-func (r *networkRun) prepare(ctx context.Context) (err error) {
-	if !CanDie(r.sites.Nodes[0]) {
+// prepareLoads creates the buckets, and a webhook at the loopback address of every node.
+func (r *networkRun) prepareLoads(ctx context.Context) (err error) {
+	if !HasFailpoints(r.cluster.Nodes[0]) {
 		return fmt.Errorf("%s cannot delay its syncs: build it with -tags failpoints", r.Binary)
 	}
-	for _, n := range r.sites.Nodes {
-		err := r.sites.Network.Enter(n.Name, func() error {
+	for _, n := range r.cluster.Nodes {
+		err := r.cluster.Network.Enter(n.Name, func() error {
 			listener, err := net.Listen("tcp", webhookAddress)
 			if err == nil {
 				go r.webhook.server.Serve(listener)
@@ -147,7 +147,7 @@ func (r *networkRun) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if r.load, err = NewLoad(ctx, r.sites.Cluster, r.Seed, networkPace); err != nil {
+	if r.load, err = NewLoad(ctx, r.cluster.Cluster, r.Seed, networkPace); err != nil {
 		return err
 	}
 	if r.versions, err = newVersionLoad(ctx, r.load); err != nil {
@@ -156,7 +156,7 @@ func (r *networkRun) prepare(ctx context.Context) (err error) {
 	if r.conditions, err = newConditionLoad(ctx, r.load); err != nil {
 		return err
 	}
-	return r.webhook.subscribe(ctx, r.sites.Nodes[0], loadBucket, versionBucket)
+	return r.webhook.subscribe(ctx, r.cluster.Nodes[0], loadBucket, versionBucket)
 }
 
 // networkPace is the pause between two operations of a client. It leaves enough CPU time on a small machine
@@ -175,15 +175,15 @@ func (r *networkRun) runFaults(ctx context.Context) (stalls []stall, err error) 
 			return nil, fmt.Errorf("fault %q: %w", f.name, err)
 		}
 		stalls = append(stalls, s)
-		r.Note("  %s", s.describe(stalls[0]))
+		r.Note("  %s", s.formatLine(stalls[0]))
 	}
 	return stalls, nil
 }
 
 // runFault starts a fault, measures conditional writes, ends the fault, and waits for the victim to recover.
 func (r *networkRun) runFault(ctx context.Context, f fault, victim int) (s stall, err error) {
-	r.load.downs.down(victim)
-	defer r.load.downs.back()
+	r.load.outages.markDown(victim)
+	defer r.load.outages.markUp()
 	if err := f.set(ctx, r, victim, true); err != nil {
 		return s, err
 	}
@@ -192,19 +192,19 @@ func (r *networkRun) runFault(ctx context.Context, f fault, victim int) (s stall
 		through[1] = victim
 	}
 	s = stall{fault: f.name, bounded: f.bounded}
-	if s.latency, s.writes, err = r.conditions.race(ctx, through, detectionTime, r.Window); err != nil {
+	if s.latency, s.writes, err = r.conditions.measureRaces(ctx, through, detectionTime, r.Window); err != nil {
 		return s, err
 	}
 	if err := f.set(ctx, r, victim, false); err != nil {
 		return s, err
 	}
-	if err := r.sites.WaitConnected(ctx); err != nil {
+	if err := r.cluster.WaitConnected(ctx); err != nil {
 		return s, err
 	}
-	return s, r.sites.WaitReady(ctx)
+	return s, r.cluster.WaitReady(ctx)
 }
 
-// verify judges all histories. The clients must have stopped.
+// verify checks all histories. The clients must have stopped.
 func (r *networkRun) verify(ctx context.Context) error {
 	errs := []error{
 		r.webhook.awaitMirror(ctx, r.load.clients[0], loadBucket, false),
@@ -216,7 +216,7 @@ func (r *networkRun) verify(ctx context.Context) error {
 	r.Note("conditions: %s", r.conditions.summary())
 	r.Note("webhook: %d events of objects, %d of versions", len(r.webhook.eventsOf(loadBucket)),
 		len(r.webhook.eventsOf(versionBucket)))
-	if n, first := r.load.Refused(); n > 0 {
+	if n, first := r.load.Failures(); n > 0 {
 		errs = append(errs, fmt.Errorf("%d operations through healthy nodes failed, the first %w", n, first))
 	}
 	return errors.Join(errs...)

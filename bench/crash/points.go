@@ -13,14 +13,16 @@ import (
 	"granary/bench/cluster"
 )
 
-// Point is a place between two durable steps of the product. A binary with failpoints can kill itself there.
+// Point is a failpoint between two durable steps in granary. A binary built with failpoints can kill itself
+// there.
 type Point struct {
-	Package string // under granary/prod
+	Package string // package name, relative to granary/prod
 	Name    string
-	Pass    int // how many times the node reaches the place until it dies, from 1
+	Pass    int // the node dies when it reaches the failpoint for this many times, counting from 1
 }
 
-// Points are the places, each with the number of passes of a node under load in about a second.
+// Points lists the failpoints. Each Pass is roughly the number of times a node under load reaches the
+// failpoint in one second.
 var Points = []Point{
 	{"wal", "append-before", 60}, {"wal", "written", 60}, {"wal", "synced", 60}, {"bolt", "published", 60},
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"bolt", "checkpoint-after", 1},
@@ -33,28 +35,28 @@ var Points = []Point{
 	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
 }
 
-// StartPoints are the places that a node passes when it starts.
+// StartPoints lists the failpoints that a node reaches during startup.
 var StartPoints = []Point{
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"wal", "written", 4}, {"wal", "synced", 4},
 	{"diskfs", "folder-before", 200}, {"diskfs", "folder-after", 200},
 	{"tcp", "write", 3}, {"tcp", "read", 3},
 }
 
-// String names the point.
+// String returns the failpoint's package, name and pass.
 func (p Point) String() string { return fmt.Sprintf("%s %s, pass %d", p.Package, p.Name, p.Pass) }
 
-// draw picks one of the points, and a pass up to its number.
-func draw(r *rand.Rand, points []Point) Point {
+// drawPoint picks a random failpoint, with a random pass between 1 and its Pass.
+func drawPoint(r *rand.Rand, points []Point) Point {
 	p := points[r.IntN(len(points))]
 	p.Pass = 1 + r.IntN(p.Pass)
 	return p
 }
 
-// armSuffix ends the name of the file that tells a node where to die. Before it comes the path of the data
-// folder. Package main of granary, built with failpoints, reads the file.
+// armSuffix is appended to the path of the data directory to name the file that arms a failpoint. granary's
+// main package reads the file when built with failpoints.
 const armSuffix = ".die-at"
 
-// arm tells a node to kill itself at the point: the running process, or the next one.
+// arm enables the failpoint in the node's running process or, if running is false, in its next process.
 func (p Point) arm(n *cluster.Node, running bool) error {
 	line := fmt.Sprintf("%s/%s %d\n", p.Package, p.Name, p.Pass)
 	if err := os.WriteFile(n.Data+armSuffix, []byte(line), 0o600); err != nil || !running {
@@ -63,8 +65,8 @@ func (p Point) arm(n *cluster.Node, running bool) error {
 	return n.Signal(syscall.SIGUSR1)
 }
 
-// delaySyncs makes every sync of a running node take longer, and waits until the node has confirmed that. Its
-// binary must have failpoints.
+// delaySyncs adds a delay to every fsync of a running node, and waits until the node has applied the setting.
+// The binary must be built with failpoints.
 func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error {
 	path := n.Data + ".slow-syncs"
 	if err := os.WriteFile(path, []byte(delay.String()), 0o600); err != nil {
@@ -83,8 +85,8 @@ func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error
 	})
 }
 
-// CanDie reports whether a node's binary has failpoints. The node must run.
-func CanDie(n *cluster.Node) bool {
+// HasFailpoints reports whether a node's binary was built with failpoints. The node must be running.
+func HasFailpoints(n *cluster.Node) bool {
 	raw, err := os.ReadFile(n.Log)
 	return err == nil && strings.Contains(string(raw), "failpoints are built in")
 }

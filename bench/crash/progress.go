@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// progress records when the last read and the last write succeeded, and the longest time without one.
+// progress tracks successful operations: their latencies, and the longest periods without a successful read
+// or write.
 type progress struct {
-	mu    sync.Mutex
-	last  map[bool]time.Time // by whether the operation writes
-	stall map[bool]time.Duration
-	took  []time.Duration // of every success
-	most  time.Duration   // the longest of them
-	what  string          // the operation that took it
+	mu         sync.Mutex
+	last       map[bool]time.Time // time of the last success; the key is true for writes
+	stall      map[bool]time.Duration
+	latencies  []time.Duration // one per successful operation
+	maxLatency time.Duration   // highest value in latencies
+	slowestOp  string          // description of the operation that took maxLatency
 }
 
 func newProgress() *progress {
@@ -22,21 +23,21 @@ func newProgress() *progress {
 		stall: map[bool]time.Duration{}}
 }
 
-// success records a successful operation, and its duration.
-func (p *progress) success(writes bool, took time.Duration, what string) {
+// recordSuccess records a successful operation, and its duration.
+func (p *progress) recordSuccess(writes bool, took time.Duration, what string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	p.stall[writes] = max(p.stall[writes], now.Sub(p.last[writes]))
-	p.took = append(p.took, took)
-	if took > p.most {
-		p.most, p.what = took, what
+	p.latencies = append(p.latencies, took)
+	if took > p.maxLatency {
+		p.maxLatency, p.slowestOp = took, what
 	}
 	p.last[writes] = now
 }
 
-// longest returns the longest times without a success, up to now.
-func (p *progress) longest() (reads, writes time.Duration) {
+// longestStalls returns the longest periods so far without a successful read and without a successful write.
+func (p *progress) longestStalls() (reads, writes time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -47,52 +48,52 @@ func (p *progress) longest() (reads, writes time.Duration) {
 func (p *progress) latency() Latency {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n := len(p.took)
+	n := len(p.latencies)
 	if n == 0 {
 		return Latency{}
 	}
-	slices.Sort(p.took)
-	return Latency{Median: p.took[n/2], P99: p.took[n*99/100], Max: p.most, Slowest: p.what}
+	slices.Sort(p.latencies)
+	return Latency{Median: p.latencies[n/2], P99: p.latencies[n*99/100], Max: p.maxLatency, Slowest: p.slowestOp}
 }
 
-// downs records which node is down, and which nodes have been.
-type downs struct {
-	mu  sync.Mutex
-	all []int
-	at  int // -1: none
+// outageLog records the node that is currently down and the sequence of nodes that have been down.
+type outageLog struct {
+	mu      sync.Mutex
+	all     []int
+	current int // -1 if all nodes are up
 }
 
-func (d *downs) down(node int) {
+func (d *outageLog) markDown(node int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.all, d.at = append(d.all, node), node
+	d.all, d.current = append(d.all, node), node
 }
 
-func (d *downs) back() {
+func (d *outageLog) markUp() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.at = -1
+	d.current = -1
 }
 
-// now returns the node that is down, -1 for none.
-func (d *downs) now() int {
+// currentlyDown returns the node that is down, -1 for none.
+func (d *outageLog) currentlyDown() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.at
+	return d.current
 }
 
-// count returns how often a node has gone down and come back.
-func (d *downs) count() int {
+// completedCount returns the number of outages that have ended.
+func (d *outageLog) completedCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.at >= 0 {
+	if d.current >= 0 {
 		return len(d.all) - 1
 	}
 	return len(d.all)
 }
 
-// spared reports whether a node has not been down since count returned before.
-func (d *downs) spared(node, before int) bool {
+// stayedUp reports whether a node has been up continuously since completedCount returned before.
+func (d *outageLog) stayedUp(node, before int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return !slices.Contains(d.all[before:], node)

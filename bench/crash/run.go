@@ -12,32 +12,32 @@ import (
 	"granary/bench/cluster"
 )
 
-// Options shape a run.
+// Options configures the crash tests.
 type Options struct {
-	Binary string
-	Folder string // an empty folder; Run removes the data of clusters that passed
-	Kills  int
-	Most   time.Duration // no further cluster is started after that time; 0: no limit
-	Seed   uint64
-	Wan    string                           // path of netsim/cmd/wan, for NetworkFaults
-	Window time.Duration                    // how long NetworkFaults measures under each fault
-	Note   func(format string, args ...any) // prints a line
+	Binary    string
+	Folder    string // an empty directory; Run removes the data of clusters that passed
+	Kills     int
+	TimeLimit time.Duration // no new cluster is started after this duration; 0 means no limit
+	Seed      uint64
+	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults
+	Window    time.Duration                    // how long NetworkFaults measures under each fault
+	Note      func(format string, args ...any) // prints a progress line
 }
 
-// Sums are the totals of a run.
-type Sums struct {
+// Totals summarizes a run.
+type Totals struct {
 	Kills  int
-	Points map[string]int // kills by point, without its pass, or "SIGKILL"
-	Took   time.Duration  // the time for the kills and the checks
-	Ready  time.Duration  // the longest start
+	Points map[string]int // number of kills by cause, as in KillResult.Cause
+	Took   time.Duration  // total time for the kills and checks
+	Ready  time.Duration  // longest startup time
 	Stall  time.Duration  // the longest time without a read, or without a write, through any node
 }
 
-// roundKills is the number of kills for one cluster. Then the cluster is judged and replaced, which bounds
-// its disks and the ledger.
+// roundKills is the number of kills per cluster. The cluster is then verified and replaced, which bounds its
+// disk usage and the size of the history.
 const roundKills = 25
 
-// The pace of a run.
+// The timing of client operations, kills and restarts.
 const (
 	pace     = 20 * time.Millisecond
 	deadMax  = 400 * time.Millisecond
@@ -45,23 +45,23 @@ const (
 	aliveMax = 1200 * time.Millisecond
 )
 
-// Run kills nodes of clusters of three, each at a random moment or at a random Point. It judges every cluster
-// at its end.
+// Run repeatedly kills nodes of three-node clusters, either at a random time or at a random failpoint, and
+// verifies each cluster at the end of its round.
 //
-// Errors: lost or damaged data, nodes that did not come back, and operations that failed through a node that
-// was up. The folder of that cluster is kept.
-func Run(ctx context.Context, o Options) (Sums, error) {
-	sums := Sums{Points: map[string]int{}}
+// Errors: lost or corrupt data, nodes that fail to restart, and failed operations through a node that was up.
+// The directory of the failing cluster is kept.
+func Run(ctx context.Context, o Options) (Totals, error) {
+	sums := Totals{Points: map[string]int{}}
 	began := time.Now()
-	for round := 0; sums.Kills < o.Kills && (o.Most == 0 || sums.Took < o.Most); round++ {
+	for round := 0; sums.Kills < o.Kills && (o.TimeLimit == 0 || sums.Took < o.TimeLimit); round++ {
 		folder := filepath.Join(o.Folder, fmt.Sprint("round", round))
 		r := rand.New(rand.NewPCG(o.Seed, uint64(round)))
-		c, err := cluster.Three(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
+		c, err := cluster.StartThree(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
 			Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s"}})
 		if err != nil {
 			return sums, fmt.Errorf("round %d: %w", round, err)
 		}
-		err = o.round(ctx, c, r, &sums, min(roundKills, o.Kills-sums.Kills))
+		err = o.runRound(ctx, c, r, &sums, min(roundKills, o.Kills-sums.Kills))
 		sums.Took = time.Since(began)
 		if err = errors.Join(err, c.Close()); err != nil {
 			return sums, fmt.Errorf("round %d, folder %s: %w", round, folder, err)
@@ -75,13 +75,13 @@ func Run(ctx context.Context, o Options) (Sums, error) {
 	return sums, nil
 }
 
-// round kills nodes of one cluster and judges it.
-func (o Options) round(ctx context.Context, c *cluster.Cluster, r *rand.Rand, sums *Sums, kills int) error {
+// runRound kills nodes of one cluster under load and then verifies the cluster.
+func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand, sums *Totals, kills int) error {
 	l, err := NewLoad(ctx, c, r.Uint64(), pace)
 	if err != nil {
 		return err
 	}
-	points := CanDie(c.Nodes[0])
+	points := HasFailpoints(c.Nodes[0])
 	stop := l.Start(ctx)
 	defer stop()
 	for range kills {
@@ -91,30 +91,30 @@ func (o Options) round(ctx context.Context, c *cluster.Cluster, r *rand.Rand, su
 		}
 		sums.Kills++
 		sums.Points[d.Cause]++
-		sums.Ready, sums.Stall = max(sums.Ready, d.Ready), max(sums.Stall, d.Reads, d.Writes)
+		sums.Ready, sums.Stall = max(sums.Ready, d.Ready), max(sums.Stall, d.ReadStall, d.WriteStall)
 	}
 	stop()
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
 	o.Note("judged: %s", l.Summary())
-	if n, first := l.Refused(); n > 0 {
+	if n, first := l.Failures(); n > 0 {
 		return fmt.Errorf("nothing is lost, but %d operations through live nodes failed, the first %w", n,
 			first)
 	}
 	return c.Stop(ctx)
 }
 
-// drawKill draws a kill: a third of them by a signal, and some of the others while the node starts.
+// drawKill chooses a random kill. A third use SIGKILL; the rest use a failpoint, some of them during startup.
 func drawKill(r *rand.Rand, points bool) Kill {
-	k := Kill{Node: r.IntN(3), Dead: time.Duration(r.Int64N(int64(deadMax))),
-		Alive: aliveMin + time.Duration(r.Int64N(int64(aliveMax-aliveMin)))}
+	k := Kill{Node: r.IntN(3), DownFor: time.Duration(r.Int64N(int64(deadMax))),
+		UpFor: aliveMin + time.Duration(r.Int64N(int64(aliveMax-aliveMin)))}
 	switch p := r.IntN(6); {
 	case !points || p < 2:
 	case p < 5:
-		k.Point = draw(r, Points)
+		k.Point = drawPoint(r, Points)
 	default:
-		k.Point, k.AtStart = draw(r, StartPoints), true
+		k.Point, k.AtStart = drawPoint(r, StartPoints), true
 	}
 	return k
 }

@@ -9,7 +9,7 @@ import (
 // stall is the latency of competing conditional writes under one fault.
 type stall struct {
 	fault   string
-	bounded bool // it must be within stallLimit
+	bounded bool // the p99 latency must be within stallLimit
 	writes  int
 	latency Latency
 }
@@ -18,8 +18,8 @@ type stall struct {
 // one.
 func stallLimit(killed stall) time.Duration { return 2*killed.latency.P99 + 200*time.Millisecond }
 
-// describe returns one line of a table.
-func (s stall) describe(killed stall) string {
+// formatLine formats the stall as one line of the report.
+func (s stall) formatLine(killed stall) string {
 	line := fmt.Sprintf("%-12s  p99 %6.3f s  median %6.3f s  max %6.3f s  %5d writes", s.fault,
 		s.latency.P99.Seconds(), s.latency.Median.Seconds(), s.latency.Max.Seconds(), s.writes)
 	if s.bounded {
@@ -28,8 +28,8 @@ func (s stall) describe(killed stall) string {
 	return line
 }
 
-// checkStalls returns an error for each stall that was not measured, or exceeds its limit. The first stall is
-// that with a killed replica.
+// checkStalls returns an error for each stall that has no samples or exceeds its limit. stalls[0] must be the
+// measurement with a killed replica.
 func checkStalls(stalls []stall) error {
 	var errs []error
 	limit := stallLimit(stalls[0])

@@ -10,28 +10,28 @@ import (
 	"granary/core/api/admin"
 )
 
-// usageMax is how long the replicas may take to have the same rows after the last kill. A node keeps the
-// usage of a bucket for ten seconds.
-const usageMax = 2 * time.Minute
+// usageTimeout is the time allowed for the replicas to converge after the last kill. Nodes cache a bucket's
+// usage for ten seconds.
+const usageTimeout = 2 * time.Minute
 
-// checkUsage demands that every node counts what a listing shows.
+// checkUsage verifies that the object count and size reported by every node match a listing of the bucket.
 func (l *Load) checkUsage(ctx context.Context) error {
 	var objects, bytes int64
 	for token, more := "", true; more; {
 		page, err := l.clients[0].ListObjectsV2(loadBucket, "", "", token, "", 1000)
 		if err != nil {
-			return wrap("LIST", loadBucket, err)
+			return wrapError("LIST", loadBucket, err)
 		}
 		for _, o := range page.Contents {
 			objects, bytes = objects+1, bytes+o.Size
 		}
 		token, more = page.NextContinuationToken, page.IsTruncated
 	}
-	bounded, cancel := context.WithTimeout(ctx, usageMax)
+	bounded, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	for _, n := range l.cluster.Nodes {
 		err := cluster.Poll(bounded, time.Second, func() error {
-			u, err := usageAt(ctx, n) // its answer also explains a timeout
+			u, err := usageAt(ctx, n) // uses ctx, so that a timeout is reported with the last real result
 			if err == nil && (u.Objects != objects || u.Bytes != bytes) {
 				err = fmt.Errorf("%+v, a listing shows %d objects of %d bytes", u, objects, bytes)
 			}

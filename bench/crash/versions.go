@@ -23,8 +23,8 @@ const (
 	versionKeys    = 12
 	// recentVersions is how many of the newest versions clients choose from, so that operations collide.
 	recentVersions = 20
-	// lockSlack is how much earlier than its date a retention may seem to end: clients and nodes read the
-	// clock at different moments.
+	// lockSlack is how long before its date a retention may appear to end, because clients and nodes read the
+	// clock at different times.
 	lockSlack = time.Second
 )
 
@@ -50,12 +50,12 @@ func newVersionLoad(ctx context.Context, l *Load) (*versionLoad, error) {
 }
 
 func (v *versionLoad) start(ctx context.Context) (stop func()) {
-	return repeat(ctx, versionWorkers, func(id int) func() {
+	return runWorkers(ctx, versionWorkers, func(id int) func() {
 		w := v.load.newWorker(100 + id)
 		return func() {
-			node, before := w.choose(), w.downs.count()
-			if err := v.step(ctx, w, node); err != nil && ctx.Err() == nil && w.downs.spared(node, before) {
-				w.refuse(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
+			node, before := w.chooseNode(), w.outages.completedCount()
+			if err := v.step(ctx, w, node); err != nil && ctx.Err() == nil && w.outages.stayedUp(node, before) {
+				w.recordFailure(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
 			}
 			time.Sleep(2 * w.pace)
 		}
@@ -70,22 +70,22 @@ func (v *versionLoad) step(ctx context.Context, w *worker, node int) error {
 	recent := v.created[max(0, len(v.created)-recentVersions):]
 	v.mu.Unlock()
 	if len(recent) == 0 {
-		return v.put(ctx, node, key, w.size(), 0)
+		return v.put(ctx, node, key, w.drawSize(), 0)
 	}
 	ref := recent[w.rand.IntN(len(recent))]
 	switch p := w.rand.IntN(100); {
 	case p < 20:
-		return v.put(ctx, node, key, w.size(), 0)
+		return v.put(ctx, node, key, w.drawSize(), 0)
 	case p < 30:
-		return v.put(ctx, node, key, w.size(), retention)
+		return v.put(ctx, node, key, w.drawSize(), retention)
 	case p < 35:
 		return v.putMarker(ctx, node, key)
 	case p < 60:
 		return v.remove(ctx, node, ref)
 	case p < 66 && !ref.marker:
-		return v.retain(ctx, node, ref, retention)
+		return v.putRetention(ctx, node, ref, retention)
 	case p < 68 && !ref.marker:
-		return v.hold(ctx, node, ref)
+		return v.putLegalHold(ctx, node, ref)
 	case p < 85:
 		return v.get(ctx, node, ref)
 	case p < 99:
@@ -94,8 +94,8 @@ func (v *versionLoad) step(ctx context.Context, w *worker, node int) error {
 	return v.list(ctx, node)
 }
 
-// record runs a request and records it. request fills in the result.
-func (v *versionLoad) record(node int, op check.VersionOp, request func(*check.VersionOp) error) error {
+// recordRequest runs a request and records it. request fills in the result.
+func (v *versionLoad) recordRequest(node int, op check.VersionOp, request func(*check.VersionOp) error) error {
 	v.mu.Lock()
 	i := v.history.Begin(op)
 	op = v.history.Ops[i]
@@ -105,30 +105,31 @@ func (v *versionLoad) record(node int, op check.VersionOp, request func(*check.V
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.history.Ops[i] = op
-	v.history.End(i, outcome(err), time.Since(v.began))
+	v.history.End(i, classifyOutcome(err), time.Since(v.began))
 	if err == nil && (op.Kind == check.Put || op.Kind == check.Delete && !op.ByID) {
 		v.created = append(v.created, versionRef{op.Key, op.Version, op.Marker})
 	}
-	return wrap(fmt.Sprintf("%v of version %q of", op.Kind, op.Version), op.Key, err)
+	return wrapError(fmt.Sprintf("%v of version %q of", op.Kind, op.Version), op.Key, err)
 }
 
-// endOf returns the end of a retention that begins now, as a date and as a time of the history.
-func (v *versionLoad) endOf(retention time.Duration) (time.Time, time.Duration) {
+// retentionEnd returns the end of a retention period that starts now, both as a date and as an offset in the
+// history.
+func (v *versionLoad) retentionEnd(retention time.Duration) (time.Time, time.Duration) {
 	date := time.Now().Add(retention).Truncate(time.Second)
 	return date, date.Sub(v.began)
 }
 
-// put creates a version, with a COMPLIANCE retention unless that is 0.
+// put creates a version, with a COMPLIANCE retention period unless retention is 0.
 func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 	retention time.Duration) error {
-	value := content.Content{ID: v.load.ledger.newValue(), Size: size}
+	value := content.Content{ID: v.load.recorder.newValue(), Size: size}
 	op := check.VersionOp{Kind: check.Put, Key: key, Value: check.ValueID(value.ID)}
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
 	if retention > 0 {
 		options.Mode = minio.Compliance
-		options.RetainUntilDate, op.Until = v.endOf(retention)
+		options.RetainUntilDate, op.Until = v.retentionEnd(retention)
 	}
-	return v.record(node, op, func(op *check.VersionOp) error {
+	return v.recordRequest(node, op, func(op *check.VersionOp) error {
 		info, err := v.load.clients[node].Client.PutObject(ctx, versionBucket, key, value.Reader(), size,
 			options)
 		op.Version = info.VersionID
@@ -139,7 +140,7 @@ func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 // putMarker deletes a key. It uses DeleteObjects, for which the client library returns the marker's id.
 func (v *versionLoad) putMarker(ctx context.Context, node int, key string) error {
 	op := check.VersionOp{Kind: check.Delete, Key: key, Marker: true}
-	return v.record(node, op, func(op *check.VersionOp) error {
+	return v.recordRequest(node, op, func(op *check.VersionOp) error {
 		results, err := v.load.clients[node].RemoveObjectsWithIter(ctx, versionBucket,
 			slices.Values([]minio.ObjectInfo{{Key: key}}), minio.RemoveObjectsOptions{})
 		if err != nil {
@@ -156,28 +157,29 @@ func (v *versionLoad) putMarker(ctx context.Context, node int, key string) error
 // remove deletes a version by its id, unless it is locked.
 func (v *versionLoad) remove(ctx context.Context, node int, ref versionRef) error {
 	op := check.VersionOp{Kind: check.Delete, Key: ref.key, Version: ref.id, ByID: true}
-	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+	return ignoreCodes(v.recordRequest(node, op, func(*check.VersionOp) error {
 		return v.load.clients[node].RemoveObject(ctx, versionBucket, ref.key,
 			minio.RemoveObjectOptions{VersionID: ref.id, GovernanceBypass: true})
 	}), "AccessDenied")
 }
 
-// retain gives a version a COMPLIANCE retention, unless it is gone or has a longer one.
-func (v *versionLoad) retain(ctx context.Context, node int, ref versionRef, retention time.Duration) error {
+// putRetention sets a COMPLIANCE retention period on a version. A deleted version or an existing longer
+// retention is not an error.
+func (v *versionLoad) putRetention(ctx context.Context, node int, ref versionRef, retention time.Duration) error {
 	mode := minio.Compliance
-	date, until := v.endOf(retention)
+	date, until := v.retentionEnd(retention)
 	op := check.VersionOp{Kind: check.Lock, Key: ref.key, Version: ref.id, Until: until}
-	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+	return ignoreCodes(v.recordRequest(node, op, func(*check.VersionOp) error {
 		return v.load.clients[node].PutObjectRetention(ctx, versionBucket, ref.key,
 			minio.PutObjectRetentionOptions{VersionID: ref.id, Mode: &mode, RetainUntilDate: &date})
 	}), "AccessDenied", "NoSuchVersion")
 }
 
-// hold puts a version on legal hold, unless it is gone.
-func (v *versionLoad) hold(ctx context.Context, node int, ref versionRef) error {
+// putLegalHold places a legal hold on a version. A deleted version is not an error.
+func (v *versionLoad) putLegalHold(ctx context.Context, node int, ref versionRef) error {
 	on := minio.LegalHoldEnabled
 	op := check.VersionOp{Kind: check.Lock, Key: ref.key, Version: ref.id, Until: math.MaxInt64}
-	return ignoreCodes(v.record(node, op, func(*check.VersionOp) error {
+	return ignoreCodes(v.recordRequest(node, op, func(*check.VersionOp) error {
 		return v.load.clients[node].PutObjectLegalHold(ctx, versionBucket, ref.key,
 			minio.PutObjectLegalHoldOptions{VersionID: ref.id, Status: &on})
 	}), "NoSuchVersion")
@@ -194,19 +196,19 @@ func ignoreCodes(err error, codes ...string) error {
 // get reads a version by its id, and verifies its bytes.
 func (v *versionLoad) get(ctx context.Context, node int, ref versionRef) error {
 	op := check.VersionOp{Kind: check.Get, Key: ref.key, Version: ref.id}
-	return v.record(node, op, func(op *check.VersionOp) error {
+	return v.recordRequest(node, op, func(op *check.VersionOp) error {
 		body, _, _, err := v.load.clients[node].GetObject(ctx, versionBucket, ref.key,
 			minio.GetObjectOptions{VersionID: ref.id})
-		op.Marker = status(err) == http.StatusMethodNotAllowed
-		if op.Marker || status(err) == http.StatusNotFound {
+		op.Marker = httpStatus(err) == http.StatusMethodNotAllowed
+		if op.Marker || httpStatus(err) == http.StatusNotFound {
 			return nil
 		} else if err != nil {
 			return err
 		}
 		defer body.Close()
 		got, err := content.Read(body)
-		if op.Value = check.ValueID(got.ID); errors.Is(err, content.ErrWrong) {
-			op.Fault, err = err.Error(), nil
+		if op.Value = check.ValueID(got.ID); errors.Is(err, content.ErrCorrupt) {
+			op.Mismatch, err = err.Error(), nil
 		}
 		return err
 	})
@@ -214,9 +216,9 @@ func (v *versionLoad) get(ctx context.Context, node int, ref versionRef) error {
 
 // head reads which version of a key is current.
 func (v *versionLoad) head(ctx context.Context, node int, key string) error {
-	return v.record(node, check.VersionOp{Kind: check.Head, Key: key}, func(op *check.VersionOp) error {
+	return v.recordRequest(node, check.VersionOp{Kind: check.Head, Key: key}, func(op *check.VersionOp) error {
 		info, err := v.load.clients[node].StatObject(ctx, versionBucket, key, minio.StatObjectOptions{})
-		if op.Version = info.VersionID; status(err) == http.StatusNotFound {
+		if op.Version = info.VersionID; httpStatus(err) == http.StatusNotFound {
 			return nil
 		}
 		return err
@@ -224,7 +226,7 @@ func (v *versionLoad) head(ctx context.Context, node int, key string) error {
 }
 
 func (v *versionLoad) list(ctx context.Context, node int) error {
-	return v.record(node, check.VersionOp{Kind: check.List}, func(op *check.VersionOp) (err error) {
+	return v.recordRequest(node, check.VersionOp{Kind: check.List}, func(op *check.VersionOp) (err error) {
 		op.Listed, err = listVersions(ctx, v.load.clients[node], versionBucket)
 		return err
 	})
@@ -244,10 +246,11 @@ func listVersions(ctx context.Context, client *minio.Core, bucket string) (all [
 	return all, ctx.Err()
 }
 
-// verify reads every acknowledged version, and lists all and reads every key through every node. Then the
-// checkers judge the history, including failures of these requests. The clients must have stopped.
+// verify reads every acknowledged version and then, through every node, lists all versions and reads every
+// key. It runs the checkers on the history, which includes any failures of these requests. The clients must
+// have stopped.
 func (v *versionLoad) verify(ctx context.Context) error {
-	since, nodes := v.history.Now(), len(v.load.clients)
+	since, nodes := v.history.NextEvent(), len(v.load.clients)
 	for i, ref := range v.created {
 		_ = v.get(ctx, i%nodes, ref)
 	}

@@ -18,9 +18,9 @@ import (
 const (
 	// webhookAddress is where the webhook listens in the network namespace of every node.
 	webhookAddress = "127.0.0.1:3999"
-	// deliveryMax is how long the last events may take to arrive after the clients have stopped.
-	deliveryMax = time.Minute
-	// subscriptionDelay is how long nodes may use the settings of a bucket after they have changed.
+	// deliveryTimeout is how long the last events may take to arrive after the clients have stopped.
+	deliveryTimeout = time.Minute
+	// subscriptionDelay is how long nodes may keep using a bucket's old settings after a change.
 	subscriptionDelay = 10 * time.Second
 )
 
@@ -38,7 +38,8 @@ func newWebhook() *webhook {
 	return h
 }
 
-// ServeHTTP implements http.Handler. A malformed message is refused, so its events will be missed.
+// ServeHTTP implements http.Handler. It rejects malformed messages, whose events are then reported as
+// missing.
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var message struct {
 		Records []struct {
@@ -74,7 +75,7 @@ func (h *webhook) eventsOf(bucket string) []check.Event {
 	return h.events[bucket]
 }
 
-// subscribe enables the event notifications of buckets, and waits until that holds at every node.
+// subscribe enables event notifications for the buckets and waits until the setting has reached every node.
 func (h *webhook) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
 	for _, bucket := range buckets {
 		if _, err := via.Run(ctx, "bucket", "notify", bucket, "http://"+webhookAddress); err != nil {
@@ -84,9 +85,9 @@ func (h *webhook) subscribe(ctx context.Context, via *cluster.Node, buckets ...s
 	return sleep(ctx, subscriptionDelay)
 }
 
-// awaitMirror waits until a mirror that applies the events by their sequencers equals a bucket.
+// awaitMirror waits until replaying the received events in sequencer order reproduces the bucket's contents.
 func (h *webhook) awaitMirror(ctx context.Context, client *minio.Core, bucket string, versioned bool) error {
-	bounded, cancel := context.WithTimeout(ctx, deliveryMax)
+	bounded, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
 	err := cluster.Poll(bounded, time.Second, func() error {
 		versions, err := listVersions(ctx, client, bucket)

@@ -17,18 +17,18 @@ import (
 	"granary/sim/check"
 )
 
-// The shape of the load.
+// The parameters of the load.
 const (
 	workers  = 6
 	keys     = 120
-	listKeys = 25 // keys on a page
+	listKeys = 25 // page size of listings
 	partSize = 5 << 20
 )
 
-// keyOf returns the name of key i, in one of ten folders.
-func keyOf(i int) string { return fmt.Sprintf("folder %d/key %03d", i%10, i) }
+// keyName returns the name of key i, in one of ten folders.
+func keyName(i int) string { return fmt.Sprintf("folder %d/key %03d", i%10, i) }
 
-// worker is one client. It does one operation at a time, through any node.
+// worker is one client of the load. It performs one operation at a time, through a random node.
 type worker struct {
 	*Load
 	id   int
@@ -37,18 +37,18 @@ type worker struct {
 
 // step does one operation, and records whether it succeeded.
 func (w *worker) step(ctx context.Context) {
-	node := w.choose()
-	began, before := time.Now(), w.downs.count()
-	key := keyOf(w.rand.IntN(keys))
+	node := w.chooseNode()
+	began, before := time.Now(), w.outages.completedCount()
+	key := keyName(w.rand.IntN(keys))
 	var err error
 	var what string
 	writes := true
 	switch p := w.rand.IntN(100); {
 	case p < 40:
-		size := w.size()
+		size := w.drawSize()
 		what, err = fmt.Sprintf("PUT of %d bytes", size), w.put(ctx, node, key, size)
 	case p < 41:
-		what, err = "multipart upload", w.multipart(ctx, node, key)
+		what, err = "multipart upload", w.putMultipart(ctx, node, key)
 	case p < 50:
 		what, err = "DELETE", w.remove(ctx, node, key)
 	case p < 95:
@@ -56,27 +56,27 @@ func (w *worker) step(ctx context.Context) {
 	default:
 		what, writes, err = "listing", false, w.list(ctx, node)
 	}
-	spared := w.downs.spared(node, before)
+	spared := w.outages.stayedUp(node, before)
 	switch {
 	case err == nil && spared:
-		w.progress.Load().success(writes, time.Since(began), what)
+		w.progress.Load().recordSuccess(writes, time.Since(began), what)
 	case err != nil && ctx.Err() == nil && spared:
-		w.refuse(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
+		w.recordFailure(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
 	}
 	time.Sleep(w.pace) // also after a refused connection, which takes no time
 }
 
-// choose picks a node: mostly one that is up, sometimes any, but never one that is frozen.
-func (w *worker) choose() int {
+// chooseNode picks a random node. It usually avoids a killed node, and always avoids a frozen one.
+func (w *worker) chooseNode() int {
 	node := w.rand.IntN(len(w.clients))
-	if node == w.downs.now() && (w.avoid.Load() || w.rand.IntN(10) > 0) {
+	if node == w.outages.currentlyDown() && (w.avoidDown.Load() || w.rand.IntN(10) > 0) {
 		node = (node + 1 + w.rand.IntN(len(w.clients)-1)) % len(w.clients)
 	}
 	return node
 }
 
-// size draws the size of an object: inline, one block, several blocks.
-func (w *worker) size() int64 {
+// drawSize returns a random object size that is stored inline, in one block or in several blocks.
+func (w *worker) drawSize() int64 {
 	switch p := w.rand.IntN(100); {
 	case p < 70:
 		return content.HeaderSize + w.rand.Int64N(3000)
@@ -86,23 +86,23 @@ func (w *worker) size() int64 {
 	return 1<<20 + w.rand.Int64N(3<<20)
 }
 
-// outcome classifies the error of a write.
-func outcome(err error) check.Outcome {
+// classifyOutcome classifies the error of a write.
+func classifyOutcome(err error) check.Outcome {
 	e := minio.ToErrorResponse(err)
 	switch {
 	case err == nil:
 		return check.OK
 	case e.StatusCode >= 400 && e.StatusCode < 500, e.Code == "ServiceUnavailable", e.Code == "SlowDown":
-		return check.Failed // the server says that it did nothing
+		return check.Failed // the server guarantees that the write had no effect
 	}
 	return check.Unknown
 }
 
 func (w *worker) put(ctx context.Context, node int, key string, size int64) error {
-	c := content.Content{ID: w.ledger.newValue(), Size: size}
+	c := content.Content{ID: w.recorder.newValue(), Size: size}
 	body := c.Bytes()
 	sum := md5.Sum(body)
-	i := w.ledger.begin(check.Op{Client: w.id, Kind: check.Put, Key: key,
+	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Put, Key: key,
 		Value: check.ValueID(c.ID), Size: size, ETag: hex.EncodeToString(sum[:]),
 		Note: w.cluster.Nodes[node].Name})
 	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "",
@@ -110,18 +110,18 @@ func (w *worker) put(ctx context.Context, node int, key string, size int64) erro
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
 	}
-	w.ledger.end(i, outcome(err), nil)
-	return wrap("PUT", key, err)
+	w.recorder.end(i, classifyOutcome(err), nil)
+	return wrapError("PUT", key, err)
 }
 
-// multipart stores an object of two parts.
-func (w *worker) multipart(ctx context.Context, node int, key string) error {
+// putMultipart stores an object of two parts.
+func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 	client := w.clients[node]
-	c := content.Content{ID: w.ledger.newValue(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
+	c := content.Content{ID: w.recorder.newValue(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
 	body := c.Bytes()
 	id, err := client.NewMultipartUpload(ctx, loadBucket, key, minio.PutObjectOptions{})
 	if err != nil {
-		return wrap("begin an upload of", key, err)
+		return wrapError("begin an upload of", key, err)
 	}
 	var parts []minio.CompletePart
 	var sums []byte
@@ -132,54 +132,54 @@ func (w *worker) multipart(ctx context.Context, node int, key string) error {
 			int64(len(part)),
 			minio.PutObjectPartOptions{})
 		if err != nil {
-			return wrap("upload a part of", key, err)
+			return wrapError("upload a part of", key, err)
 		}
 		parts = append(parts, minio.CompletePart{PartNumber: i + 1, ETag: p.ETag})
 	}
 	whole := md5.Sum(sums)
-	i := w.ledger.begin(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
+	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
 		Size: c.Size,
 		ETag: hex.EncodeToString(whole[:]) + "-2", Note: "multipart, " + w.cluster.Nodes[node].Name})
 	_, err = client.CompleteMultipartUpload(ctx, loadBucket, key, id, parts, minio.PutObjectOptions{})
-	w.ledger.end(i, outcome(err), nil)
-	return wrap("complete an upload of", key, err)
+	w.recorder.end(i, classifyOutcome(err), nil)
+	return wrapError("complete an upload of", key, err)
 }
 
 func (w *worker) remove(ctx context.Context, node int, key string) error {
-	i := w.ledger.begin(check.Op{Client: w.id, Kind: check.Delete, Key: key,
+	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Delete, Key: key,
 		Note: w.cluster.Nodes[node].Name})
 	err := w.clients[node].RemoveObject(ctx, loadBucket, key, minio.RemoveObjectOptions{})
-	w.ledger.end(i, outcome(err), nil)
-	return wrap("DELETE", key, err)
+	w.recorder.end(i, classifyOutcome(err), nil)
+	return wrapError("DELETE", key, err)
 }
 
 func (w *worker) get(ctx context.Context, node int, key string) error {
-	i := w.ledger.begin(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
+	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
 		Note: w.cluster.Nodes[node].Name})
 	body, info, _, err := w.clients[node].GetObject(ctx, loadBucket, key, minio.GetObjectOptions{})
-	if status(err) == http.StatusNotFound && minio.ToErrorResponse(err).Code == "NoSuchKey" {
-		w.ledger.end(i, check.OK, func(op *check.Op) { op.Absent = true })
+	if httpStatus(err) == http.StatusNotFound && minio.ToErrorResponse(err).Code == "NoSuchKey" {
+		w.recorder.end(i, check.OK, func(op *check.Op) { op.Absent = true })
 		return nil
 	}
 	if err != nil {
-		w.ledger.end(i, check.Failed, nil)
-		return wrap("GET", key, err)
+		w.recorder.end(i, check.Failed, nil)
+		return wrapError("GET", key, err)
 	}
 	defer body.Close()
 	got, err := content.Read(body)
 	switch {
-	case errors.Is(err, content.ErrWrong):
-		w.ledger.end(i, check.OK, func(op *check.Op) {
-			op.Value, op.Fault = check.ValueID(got.ID), err.Error()
+	case errors.Is(err, content.ErrCorrupt):
+		w.recorder.end(i, check.OK, func(op *check.Op) {
+			op.Value, op.Mismatch = check.ValueID(got.ID), err.Error()
 		})
-	case err != nil: // broken off in the middle: the client learned nothing
-		w.ledger.end(i, check.Failed, nil)
+	case err != nil: // an interrupted read does not constrain the history
+		w.recorder.end(i, check.Failed, nil)
 	default:
-		w.ledger.end(i, check.OK, func(op *check.Op) {
+		w.recorder.end(i, check.OK, func(op *check.Op) {
 			op.Value, op.Size, op.ETag = check.ValueID(got.ID), info.Size, info.ETag
 		})
 	}
-	return wrap("GET", key, err)
+	return wrapError("GET", key, err)
 }
 
 // list reads all pages of a folder, or of the whole bucket with a delimiter.
@@ -190,16 +190,16 @@ func (w *worker) list(ctx context.Context, node int) error {
 	} else {
 		l.Delimiter = "/"
 	}
-	i := w.ledger.begin(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
+	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
 	token := ""
 	for {
-		p := check.Page{Call: w.ledger.tick()}
+		p := check.Page{Call: w.recorder.nextEvent()}
 		r, err := w.clients[node].ListObjectsV2(loadBucket, l.Prefix, "", token, l.Delimiter, listKeys)
 		if err != nil {
-			w.ledger.end(i, check.Failed, nil)
-			return wrap("list", l.Prefix, err)
+			w.recorder.end(i, check.Failed, nil)
+			return wrapError("list", l.Prefix, err)
 		}
-		p.Return, p.Truncated = w.ledger.tick(), r.IsTruncated
+		p.Return, p.Truncated = w.recorder.nextEvent(), r.IsTruncated
 		for _, o := range r.Contents {
 			p.Entries = append(p.Entries, check.Entry{Key: o.Key, ETag: strings.Trim(o.ETag, `"`),
 				Size: o.Size})
@@ -209,16 +209,16 @@ func (w *worker) list(ctx context.Context, node int) error {
 		}
 		l.Pages = append(l.Pages, p)
 		if !r.IsTruncated || ctx.Err() != nil {
-			w.ledger.end(i, check.OK, nil)
+			w.recorder.end(i, check.OK, nil)
 			return nil
 		}
 		token = r.NextContinuationToken
 	}
 }
 
-func status(err error) int { return minio.ToErrorResponse(err).StatusCode }
+func httpStatus(err error) int { return minio.ToErrorResponse(err).StatusCode }
 
-func wrap(what, key string, err error) error {
+func wrapError(what, key string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -17,9 +17,9 @@ import (
 	"time"
 )
 
-// config keeps Dovecot's defaults, except for privileges, limits on connections, COMPRESS, and syncing every
-// write. The format of mailboxes is Dovecot's own, with a file for each message.
-const config = `base_dir = $FOLDER/run
+// configTemplate keeps Dovecot's defaults except for privileges, connection limits, COMPRESS and an fsync on
+// every write. Mailboxes use Dovecot's native format with one file per message.
+const configTemplate = `base_dir = $FOLDER/run
 state_dir = $FOLDER/state
 log_path = $FOLDER/dovecot.log
 protocols = imap lmtp
@@ -76,8 +76,8 @@ service lmtp {
 }
 `
 
-// configure writes the settings, the users and the certificate.
-func (s *Server) configure(o Options, owner *user.User) error {
+// writeConfig writes the settings, the users and the certificate.
+func (s *Server) writeConfig(o Options, owner *user.User) error {
 	group, err := user.LookupGroupId(owner.Gid)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (s *Server) configure(o Options, owner *user.User) error {
 	port := func(address string) string { return address[strings.LastIndex(address, ":")+1:] }
 	values := map[string]string{"FOLDER": s.Folder, "USER": owner.Username, "GROUP": group.Name,
 		"IMAP": port(s.IMAP), "IMAPS": port(s.IMAPS), "LMTP": port(s.LMTP)}
-	text := os.Expand(config, func(name string) string { return values[name] }) + o.Settings + "\n"
+	text := os.Expand(configTemplate, func(name string) string { return values[name] }) + o.Settings + "\n"
 	var users []byte
 	for address, password := range o.Users {
 		users = fmt.Appendf(users, "%s:{PLAIN}%s\n", address, password)

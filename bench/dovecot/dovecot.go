@@ -1,8 +1,9 @@
-// Package dovecot runs a private Dovecot 2.3, the IMAP server that granary's answers and speed are compared
-// with. It needs Debian's packages dovecot-imapd and dovecot-lmtpd, and reads no settings of the machine.
+// Package dovecot runs a private instance of Dovecot 2.3, the reference IMAP server for comparing granary's
+// responses and performance. It requires the Debian packages dovecot-imapd and dovecot-lmtpd, and ignores the
+// system's Dovecot configuration.
 //
-// All listeners are on loopback. Mail is synced to disk, as granary's is. Dovecot runs as the caller, or as
-// the user nobody if the caller is root. It ends with the program that started it.
+// All listeners are on loopback, and mail is synced to disk as in granary. Dovecot runs as the calling user,
+// or as nobody if the caller is root, and is killed when the calling program exits.
 package dovecot
 
 import (
@@ -28,25 +29,25 @@ const Binary = "/usr/sbin/dovecot"
 
 const startTimeout = 30 * time.Second
 
-// Options say what to run.
+// Options configures a Dovecot instance.
 type Options struct {
-	Users    map[string]string // address to password; a password has no colon
+	Users    map[string]string // passwords by address; a password must not contain a colon
 	Settings string            // appended to dovecot.conf; a later setting replaces an earlier one
 }
 
 // Server is a running Dovecot.
 type Server struct {
 	IMAP   string // host:port, with STARTTLS; it also accepts logins without TLS
-	IMAPS  string // host:port, with TLS from the first byte
+	IMAPS  string // host:port, with implicit TLS
 	LMTP   string // host:port
 	Cert   string // PEM file of its self-signed certificate, for localhost and 127.0.0.1
 	Key    string // PEM file of that certificate's key
-	Folder string // has dovecot.conf, dovecot.log, and mail/ADDRESS; Close removes it
+	Folder string // directory with dovecot.conf, dovecot.log and mail/ADDRESS; removed by Close
 
 	master *exec.Cmd
 }
 
-// Start starts Dovecot in a new temporary folder, and waits until it greets.
+// Start starts Dovecot in a new temporary directory and waits for its IMAP greeting.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	ports, err := cluster.FreePorts(3)
 	if err != nil {
@@ -58,26 +59,26 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	s := &Server{IMAP: ports[0], IMAPS: ports[1], LMTP: ports[2], Folder: folder,
 		Cert: filepath.Join(folder, "cert.pem"), Key: filepath.Join(folder, "key.pem")}
-	if err := s.start(ctx, o); err != nil {
+	if err := s.startMaster(ctx, o); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "dovecot.log")) // may not exist yet
 		return nil, errors.Join(fmt.Errorf("start of Dovecot: %w\n%s", err, log), s.Close())
 	}
 	return s, nil
 }
 
-func (s *Server) start(ctx context.Context, o Options) error {
-	owner, err := unprivileged()
+func (s *Server) startMaster(ctx context.Context, o Options) error {
+	owner, err := unprivilegedUser()
 	if err != nil {
 		return err
 	}
-	if err := s.configure(o, owner); err != nil {
+	if err := s.writeConfig(o, owner); err != nil {
 		return err
 	}
 	s.master = exec.Command(Binary, "-F", "-c", filepath.Join(s.Folder, "dovecot.conf"))
 	s.master.Dir, s.master.Stderr, s.master.SysProcAttr = s.Folder, os.Stderr, cluster.DieWithParent()
 	s.master.Env = []string{"TZ=UTC"}
 	if os.Getuid() == 0 {
-		if s.master.SysProcAttr.Credential, err = handOver(s.Folder, owner); err != nil {
+		if s.master.SysProcAttr.Credential, err = chownDir(s.Folder, owner); err != nil {
 			return err
 		}
 	}
@@ -86,19 +87,19 @@ func (s *Server) start(ctx context.Context, o Options) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	return cluster.Poll(ctx, 20*time.Millisecond, s.greets)
+	return cluster.Poll(ctx, 20*time.Millisecond, s.checkGreeting)
 }
 
-// unprivileged returns the user that Dovecot runs as. It refuses to keep mail as root.
-func unprivileged() (*user.User, error) {
+// unprivilegedUser returns the user that Dovecot runs as. Dovecot refuses to store mail as root.
+func unprivilegedUser() (*user.User, error) {
 	if os.Getuid() == 0 {
 		return user.Lookup("nobody")
 	}
 	return user.Current()
 }
 
-// handOver gives a folder and its files to a user.
-func handOver(folder string, u *user.User) (*syscall.Credential, error) {
+// chownDir makes u the owner of a directory and its files, and returns u's credentials.
+func chownDir(folder string, u *user.User) (*syscall.Credential, error) {
 	uid, errUser := strconv.Atoi(u.Uid)
 	gid, errGroup := strconv.Atoi(u.Gid)
 	files, err := filepath.Glob(filepath.Join(folder, "*"))
@@ -108,8 +109,8 @@ func handOver(folder string, u *user.User) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(errUser, errGroup, err)
 }
 
-// greets returns nil if IMAP sends its greeting.
-func (s *Server) greets() error {
+// checkGreeting returns nil if the IMAP listener sends its greeting.
+func (s *Server) checkGreeting() error {
 	conn, err := net.Dial("tcp", s.IMAP)
 	if err != nil {
 		return err
@@ -134,7 +135,7 @@ func (s *Server) Close() error {
 		if err := syscall.Kill(-s.PID(), syscall.SIGKILL); err != nil {
 			return err
 		}
-		s.master.Wait() // reports the signal
+		s.master.Wait() // the error only reports the kill signal
 	}
 	// A killed child may finish one more write.
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)

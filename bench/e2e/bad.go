@@ -21,22 +21,23 @@ import (
 
 const badBucket = "bad-input"
 
-// victim is an object that no bad request may change.
+// victim is the content of an object that no invalid request may modify.
 var victim = content.Content{ID: 50, Size: 20_000}
 
 const victimKey = "victim"
 
-// badCase is a request that must be refused.
+// badCase is an invalid request and the error that it must produce.
 type badCase struct {
-	name   string
-	change func(r *request) // changes a PUT of five bytes onto the victim, before it is signed
-	after  func(r *request) // changes it after it is signed
-	want   string           // the code; empty: any refusal
-	status int              // the status; 0: any
+	name       string
+	beforeSign func(r *request) // modifies a five-byte PUT to the victim object before it is signed
+	afterSign  func(r *request) // modifies the request after it is signed
+	wantCode   string           // expected S3 error code; empty if the response has none
+	wantStatus int              // expected HTTP status
 }
 
-// badInput sends bad requests over a socket, checks the answers, and checks that nothing was lost.
-func badInput(ctx context.Context, s *scene, c *cluster.Cluster) {
+// checkBadInput sends invalid requests over a raw connection, checks the error responses, and verifies that
+// the victim object is unchanged.
+func checkBadInput(ctx context.Context, s *scene, c *cluster.Cluster) {
 	client, err := c.Client(0)
 	if err == nil {
 		err = client.MakeBucket(ctx, badBucket, minio.MakeBucketOptions{})
@@ -53,26 +54,26 @@ func badInput(ctx context.Context, s *scene, c *cluster.Cluster) {
 		r := newRequest(c)
 		r.path += "2"
 		r.sign()
-		return answered(ctx, r, "", http.StatusOK)
+		return expectResponse(ctx, r, "", http.StatusOK)
 	})
 	for _, bad := range badCases {
 		s.step("bad input: "+bad.name, func() error {
 			r := newRequest(c)
-			if bad.change != nil {
-				bad.change(r)
+			if bad.beforeSign != nil {
+				bad.beforeSign(r)
 			}
 			if !r.presigned {
 				r.sign()
 			}
-			if bad.after != nil {
-				bad.after(r)
+			if bad.afterSign != nil {
+				bad.afterSign(r)
 			}
-			return answered(ctx, r, bad.want, bad.status)
+			return expectResponse(ctx, r, bad.wantCode, bad.wantStatus)
 		})
 	}
-	s.step("bad input: a missing, reordered or small part", func() error { return badParts(ctx, client) })
+	s.step("bad input: a missing, reordered or small part", func() error { return checkBadParts(ctx, client) })
 	s.step("bad input: nothing was lost or changed", func() error {
-		return expect(ctx, client, badBucket, victimKey, victim)
+		return expectObject(ctx, client, badBucket, victimKey, victim)
 	})
 }
 
@@ -88,9 +89,9 @@ func presignedGet(r *request, valid time.Duration) {
 }
 
 var badCases = []badCase{
-	{name: "wrong secret", change: func(r *request) { r.key.Secret += "x" }, want: "SignatureDoesNotMatch",
-		status: 403},
-	{name: "changed signature", want: "SignatureDoesNotMatch", status: 403, after: func(r *request) {
+	{name: "wrong secret", beforeSign: func(r *request) { r.key.Secret += "x" }, wantCode: "SignatureDoesNotMatch",
+		wantStatus: 403},
+	{name: "changed signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, afterSign: func(r *request) {
 		a := r.header["authorization"]
 		last := "0"
 		if strings.HasSuffix(a, "0") {
@@ -98,91 +99,91 @@ var badCases = []badCase{
 		}
 		r.header["authorization"] = a[:len(a)-1] + last
 	}},
-	{name: "unknown key id", change: func(r *request) { r.key.ID = "GKnobody" }, want: "InvalidAccessKeyId",
-		status: 403},
-	{name: "no signature", after: func(r *request) { delete(r.header, "authorization") },
-		want: "AccessDenied", status: 403},
-	{name: "malformed authorization", want: "AuthorizationHeaderMalformed", status: 400,
-		after: func(r *request) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" }},
-	{name: "clock 20 minutes behind", want: "RequestTimeTooSkewed", status: 403,
-		change: func(r *request) { r.at = r.at.Add(-20 * time.Minute) }},
-	{name: "clock 20 minutes ahead", want: "RequestTimeTooSkewed", status: 403,
-		change: func(r *request) { r.at = r.at.Add(20 * time.Minute) }},
-	{name: "presigned URL that has expired", want: "AccessDenied", status: 403, change: func(r *request) {
+	{name: "unknown key id", beforeSign: func(r *request) { r.key.ID = "GKnobody" }, wantCode: "InvalidAccessKeyId",
+		wantStatus: 403},
+	{name: "no signature", afterSign: func(r *request) { delete(r.header, "authorization") },
+		wantCode: "AccessDenied", wantStatus: 403},
+	{name: "malformed authorization", wantCode: "AuthorizationHeaderMalformed", wantStatus: 400,
+		afterSign: func(r *request) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" }},
+	{name: "clock 20 minutes behind", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
+		beforeSign: func(r *request) { r.at = r.at.Add(-20 * time.Minute) }},
+	{name: "clock 20 minutes ahead", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
+		beforeSign: func(r *request) { r.at = r.at.Add(20 * time.Minute) }},
+	{name: "presigned URL that has expired", wantCode: "AccessDenied", wantStatus: 403, beforeSign: func(r *request) {
 		r.at = r.at.Add(-2 * time.Minute)
 		presignedGet(r, time.Minute)
 	}},
-	{name: "presigned URL that was changed", want: "SignatureDoesNotMatch", status: 403,
-		change: func(r *request) {
+	{name: "presigned URL that was changed", wantCode: "SignatureDoesNotMatch", wantStatus: 403,
+		beforeSign: func(r *request) {
 			presignedGet(r, time.Minute)
 			r.query.Set("X-Amz-Expires", "600")
 		}},
-	{name: "body other than its hash", want: "XAmzContentSHA256Mismatch", status: 400,
-		after: func(r *request) { r.body = "jello" }},
-	{name: "wrong Content-MD5", want: "BadDigest", status: 400,
-		change: func(r *request) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" }},
-	{name: "malformed Content-MD5", want: "InvalidDigest", status: 400,
-		change: func(r *request) { r.header["content-md5"] = "nonsense" }},
-	{name: "wrong CRC32", want: "BadDigest", status: 400,
-		change: func(r *request) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" }},
-	{name: "wrong chunk signature", want: "SignatureDoesNotMatch", status: 403, change: func(r *request) {
+	{name: "body other than its hash", wantCode: "XAmzContentSHA256Mismatch", wantStatus: 400,
+		afterSign: func(r *request) { r.body = "jello" }},
+	{name: "wrong Content-MD5", wantCode: "BadDigest", wantStatus: 400,
+		beforeSign: func(r *request) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" }},
+	{name: "malformed Content-MD5", wantCode: "InvalidDigest", wantStatus: 400,
+		beforeSign: func(r *request) { r.header["content-md5"] = "nonsense" }},
+	{name: "wrong CRC32", wantCode: "BadDigest", wantStatus: 400,
+		beforeSign: func(r *request) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" }},
+	{name: "wrong chunk signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, beforeSign: func(r *request) {
 		r.payload, r.header["x-amz-decoded-content-length"] = signedChunks, "5"
 		no := strings.Repeat("0", 64)
 		r.body = "5;chunk-signature=" + no + "\r\nhello\r\n0;chunk-signature=" + no + "\r\n\r\n"
 	}},
-	{name: "truncated body", want: "IncompleteBody", status: 400, change: func(r *request) {
-		r.payload, r.length, r.cut = unsignedPayload, 1000, true
+	{name: "truncated body", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *request) {
+		r.payload, r.length, r.closeEarly = unsignedPayload, 1000, true
 	}},
-	{name: "truncated chunks", want: "IncompleteBody", status: 400, change: func(r *request) {
+	{name: "truncated chunks", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *request) {
 		r.payload, r.header["x-amz-decoded-content-length"] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5"
-		r.body, r.length, r.cut = "5\r\nhel", 100, true
+		r.body, r.length, r.closeEarly = "5\r\nhel", 100, true
 	}},
-	{name: "malformed XML", want: "MalformedXML", status: 400, change: func(r *request) {
+	{name: "malformed XML", wantCode: "MalformedXML", wantStatus: 400, beforeSign: func(r *request) {
 		r.method, r.path, r.body = http.MethodPost, "/"+badBucket, "<Delete><Object>"
 		r.query.Set("delete", "")
 		r.header["content-md5"] = md5Base64(r.body)
 	}},
-	{name: "oversized metadata", want: "MetadataTooLarge", status: 400,
-		change: func(r *request) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) }},
-	{name: "headers over the bound of S3", want: "RequestHeaderSectionTooLarge", status: 400,
-		change: func(r *request) { r.header["cookie"] = strings.Repeat("c", 34_000) }},
-	{name: "headers over the bound of the socket", status: 431,
-		change: func(r *request) { r.header["cookie"] = strings.Repeat("c", 200_000) }},
-	{name: "header that is not implemented", want: "NotImplemented", status: 501,
-		change: func(r *request) { r.header["x-amz-server-side-encryption"] = "AES256" }},
-	{name: "sub-resource that is not implemented", want: "NotImplemented", status: 501,
-		change: func(r *request) { r.query.Set("renameObject", "") }},
-	{name: "key of 1,025 bytes", want: "KeyTooLongError", status: 400,
-		change: func(r *request) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) }},
-	{name: "key of invalid UTF-8", want: "InvalidURI", status: 400,
-		change: func(r *request) { r.path += "%FF%FE" }},
-	{name: "part number 0", want: "InvalidArgument", status: 400,
-		change: func(r *request) { partNumber(r, "0") }},
-	{name: "part number 10,001", want: "InvalidArgument", status: 400,
-		change: func(r *request) { partNumber(r, "10001") }},
-	{name: "unknown upload", want: "NoSuchUpload", status: 404,
-		change: func(r *request) { partNumber(r, "1") }},
-	{name: "bucket that does not exist", want: "NoSuchBucket", status: 404,
-		change: func(r *request) { r.path = "/no-such-bucket/key" }},
-	{name: "bucket name with capitals", want: "InvalidBucketName", status: 400,
-		change: makeBucket("Capitals")},
-	{name: "bucket name of two letters", want: "InvalidBucketName", status: 400, change: makeBucket("ab")},
-	{name: "bucket name like an address", want: "InvalidBucketName", status: 400,
-		change: makeBucket("192.168.0.1")},
+	{name: "oversized metadata", wantCode: "MetadataTooLarge", wantStatus: 400,
+		beforeSign: func(r *request) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) }},
+	{name: "headers over the bound of S3", wantCode: "RequestHeaderSectionTooLarge", wantStatus: 400,
+		beforeSign: func(r *request) { r.header["cookie"] = strings.Repeat("c", 34_000) }},
+	{name: "headers over the bound of the socket", wantStatus: 431,
+		beforeSign: func(r *request) { r.header["cookie"] = strings.Repeat("c", 200_000) }},
+	{name: "header that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
+		beforeSign: func(r *request) { r.header["x-amz-server-side-encryption"] = "AES256" }},
+	{name: "sub-resource that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
+		beforeSign: func(r *request) { r.query.Set("renameObject", "") }},
+	{name: "key of 1,025 bytes", wantCode: "KeyTooLongError", wantStatus: 400,
+		beforeSign: func(r *request) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) }},
+	{name: "key of invalid UTF-8", wantCode: "InvalidURI", wantStatus: 400,
+		beforeSign: func(r *request) { r.path += "%FF%FE" }},
+	{name: "part number 0", wantCode: "InvalidArgument", wantStatus: 400,
+		beforeSign: func(r *request) { setPartNumber(r, "0") }},
+	{name: "part number 10,001", wantCode: "InvalidArgument", wantStatus: 400,
+		beforeSign: func(r *request) { setPartNumber(r, "10001") }},
+	{name: "unknown upload", wantCode: "NoSuchUpload", wantStatus: 404,
+		beforeSign: func(r *request) { setPartNumber(r, "1") }},
+	{name: "bucket that does not exist", wantCode: "NoSuchBucket", wantStatus: 404,
+		beforeSign: func(r *request) { r.path = "/no-such-bucket/key" }},
+	{name: "bucket name with capitals", wantCode: "InvalidBucketName", wantStatus: 400,
+		beforeSign: makeBucket("Capitals")},
+	{name: "bucket name of two letters", wantCode: "InvalidBucketName", wantStatus: 400, beforeSign: makeBucket("ab")},
+	{name: "bucket name like an address", wantCode: "InvalidBucketName", wantStatus: 400,
+		beforeSign: makeBucket("192.168.0.1")},
 }
 
 func makeBucket(name string) func(*request) {
 	return func(r *request) { r.path, r.body = "/"+name, "" }
 }
 
-func partNumber(r *request, number string) {
+func setPartNumber(r *request, number string) {
 	r.query.Set("partNumber", number)
 	r.query.Set("uploadId", "AAAAAAAAAAAAAAAAAAAAAA")
 }
 
-// answered sends a request over a new socket, and compares the answer with a code and a status. After a
-// truncated request it closes its side of the connection.
-func answered(ctx context.Context, r *request, code string, status int) error {
+// expectResponse sends a request over a new connection and checks the response's error code and status. For a
+// truncated request, it closes the write side of the connection after sending.
+func expectResponse(ctx context.Context, r *request, code string, status int) error {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", r.host)
 	if err != nil {
@@ -192,9 +193,10 @@ func answered(ctx context.Context, r *request, code string, status int) error {
 	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 		return err
 	}
-	// A server may refuse a request after the headers and close. Its answer still counts.
-	_, sendErr := io.WriteString(conn, r.wire())
-	if r.cut {
+	// The server may reject a request after its headers and close the connection, so a write error is not
+	// fatal.
+	_, sendErr := io.WriteString(conn, r.marshalHTTP())
+	if r.closeEarly {
 		sendErr = errors.Join(sendErr, conn.(*net.TCPConn).CloseWrite())
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: r.method})
@@ -220,8 +222,8 @@ func answered(ctx context.Context, r *request, code string, status int) error {
 	return nil
 }
 
-// badParts tries to complete an upload with wrong parts, then completes it.
-func badParts(ctx context.Context, client *minio.Core) error {
+// checkBadParts tries to complete a multipart upload with invalid part lists, and then with the valid one.
+func checkBadParts(ctx context.Context, client *minio.Core) error {
 	const key = "parts"
 	id, err := client.NewMultipartUpload(ctx, badBucket, key, minio.PutObjectOptions{})
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// git runs a command of git in the working directory, the root of the source tree.
-func git(ctx context.Context, args ...string) (string, error) {
+// runGit runs git in the working directory, which must be the root of the source tree.
+func runGit(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "git", args...).Output()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
@@ -21,12 +21,13 @@ func git(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-// sources are the paths that the program is built from.
-var sources = []string{"core", "prod", "go.mod", "go.sum"}
+// sourcePaths are the paths that the program is built from.
+var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
 
-// lastCommit returns the commit before this source tree: HEAD if the program has changes, else its parent.
-func lastCommit(ctx context.Context) (string, error) {
-	changes, err := git(ctx, append([]string{"status", "--porcelain", "--"}, sources...)...)
+// previousCommit returns the commit that precedes the working tree: HEAD if the program's sources have
+// uncommitted changes, and otherwise HEAD's parent.
+func previousCommit(ctx context.Context) (string, error) {
+	changes, err := runGit(ctx, append([]string{"status", "--porcelain", "--"}, sourcePaths...)...)
 	if err != nil {
 		return "", err
 	}
@@ -34,14 +35,14 @@ func lastCommit(ctx context.Context) (string, error) {
 	if changes != "" {
 		name = "HEAD"
 	}
-	commit, err := git(ctx, "rev-parse", "--short", "--verify", name)
+	commit, err := runGit(ctx, "rev-parse", "--short", "--verify", name)
 	return strings.TrimSpace(commit), err
 }
 
-// buildCommit builds the program of a commit in a folder. Its files lie over the source tree (go build
-// -overlay), so that unchanged packages come from the build cache.
+// buildCommit builds the granary binary of a commit in a directory. It overlays the commit's files on the
+// source tree (go build -overlay), so that unchanged packages come from the build cache.
 func buildCommit(ctx context.Context, commit, folder string) (binary string, err error) {
-	replace, err := filesOf(ctx, commit, folder)
+	replace, err := extractChangedFiles(ctx, commit, folder)
 	if err != nil {
 		return "", err
 	}
@@ -58,12 +59,12 @@ func buildCommit(ctx context.Context, commit, folder string) (binary string, err
 	return binary, nil
 }
 
-// filesOf writes the files that a commit has differently into a folder. It returns where each is, by its
-// path in the source tree; empty if the commit does not have it.
-func filesOf(ctx context.Context, commit, folder string) (map[string]string, error) {
+// extractChangedFiles writes the files that differ between a commit and the working tree into a directory. It
+// returns a map from source path to extracted path, which is empty for files that the commit lacks.
+func extractChangedFiles(ctx context.Context, commit, folder string) (map[string]string, error) {
 	err := os.MkdirAll(folder, 0o700)
 	list := func(args ...string) []string {
-		out, failed := git(ctx, append(append(args, "-z", "--"), sources...)...)
+		out, failed := runGit(ctx, append(append(args, "-z", "--"), sourcePaths...)...)
 		err = errors.Join(err, failed)
 		return strings.FieldsFunc(out, func(r rune) bool { return r == 0 })
 	}
@@ -73,7 +74,7 @@ func filesOf(ctx context.Context, commit, folder string) (map[string]string, err
 		files[path] = ""
 	}
 	for i, path := range list("diff", commit, "--name-only", "--no-renames", "--diff-filter=a") {
-		text, failed := git(ctx, "show", commit+":"+path)
+		text, failed := runGit(ctx, "show", commit+":"+path)
 		files[path] = filepath.Join(folder, fmt.Sprint(i))
 		err = errors.Join(err, failed, os.WriteFile(files[path], []byte(text), 0o600))
 	}

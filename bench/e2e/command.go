@@ -15,11 +15,11 @@ import (
 	"granary/bench/harness"
 )
 
-// scene is the state that all stories share.
+// scene holds the configuration and report shared by all stories.
 type scene struct {
 	binary string
-	folder string // for data, logs and files of clients
-	before string // commit from which to upgrade; empty: the last one
+	folder string // directory for data, logs and client files
+	before string // commit to upgrade from; empty means the previous commit
 	seed   uint64
 	kills  int
 	*report
@@ -49,7 +49,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return s.close()
 }
 
-// stories are the tests, in this order. Each starts its own processes and ends them.
+// stories lists the end-to-end scenarios in execution order. Each starts and stops its own processes.
 var stories = []struct {
 	name string
 	run  func(context.Context, *scene)

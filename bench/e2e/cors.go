@@ -15,8 +15,8 @@ import (
 	"granary/bench/content"
 )
 
-// crossOrigin sets CORS rules, and sends the requests of a browser for a page of another origin.
-func crossOrigin(ctx context.Context, client *minio.Core) error {
+// checkCORS sets CORS rules and sends the requests that a browser would send for a page from another origin.
+func checkCORS(ctx context.Context, client *minio.Core) error {
 	const origin = "https://app.example"
 	rules := []cors.Rule{{ID: "app", AllowedOrigin: []string{"https://*.example"},
 		AllowedMethod: []string{"GET", "PUT"}, AllowedHeader: []string{"*"}, ExposeHeader: []string{"ETag"},

@@ -12,23 +12,23 @@ import (
 	"granary/bench/cluster"
 )
 
-// startMax bounds the time until a --dev store is ready, on a machine with other load.
-const startMax = 2 * time.Second
+// startupTimeMax is the time within which a --dev node must become ready, even on a busy machine.
+const startupTimeMax = 2 * time.Second
 
-// devStory tests a --dev store with every client.
+// devStory tests a --dev node with every installed client.
 func devStory(ctx context.Context, s *scene) {
-	s.chapter("One machine: granary server --dev")
+	s.printHeading("One machine: granary server --dev")
 	var c *cluster.Cluster
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "single")}
 	began := s.step("a --dev store starts", func() error {
-		store, took, err := cluster.Dev(ctx, opts)
+		store, took, err := cluster.StartDev(ctx, opts)
 		if err != nil {
 			return err
 		}
 		c = store
 		s.note("ready after %.0f ms", 1000*took.Seconds())
-		if took > startMax {
-			return fmt.Errorf("ready after %v, want less than %v", took, startMax)
+		if took > startupTimeMax {
+			return fmt.Errorf("ready after %v, want less than %v", took, startupTimeMax)
 		}
 		return nil
 	})
@@ -36,23 +36,25 @@ func devStory(ctx context.Context, s *scene) {
 		return
 	}
 	defer c.Close()
-	s.step(`eval "$(granary env)" exports what clients need`, func() error { return evalEnv(ctx, c) })
-	minioClient(ctx, s, c)
+	s.step(`eval "$(granary env)" exports what clients need`, func() error { return checkEnvCommand(ctx, c) })
+	runMinioSteps(ctx, s, c)
 	for _, tool := range tools {
-		tool.drive(ctx, s, c)
+		tool.runSteps(ctx, s, c)
 	}
-	badInput(ctx, s, c)
+	checkBadInput(ctx, s, c)
 	s.step("200 stalled clients, more than there is memory for, do not stop others",
-		func() error { return besideStalled(ctx, c) })
+		func() error { return checkStalledClients(ctx, c) })
 	s.step("SIGTERM ends it cleanly, and the next start has its objects and key",
-		func() error { return again(ctx, c) })
-	s.step("granary env fails with a reason when no server answers", func() error { return noServer(ctx, c) })
+		func() error { return checkRestart(ctx, c) })
+	s.step("granary env fails with a reason when no server answers",
+		func() error { return checkEnvWithoutServer(ctx, c) })
 }
 
-// evalEnv evaluates the variables in a shell, as the README says, and compares them.
-func evalEnv(ctx context.Context, c *cluster.Cluster) error {
+// checkEnvCommand evaluates the output of granary env in a shell, as the README instructs, and checks the
+// variables.
+func checkEnvCommand(ctx context.Context, c *cluster.Cluster) error {
 	n := c.Nodes[0]
-	script := `eval "$(` + quote(n.Binary()) +
+	script := `eval "$(` + shellQuote(n.Binary()) +
 		` env)" && printf '%s\n' "$AWS_ENDPOINT_URL" "$AWS_ACCESS_KEY_ID"` +
 		` "$AWS_SECRET_ACCESS_KEY" "$AWS_REGION" "$AWS_DEFAULT_REGION"`
 	cmd := exec.CommandContext(ctx, "sh", "-c", script)
@@ -69,11 +71,11 @@ func evalEnv(ctx context.Context, c *cluster.Cluster) error {
 	return nil
 }
 
-// quote returns a word for a shell.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+// shellQuote quotes s as a single shell word.
+func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// again restarts the store, and checks that it has kept its data.
-func again(ctx context.Context, c *cluster.Cluster) error {
+// checkRestart restarts the node and checks that its data is intact.
+func checkRestart(ctx context.Context, c *cluster.Cluster) error {
 	client, err := c.Client(0)
 	if err != nil {
 		return err
@@ -95,11 +97,11 @@ func again(ctx context.Context, c *cluster.Cluster) error {
 	if fmt.Sprint(before) != fmt.Sprint(after) {
 		return fmt.Errorf("buckets were %v, are %v", before, after)
 	}
-	return keptObject(ctx, client)
+	return expectKeptObject(ctx, client)
 }
 
-// noServer stops the store, and runs granary env.
-func noServer(ctx context.Context, c *cluster.Cluster) error {
+// checkEnvWithoutServer stops the node and checks that granary env fails with an explanation.
+func checkEnvWithoutServer(ctx context.Context, c *cluster.Cluster) error {
 	if err := c.Nodes[0].Stop(ctx); err != nil {
 		return err
 	}

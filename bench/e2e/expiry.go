@@ -15,20 +15,21 @@ import (
 )
 
 const (
-	// shortDay is the lifecycle day of the story's store.
+	// shortDay is the length of a day for lifecycle rules in this story.
 	shortDay = 2 * time.Second
-	// lateMax is how long after its date a retention must have ended, or an expired object be deleted.
+	// lateMax is the maximum delay between the due date and the end of a retention period or the deletion of
+	// an expired object.
 	lateMax = 30 * time.Second
 )
 
-// expiryStory watches a retention end and an object expire. The store is new and is never restarted, like the
-// one that gets a user's first locked backup.
+// expiryStory checks that a retention period ends and that an object expires on time. The node is new and is
+// never restarted, like the node that receives a user's first locked backup.
 func expiryStory(ctx context.Context, s *scene) {
-	s.chapter("Time passes: retention and lifecycle")
+	s.printHeading("Time passes: retention and lifecycle")
 	var c *cluster.Cluster
 	var core *minio.Core
 	started := s.step("a --dev store starts with a short lifecycle day", func() (err error) {
-		c, _, err = cluster.Dev(ctx, cluster.Options{Binary: s.binary,
+		c, _, err = cluster.StartDev(ctx, cluster.Options{Binary: s.binary,
 			Folder: filepath.Join(s.folder, "expiry"),
 			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + shortDay.String()}})
 		if err == nil {

@@ -14,43 +14,43 @@ import (
 	"granary/bench/content"
 )
 
-// growStory makes a cluster of a --dev store.
+// growStory expands a --dev node into a three-node cluster.
 func growStory(ctx context.Context, s *scene) {
-	s.chapter("One machine becomes three: granary server --dev, granary init, granary join, granary join")
+	s.printHeading("One machine becomes three: granary server --dev, granary init, granary join, granary join")
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "grow")}
-	var c stock
+	var c populatedCluster
 	if !s.step("a --dev store starts", func() (err error) {
-		c.Cluster, _, err = cluster.Dev(ctx, opts)
+		c.Cluster, _, err = cluster.StartDev(ctx, opts)
 		return err
 	}) {
 		return
 	}
 	defer c.Close()
 	first := c.Nodes[0]
-	_ = s.step("it stores objects", func() error { return c.work(ctx) }) &&
+	_ = s.step("it stores objects", func() error { return c.writeAndVerify(ctx) }) &&
 		s.step("granary init makes it the first node, and status asks for two more", func() error {
 			first.Zone = "zone1"
-			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), says(ctx, first, "two more nodes"))
+			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), awaitStatusText(ctx, first, "two more nodes"))
 		}) &&
 		s.step("one joins, serves the objects, and status asks for one more", func() error {
-			return errors.Join(c.Grow(ctx, opts), c.WaitReady(ctx), says(ctx, first, "one more node"),
-				c.work(ctx))
+			return errors.Join(c.AddNode(ctx, opts), c.WaitReady(ctx), awaitStatusText(ctx, first, "one more node"),
+				c.writeAndVerify(ctx))
 		}) &&
 		s.step("another joins, and the cluster survives the loss of any site", func() error {
-			return errors.Join(c.Grow(ctx, opts), says(ctx, c.Nodes[1], "loss of: any site"))
+			return errors.Join(c.AddNode(ctx, opts), awaitStatusText(ctx, c.Nodes[1], "loss of: any site"))
 		}) &&
 		s.step("the first node is killed, and all objects are there", func() error {
-			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.work(ctx))
+			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.writeAndVerify(ctx))
 		})
 }
 
-// says waits until the status of a node has a text.
-func says(ctx context.Context, n *cluster.Node, text string) error {
-	return prints(ctx, n, text, "status")
+// awaitStatusText waits until the output of granary status on a node contains text.
+func awaitStatusText(ctx context.Context, n *cluster.Node, text string) error {
+	return awaitOutput(ctx, n, text, "status")
 }
 
-// prints waits until a command succeeds, and prints a text.
-func prints(ctx context.Context, n *cluster.Node, text string, args ...string) error {
+// awaitOutput repeats a command until it succeeds and its output contains text.
+func awaitOutput(ctx context.Context, n *cluster.Node, text string, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
@@ -62,15 +62,16 @@ func prints(ctx context.Context, n *cluster.Node, text string, args ...string) e
 	})
 }
 
-// stock is a cluster with objects, each in a bucket that the same node has created.
-type stock struct {
+// populatedCluster is a cluster together with the objects written to it. Each object is written through the
+// node that created its bucket.
+type populatedCluster struct {
 	*cluster.Cluster
 	objects []content.Content
 }
 
-// work creates a bucket with a small and a large object through each node that runs. Then it reads all
-// objects so far through each.
-func (c *stock) work(ctx context.Context) error {
+// writeAndVerify creates a bucket with a small and a large object through each running node, and then reads
+// all objects written so far through each of them.
+func (c *populatedCluster) writeAndVerify(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	var up []*minio.Core
 	for i, client := range clients {
@@ -92,7 +93,7 @@ func (c *stock) work(ctx context.Context) error {
 	for _, client := range up {
 		for i := 0; i < len(c.objects) && err == nil; i++ {
 			v := c.objects[i]
-			err = expect(ctx, client, fmt.Sprint("stock", v.ID), fmt.Sprint(v.Size), v)
+			err = expectObject(ctx, client, fmt.Sprint("stock", v.ID), fmt.Sprint(v.Size), v)
 		}
 	}
 	return err

@@ -12,9 +12,9 @@ import (
 	"granary/bench/content"
 )
 
-// joinStory makes a cluster of three sites with three commands, and checks their messages.
+// joinStory creates a three-zone cluster with three commands and checks the messages along the way.
 func joinStory(ctx context.Context, s *scene) {
-	s.chapter("Three machines: granary init, granary join, granary join")
+	s.printHeading("Three machines: granary init, granary join, granary join")
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "join")}
 	var c *cluster.Cluster
 	if !s.step("granary init prints join tokens and waits", func() (err error) {
@@ -25,35 +25,36 @@ func joinStory(ctx context.Context, s *scene) {
 	}
 	defer c.Close()
 	ok := s.step("S3 answers 503 and says: 2 more nodes needed",
-		func() error { return waits(ctx, c, "2 more nodes needed") }) &&
+		func() error { return expectWaitingForNodes(ctx, c, "2 more nodes needed") }) &&
 		s.step("one machine joins, and 1 more node is needed", func() error {
-			if err := c.Grow(ctx, opts); err != nil {
+			if err := c.AddNode(ctx, opts); err != nil {
 				return err
 			}
-			return waits(ctx, c, "1 more node needed")
+			return expectWaitingForNodes(ctx, c, "1 more node needed")
 		}) &&
 		s.step("another joins, and all three serve by themselves", func() error {
-			if err := c.Grow(ctx, opts); err != nil {
+			if err := c.AddNode(ctx, opts); err != nil {
 				return err
 			}
 			return c.MakeKey(ctx)
 		}) &&
-		s.step("a token cannot be used twice", func() error { return usedToken(ctx, c, opts) })
+		s.step("a token cannot be used twice", func() error { return checkTokenReuse(ctx, c, opts) })
 	if ok {
 		s.step("objects written through one node can be read through the others",
-			func() error { return across(ctx, c) })
+			func() error { return checkCrossNodeReads(ctx, c) })
 	}
 	s.step("SIGTERM ends all three cleanly", func() error { return c.Stop(ctx) })
 	if ok {
 		s.step("granary server starts them again, with their data",
-			func() error { return comeBack(ctx, c) })
+			func() error { return checkFullRestart(ctx, c) })
 		s.step("a node that lost everything but its key joins again by one command",
-			func() error { return lostDisk(ctx, c) })
+			func() error { return checkRejoin(ctx, c) })
 	}
 }
 
-// waits sends an S3 request to every node. Each must answer 503 and say what is missing.
-func waits(ctx context.Context, c *cluster.Cluster, what string) error {
+// expectWaitingForNodes sends an S3 request to every node and expects status 503 with a message that contains
+// what.
+func expectWaitingForNodes(ctx context.Context, c *cluster.Cluster, what string) error {
 	for i, n := range c.Nodes {
 		client, err := c.Client(i)
 		if err != nil {
@@ -69,14 +70,14 @@ func waits(ctx context.Context, c *cluster.Cluster, what string) error {
 	return nil
 }
 
-// usedToken lets a fourth node use the first token again.
-func usedToken(ctx context.Context, c *cluster.Cluster, o cluster.Options) error {
-	token, err := c.Token(ctx, 0)
+// checkTokenReuse checks that a fourth node cannot join with the first, already used token.
+func checkTokenReuse(ctx context.Context, c *cluster.Cluster, o cluster.Options) error {
+	token, err := c.JoinToken(ctx, 0)
 	if err != nil {
 		return err
 	}
 	o.Folder = filepath.Join(o.Folder, "intruder")
-	out, err := cluster.Outsider(ctx, o, "join", token, "--zone", "zone4")
+	out, err := cluster.RunStandalone(ctx, o, "join", token, "--zone", "zone4")
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		return fmt.Errorf("a used token was not refused: %q, %w", out, err)
 	}
@@ -85,8 +86,8 @@ func usedToken(ctx context.Context, c *cluster.Cluster, o cluster.Options) error
 
 const acrossBucket = "across"
 
-// across writes through each node, and reads through all.
-func across(ctx context.Context, c *cluster.Cluster) error {
+// checkCrossNodeReads writes objects through each node and reads them through all nodes.
+func checkCrossNodeReads(ctx context.Context, c *cluster.Cluster) error {
 	clients, err := allClients(c)
 	if err != nil {
 		return err
@@ -103,7 +104,7 @@ func across(ctx context.Context, c *cluster.Cluster) error {
 				return fmt.Errorf("PUT through %s: %w", c.Nodes[i].Name, err)
 			}
 			for k, reader := range clients {
-				if err := expect(ctx, reader, acrossBucket, key, v); err != nil {
+				if err := expectObject(ctx, reader, acrossBucket, key, v); err != nil {
 					return fmt.Errorf("through %s, after a PUT through %s: %w", c.Nodes[k].Name,
 						c.Nodes[i].Name, err)
 				}
@@ -125,8 +126,8 @@ func allClients(c *cluster.Cluster) ([]*minio.Core, error) {
 	return clients, nil
 }
 
-// comeBack starts all nodes again, and reads an object.
-func comeBack(ctx context.Context, c *cluster.Cluster) error {
+// checkFullRestart starts all stopped nodes and reads an object.
+func checkFullRestart(ctx context.Context, c *cluster.Cluster) error {
 	for _, n := range c.Nodes {
 		if err := n.Start(); err != nil {
 			return err
@@ -139,11 +140,11 @@ func comeBack(ctx context.Context, c *cluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	return expect(ctx, clients[1], acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
+	return expectObject(ctx, clients[1], acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
 }
 
-// lostDisk lets the last node join again with only its key, and reads an object there.
-func lostDisk(ctx context.Context, c *cluster.Cluster) error {
+// checkRejoin wipes the last node except for its key, joins it again, and reads an object through it.
+func checkRejoin(ctx context.Context, c *cluster.Cluster) error {
 	last := len(c.Nodes) - 1
 	if err := c.Rejoin(ctx, c.Nodes[last]); err != nil {
 		return err
@@ -152,5 +153,5 @@ func lostDisk(ctx context.Context, c *cluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	return expect(ctx, client, acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
+	return expectObject(ctx, client, acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
 }

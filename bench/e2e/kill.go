@@ -10,24 +10,24 @@ import (
 	"granary/bench/crash"
 )
 
-// The parameters of the kills.
+// The timing of the kill story.
 const (
 	deadFor  = time.Second
 	aliveFor = 2 * time.Second
 	// stallMax bounds the time without a successful read or write while one of three nodes is down or starts.
-	stallMax = 5 * time.Second
-	frozen   = 5 * time.Second
-	pace     = 5 * time.Millisecond
+	stallMax       = 5 * time.Second
+	freezeDuration = 5 * time.Second
+	pace           = 5 * time.Millisecond
 )
 
 // killStory kills the nodes of a cluster one after the other under load, and then freezes one.
 func killStory(ctx context.Context, s *scene) {
-	s.chapter("Three nodes in three zones, of which one is killed, %d times", s.kills)
+	s.printHeading("Three nodes in three zones, of which one is killed, %d times", s.kills)
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "kill")}
 	var c *cluster.Cluster
 	var l *crash.Load
 	if !s.step("three nodes serve", func() (err error) {
-		if c, err = cluster.Three(ctx, opts); err == nil {
+		if c, err = cluster.StartThree(ctx, opts); err == nil {
 			l, err = crash.NewLoad(ctx, c, s.seed, pace)
 		}
 		return err
@@ -46,13 +46,13 @@ func killStory(ctx context.Context, s *scene) {
 			}
 			return nil
 		})
-	s.step(fmt.Sprintf("a node is frozen for %v: the others go on", frozen), func() error {
+	s.step(fmt.Sprintf("a node is frozen for %v: the others go on", freezeDuration), func() error {
 		return freezeOne(ctx, s, l)
 	})
 	stop()
 	s.note("%s", l.Summary())
 	s.step("no operation through a live node failed", func() error {
-		if n, first := l.Refused(); n > 0 {
+		if n, first := l.Failures(); n > 0 {
 			return fmt.Errorf("%d failed, the first: %w", n, first)
 		}
 		return nil
@@ -63,22 +63,22 @@ func killStory(ctx context.Context, s *scene) {
 }
 
 func killOne(ctx context.Context, s *scene, l *crash.Load, node int) error {
-	d, err := l.Kill(ctx, crash.Kill{Node: node, Dead: deadFor, Alive: aliveFor})
+	d, err := l.Kill(ctx, crash.Kill{Node: node, DownFor: deadFor, UpFor: aliveFor})
 	if err != nil {
 		return err
 	}
 	s.note("%s killed: checked in %.2f s, ready again %.2f s after its start; longest time without a read"+
-		" %.2f s, without a write %.2f s", d.Node, d.Check.Seconds(), d.Ready.Seconds(), d.Reads.Seconds(),
-		d.Writes.Seconds())
-	if max(d.Reads, d.Writes) > stallMax {
-		return fmt.Errorf("no read for %v or no write for %v, want less than %v", d.Reads, d.Writes, stallMax)
+		" %.2f s, without a write %.2f s", d.Node, d.Check.Seconds(), d.Ready.Seconds(), d.ReadStall.Seconds(),
+		d.WriteStall.Seconds())
+	if max(d.ReadStall, d.WriteStall) > stallMax {
+		return fmt.Errorf("no read for %v or no write for %v, want less than %v", d.ReadStall, d.WriteStall, stallMax)
 	}
 	return nil
 }
 
 // freezeOne checks that no operation through another node takes as long as a timeout.
 func freezeOne(ctx context.Context, s *scene, l *crash.Load) error {
-	before, meanwhile, err := l.Freeze(ctx, 1, frozen)
+	before, meanwhile, err := l.Freeze(ctx, 1, freezeDuration)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,8 @@ const (
 	mailPassword = "correct-horse-battery"
 )
 
-// mbsyncrc takes host, port, user, password and a maildir. mbsync fails if UIDVALIDITY changes.
+// mbsyncrc is a format string for mbsync's configuration, with host, port, user, password and maildir as
+// arguments. mbsync fails if UIDVALIDITY changes.
 const mbsyncrc = `IMAPStore far
 Host %s
 Port %s
@@ -40,8 +41,8 @@ Expunge Both
 SyncState *
 `
 
-// postOffice is a cluster that serves mail.
-type postOffice struct {
+// mailCluster is a cluster that serves mail.
+type mailCluster struct {
 	*cluster.Cluster
 	folder     string
 	imap, lmtp []string // host:port of each node
@@ -49,31 +50,31 @@ type postOffice struct {
 
 // mailStory syncs one mailbox through changing nodes, of which one is killed.
 func mailStory(ctx context.Context, s *scene) {
-	s.chapter("Mail on three nodes, of which one is killed")
+	s.printHeading("Mail on three nodes, of which one is killed")
 	absent := false
 	for _, program := range []string{"mbsync", "swaks"} {
 		if _, err := exec.LookPath(program); err != nil {
-			s.missing(program)
+			s.skipClient(program)
 			absent = true
 		}
 	}
 	if absent {
 		return
 	}
-	p := &postOffice{folder: filepath.Join(s.folder, "mail")}
-	s.client("mbsync with swaks", func() {
-		_ = s.step("three nodes serve mail for a user", func() error { return p.open(ctx, s.binary) }) &&
+	p := &mailCluster{folder: filepath.Join(s.folder, "mail")}
+	s.runClient("mbsync with swaks", func() {
+		_ = s.step("three nodes serve mail for a user", func() error { return p.start(ctx, s.binary) }) &&
 			s.step("each node takes a message by LMTP, and mbsync fetches all from the first", func() error {
-				return errors.Join(p.deliver(ctx, 0, "one"), p.deliver(ctx, 1, "two"),
-					p.deliver(ctx, 2, "three"), p.sync(ctx, 0, "laptop", "one:", "three:", "two:"))
+				return errors.Join(p.deliverMessage(ctx, 0, "one"), p.deliverMessage(ctx, 1, "two"),
+					p.deliverMessage(ctx, 2, "three"), p.syncMaildir(ctx, 0, "laptop", "one:", "three:", "two:"))
 			}) &&
 			s.step("that node is killed: mbsync goes on at another, in both directions", func() error {
-				return errors.Join(p.Nodes[0].Kill(ctx), p.deliver(ctx, 1, "four"), p.work("laptop"),
-					p.sync(ctx, 2, "laptop", afterWork...))
+				return errors.Join(p.Nodes[0].Kill(ctx), p.deliverMessage(ctx, 1, "four"), p.editMaildir("laptop"),
+					p.syncMaildir(ctx, 2, "laptop", afterEdits...))
 			}) &&
 			s.step("the node comes back, and has all changes", func() error {
 				_, err := p.Nodes[0].Restart(ctx)
-				return errors.Join(err, p.sync(ctx, 0, "desktop", afterWork...))
+				return errors.Join(err, p.syncMaildir(ctx, 0, "desktop", afterEdits...))
 			})
 	})
 	if p.Cluster != nil {
@@ -81,7 +82,7 @@ func mailStory(ctx context.Context, s *scene) {
 	}
 }
 
-func (p *postOffice) open(ctx context.Context, binary string) error {
+func (p *mailCluster) start(ctx context.Context, binary string) error {
 	ports, err := cluster.FreePorts(6)
 	if err != nil {
 		return err
@@ -94,7 +95,7 @@ func (p *postOffice) open(ctx context.Context, binary string) error {
 	if p.Cluster, err = cluster.Init(ctx, node(0), 3); err != nil {
 		return err
 	}
-	if err := errors.Join(p.Grow(ctx, node(1)), p.Grow(ctx, node(2)), p.WaitReady(ctx)); err != nil {
+	if err := errors.Join(p.AddNode(ctx, node(1)), p.AddNode(ctx, node(2)), p.WaitReady(ctx)); err != nil {
 		return err
 	}
 	return p.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
@@ -107,13 +108,14 @@ func runProgram(ctx context.Context, program string, args ...string) error {
 	return nil
 }
 
-func (p *postOffice) deliver(ctx context.Context, node int, subject string) error {
+func (p *mailCluster) deliverMessage(ctx context.Context, node int, subject string) error {
 	return runProgram(ctx, "swaks", "--protocol", "LMTP", "--server", p.lmtp[node], "--to", mailUser,
 		"--from", "bob@example.net", "--header", "Subject: "+subject)
 }
 
-// sync syncs a maildir through a node. Then it must have the wanted messages, each as SUBJECT:FLAGS.
-func (p *postOffice) sync(ctx context.Context, node int, maildir string, want ...string) error {
+// syncMaildir synchronizes a maildir through a node and checks that it contains exactly the wanted messages,
+// each given as SUBJECT:FLAGS.
+func (p *mailCluster) syncMaildir(ctx context.Context, node int, maildir string, want ...string) error {
 	host, port, _ := net.SplitHostPort(p.imap[node])
 	path := filepath.Join(p.folder, maildir)
 	config := fmt.Appendf(nil, mbsyncrc, host, port, mailUser, mailPassword, path)
@@ -123,7 +125,7 @@ func (p *postOffice) sync(ctx context.Context, node int, maildir string, want ..
 	if err := runProgram(ctx, "mbsync", "--config", path+".conf", "inbox"); err != nil {
 		return err
 	}
-	files, err := p.messages(maildir)
+	files, err := p.readSubjects(maildir)
 	var got []string
 	for file, subject := range files {
 		_, flags, _ := strings.Cut(file, ":2,")
@@ -137,8 +139,8 @@ func (p *postOffice) sync(ctx context.Context, node int, maildir string, want ..
 
 var subjectField = regexp.MustCompile(`(?m)^Subject: (\w+)`)
 
-// messages returns the subject of each file in a maildir.
-func (p *postOffice) messages(maildir string) (map[string]string, error) {
+// readSubjects returns the subject of each file in a maildir.
+func (p *mailCluster) readSubjects(maildir string) (map[string]string, error) {
 	files, err := filepath.Glob(filepath.Join(p.folder, maildir, "*", "*"))
 	subjects := map[string]string{}
 	for _, file := range files {
@@ -151,12 +153,12 @@ func (p *postOffice) messages(maildir string) (map[string]string, error) {
 	return subjects, err
 }
 
-var afterWork = []string{"draft:D", "four:", "one:FS", "three:"}
+var afterEdits = []string{"draft:D", "four:", "one:FS", "three:"}
 
-// work changes a maildir as a mail reader would: it flags one message, deletes one, and adds one.
-func (p *postOffice) work(maildir string) error {
+// editMaildir changes a maildir as a mail reader would: it flags one message, deletes one, and adds one.
+func (p *mailCluster) editMaildir(maildir string) error {
 	cur := filepath.Join(p.folder, maildir, "cur")
-	files, err := p.messages(maildir)
+	files, err := p.readSubjects(maildir)
 	for file, subject := range files {
 		flags := map[string]string{"one": "FS", "two": "T"}[subject]
 		name, _, _ := strings.Cut(filepath.Base(file), ":")

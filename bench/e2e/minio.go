@@ -19,7 +19,7 @@ import (
 	"granary/bench/content"
 )
 
-// Sizes that every client uses.
+// The object size and key counts used with every client.
 const (
 	bigSize    = 64 << 20
 	listedKeys = 1500
@@ -33,9 +33,9 @@ const (
 
 var keptContent = content.Content{ID: 1, Size: 3<<20 + 17}
 
-// minioClient runs the steps of minio-go on one node.
-func minioClient(ctx context.Context, s *scene, c *cluster.Cluster) {
-	s.client("minio-go", func() {
+// runMinioSteps runs the steps of minio-go on one node.
+func runMinioSteps(ctx context.Context, s *scene, c *cluster.Cluster) {
+	s.runClient("minio-go", func() {
 		client, err := c.Client(0)
 		if err != nil {
 			s.step("minio-go: client", func() error { return err })
@@ -51,17 +51,17 @@ func minioClient(ctx context.Context, s *scene, c *cluster.Cluster) {
 			return roundTrip(ctx, client, "parts", content.Content{ID: 3, Size: bigSize + 1}, false)
 		})
 		s.step("minio-go: ranges, conditions, metadata, copy, and checksums in trailers", func() error {
-			return details(ctx, client)
+			return checkObjectFeatures(ctx, client)
 		})
 		s.step("minio-go: list 1,500 keys by pages, delimiters and both versions", func() error {
 			if err := putKeys(ctx, client, minioBucket, "list/", listedKeys); err != nil {
 				return err
 			}
-			return listings(client)
+			return checkListings(client)
 		})
-		s.step("minio-go: presigned PUT and GET", func() error { return presigned(ctx, client) })
+		s.step("minio-go: presigned PUT and GET", func() error { return checkPresignedURLs(ctx, client) })
 		s.step("minio-go: CORS rules, a preflight, and an answer that a page may read",
-			func() error { return crossOrigin(ctx, client) })
+			func() error { return checkCORS(ctx, client) })
 		s.step("minio-go: delete 1,500 keys in batches",
 			func() error { return deleteAll(ctx, client, minioBucket, "list/") })
 		s.step("minio-go: put an object for the next start", func() error {
@@ -86,11 +86,11 @@ func roundTrip(ctx context.Context, client *minio.Core, key string, c content.Co
 			return fmt.Errorf("ETag %q, want the MD5 %s", info.ETag, want)
 		}
 	}
-	return expect(ctx, client, minioBucket, key, c)
+	return expectObject(ctx, client, minioBucket, key, c)
 }
 
-// expect reads an object and compares it.
-func expect(ctx context.Context, client *minio.Core, bucket, key string, want content.Content) error {
+// expectObject reads an object and checks that it has the wanted content.
+func expectObject(ctx context.Context, client *minio.Core, bucket, key string, want content.Content) error {
 	body, info, _, err := client.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return fmt.Errorf("GET %s: %w", key, err)
@@ -106,12 +106,12 @@ func expect(ctx context.Context, client *minio.Core, bucket, key string, want co
 	return nil
 }
 
-func keptObject(ctx context.Context, client *minio.Core) error {
-	return expect(ctx, client, minioBucket, keptKey, keptContent)
+func expectKeptObject(ctx context.Context, client *minio.Core) error {
+	return expectObject(ctx, client, minioBucket, keptKey, keptContent)
 }
 
-// details checks other features of GET, HEAD, PUT and copy.
-func details(ctx context.Context, client *minio.Core) error {
+// checkObjectFeatures checks range reads, metadata, conditional GET, copy, deletion and checksums.
+func checkObjectFeatures(ctx context.Context, client *minio.Core) error {
 	c := content.Content{ID: 4, Size: 2<<20 + 100}
 	all := c.Bytes()
 	put, err := client.PutObject(ctx, minioBucket, "details", bytes.NewReader(all), c.Size, "", "",
@@ -140,7 +140,7 @@ func details(ctx context.Context, client *minio.Core) error {
 		return err
 	}
 	_, _, _, err = client.GetObject(ctx, minioBucket, "details", opts)
-	if status(err) != http.StatusNotModified {
+	if httpStatus(err) != http.StatusNotModified {
 		return fmt.Errorf("GET if none match: %v, want 304", err)
 	}
 	_, err = client.CopyObject(ctx, minioBucket, "details", minioBucket, "details copied", nil,
@@ -149,21 +149,22 @@ func details(ctx context.Context, client *minio.Core) error {
 	if err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
-	if err := expect(ctx, client, minioBucket, "details copied", c); err != nil {
+	if err := expectObject(ctx, client, minioBucket, "details copied", c); err != nil {
 		return err
 	}
 	if err := client.RemoveObject(ctx, minioBucket, "details", minio.RemoveObjectOptions{}); err != nil {
 		return fmt.Errorf("DELETE: %w", err)
 	}
 	_, err = client.StatObject(ctx, minioBucket, "details", minio.StatObjectOptions{})
-	if status(err) != http.StatusNotFound {
+	if httpStatus(err) != http.StatusNotFound {
 		return fmt.Errorf("HEAD of what was deleted: %v, want 404", err)
 	}
-	return trailers(ctx, client)
+	return checkChecksums(ctx, client)
 }
 
-// trailers sends each checksum in a header, right and wrong, and one in a trailer.
-func trailers(ctx context.Context, client *minio.Core) error {
+// checkChecksums uploads with a correct and an incorrect checksum header for each algorithm, and with a
+// trailing checksum.
+func checkChecksums(ctx context.Context, client *minio.Core) error {
 	for _, kind := range []minio.ChecksumType{minio.ChecksumCRC32, minio.ChecksumCRC32C,
 		minio.ChecksumCRC64NVME,
 		minio.ChecksumSHA1, minio.ChecksumSHA256} {
@@ -178,7 +179,7 @@ func trailers(ctx context.Context, client *minio.Core) error {
 			return fmt.Errorf("PUT with %s: %w", kind, err)
 		}
 		_, err = client.PutObject(ctx, minioBucket, "sums", c.Reader(), c.Size, "", "",
-			minio.PutObjectOptions{UserMetadata: map[string]string{kind.Key(): flip(sum.Encoded())}})
+			minio.PutObjectOptions{UserMetadata: map[string]string{kind.Key(): corruptChecksum(sum.Encoded())}})
 		if code := minio.ToErrorResponse(err).Code; code != "BadDigest" {
 			return fmt.Errorf("PUT with a wrong %s: %q %w, want BadDigest", kind, code, err)
 		}
@@ -190,23 +191,23 @@ func trailers(ctx context.Context, client *minio.Core) error {
 		if err != nil {
 			return fmt.Errorf("PUT with a trailer, signed %v: %w", signed, err)
 		}
-		if err := expect(ctx, client, minioBucket, "trailer", c); err != nil {
+		if err := expectObject(ctx, client, minioBucket, "trailer", c); err != nil {
 			return err
 		}
 	}
-	return expect(ctx, client, minioBucket, "sums", content.Content{ID: 5, Size: 300_000})
+	return expectObject(ctx, client, minioBucket, "sums", content.Content{ID: 5, Size: 300_000})
 }
 
-// flip changes the first character of a checksum in base64.
-func flip(sum string) string {
+// corruptChecksum changes the first character of a checksum in base64.
+func corruptChecksum(sum string) string {
 	if sum[0] == 'A' {
 		return "B" + sum[1:]
 	}
 	return "A" + sum[1:]
 }
 
-// status returns the HTTP status of an error of minio-go, 0 if it has none.
-func status(err error) int { return minio.ToErrorResponse(err).StatusCode }
+// httpStatus returns the HTTP status of an error of minio-go, 0 if it has none.
+func httpStatus(err error) int { return minio.ToErrorResponse(err).StatusCode }
 
 // keyName returns the name of key i under a prefix, in one of 30 folders of different sizes.
 func keyName(prefix string, i int) string { return fmt.Sprintf("%sf%02d/key %04d", prefix, i%30, i) }
@@ -229,8 +230,9 @@ func putKeys(ctx context.Context, client *minio.Core, bucket, prefix string, cou
 	return errors.Join(errs...)
 }
 
-// listings lists the keys in several ways, and counts them.
-func listings(client *minio.Core) error {
+// checkListings lists the keys with both API versions and several page sizes and delimiters, and checks the
+// counts and order.
+func checkListings(client *minio.Core) error {
 	for _, c := range []struct {
 		delimiter      string
 		page           int
@@ -286,7 +288,7 @@ func listV1(client *minio.Core, delimiter string, page int) (l listing, err erro
 		if !r.IsTruncated {
 			return l, nil
 		}
-		if marker = r.NextMarker; marker == "" { // sent only with a delimiter
+		if marker = r.NextMarker; marker == "" { // NextMarker is returned only with a delimiter
 			marker = l.keys[len(l.keys)-1]
 		}
 	}
@@ -302,8 +304,8 @@ func (l *listing) add(contents []minio.ObjectInfo, prefixes []minio.CommonPrefix
 	}
 }
 
-// presigned writes and reads with presigned URLs alone.
-func presigned(ctx context.Context, client *minio.Core) error {
+// checkPresignedURLs writes and reads an object using only presigned URLs.
+func checkPresignedURLs(ctx context.Context, client *minio.Core) error {
 	c := content.Content{ID: 6, Size: 100_000}
 	put, err := client.PresignedPutObject(ctx, minioBucket, "presigned", time.Minute)
 	if err != nil {
@@ -314,7 +316,7 @@ func presigned(ctx context.Context, client *minio.Core) error {
 		return err
 	}
 	req.ContentLength = c.Size
-	if err := fetch(req, func(io.Reader) error { return nil }); err != nil {
+	if err := fetchOK(req, func(io.Reader) error { return nil }); err != nil {
 		return err
 	}
 	get, err := client.PresignedGetObject(ctx, minioBucket, "presigned", time.Minute, nil)
@@ -324,7 +326,7 @@ func presigned(ctx context.Context, client *minio.Core) error {
 	if req, err = http.NewRequestWithContext(ctx, http.MethodGet, get.String(), nil); err != nil {
 		return err
 	}
-	return fetch(req, func(r io.Reader) error {
+	return fetchOK(req, func(r io.Reader) error {
 		got, err := content.Read(r)
 		if err == nil && got != c {
 			err = fmt.Errorf("got %+v, want %+v", got, c)
@@ -333,8 +335,8 @@ func presigned(ctx context.Context, client *minio.Core) error {
 	})
 }
 
-// fetch sends a request, which must be answered with 200.
-func fetch(req *http.Request, read func(io.Reader) error) error {
+// fetchOK sends a request, requires status 200, and passes the response body to read.
+func fetchOK(req *http.Request, read func(io.Reader) error) error {
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err

@@ -8,19 +8,21 @@ import (
 	"time"
 )
 
-// report prints and counts steps. It belongs to one goroutine.
+// report prints the result of each step and keeps the totals. It is not safe for concurrent use.
 type report struct {
-	out                    io.Writer
-	began                  time.Time
-	passed, failed, absent int
-	broken                 []string // names of failed steps
-	clients                []string // client and verdict
+	out                     io.Writer
+	began                   time.Time
+	passed, failed, skipped int
+	failedSteps             []string // names of failed steps
+	clients                 []string // one entry per client: its name and result
 }
 
 func newReport(out io.Writer) *report { return &report{out: out, began: time.Now()} }
 
-// chapter prints a heading.
-func (r *report) chapter(format string, args ...any) { fmt.Fprintf(r.out, "\n"+format+"\n", args...) }
+// printHeading prints a heading.
+func (r *report) printHeading(format string, args ...any) {
+	fmt.Fprintf(r.out, "\n"+format+"\n", args...)
+}
 
 // step runs one step and reports whether it passed.
 func (r *report) step(name string, f func() error) bool {
@@ -29,7 +31,7 @@ func (r *report) step(name string, f func() error) bool {
 	took := time.Since(began).Seconds()
 	if err != nil {
 		r.failed++
-		r.broken = append(r.broken, name)
+		r.failedSteps = append(r.failedSteps, name)
 		fmt.Fprintf(r.out, "FAIL    %6.2f s  %s\n", took, name)
 		fmt.Fprintf(r.out, "        %s\n", strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n",
 			"\n        "))
@@ -42,17 +44,17 @@ func (r *report) step(name string, f func() error) bool {
 
 // skip records a step that cannot run here.
 func (r *report) skip(name, why string) {
-	r.absent++
+	r.skipped++
 	fmt.Fprintf(r.out, "SKIP              %s: %s\n", name, why)
 }
 
-// note prints a line without a verdict.
+// note prints an informational line.
 func (r *report) note(format string, args ...any) {
 	fmt.Fprintf(r.out, "                  "+format+"\n", args...)
 }
 
-// client runs the steps of one client, and records its verdict.
-func (r *report) client(name string, f func()) {
+// runClient runs the steps of one client, and records its verdict.
+func (r *report) runClient(name string, f func()) {
 	before := r.failed
 	f()
 	verdict := "passed"
@@ -62,8 +64,8 @@ func (r *report) client(name string, f func()) {
 	r.clients = append(r.clients, name+" "+verdict)
 }
 
-// missing records a client that is not installed.
-func (r *report) missing(name string) {
+// skipClient records a client that is not installed.
+func (r *report) skipClient(name string) {
 	r.skip(name, "absent, not on the PATH")
 	r.clients = append(r.clients, name+" absent")
 }
@@ -73,12 +75,12 @@ func (r *report) missing(name string) {
 func (r *report) close() error {
 	fmt.Fprintf(r.out, "\nclients: %s\ntook %.0f s\n", strings.Join(r.clients, ", "),
 		time.Since(r.began).Seconds())
-	for _, name := range r.broken {
+	for _, name := range r.failedSteps {
 		fmt.Fprintf(r.out, "failed: %s\n", name)
 	}
 	line := fmt.Sprintf("%d passed, %d failed", r.passed, r.failed)
-	if r.absent > 0 {
-		line += fmt.Sprintf(", %d skipped", r.absent)
+	if r.skipped > 0 {
+		line += fmt.Sprintf(", %d skipped", r.skipped)
 	}
 	fmt.Fprintln(r.out, line)
 	if r.failed > 0 || r.passed == 0 {

@@ -21,7 +21,8 @@ const (
 	signedChunks    = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 )
 
-// request is an HTTP request of which every part can be wrong. This file alone writes it to the wire.
+// request is an HTTP request in which any part may be invalid. It is signed and serialized by hand, without a
+// client library.
 type request struct {
 	method, path string // the path as it is sent, escaped
 	query        url.Values
@@ -31,8 +32,8 @@ type request struct {
 	at           time.Time
 	key          cluster.Key
 	host         string
-	length       int  // Content-Length; 0: that of the body
-	cut          bool // the client closes after the body
+	length       int  // Content-Length; 0 means the length of body
+	closeEarly   bool // the client closes the connection after sending body
 	presigned    bool
 }
 
@@ -41,12 +42,12 @@ type request struct {
 // Header".
 func (r *request) sign() string {
 	if r.payload == "" {
-		r.payload = hash(r.body)
+		r.payload = sha256Hex(r.body)
 	}
 	r.header["host"] = r.host
 	r.header["x-amz-date"] = r.at.UTC().Format("20060102T150405Z")
 	r.header["x-amz-content-sha256"] = r.payload
-	names := r.names()
+	names := r.headerNames()
 	signature := r.signature(strings.Join(names, ";"), r.payload)
 	r.header["authorization"] = fmt.Sprintf(
 		"AWS4-HMAC-SHA256 Credential=%s/%s, SignedHeaders=%s, Signature=%s", r.key.ID,
@@ -69,7 +70,7 @@ func (r *request) scope() string {
 	return r.at.UTC().Format("20060102") + "/" + cluster.Region + "/s3/aws4_request"
 }
 
-func (r *request) names() []string {
+func (r *request) headerNames() []string {
 	var names []string
 	for name := range r.header {
 		names = append(names, name)
@@ -85,16 +86,16 @@ func (r *request) signature(names, payload string) string {
 	}
 	canonical = append(canonical, "", names, payload)
 	text := strings.Join([]string{"AWS4-HMAC-SHA256", r.at.UTC().Format("20060102T150405Z"), r.scope(),
-		hash(strings.Join(canonical, "\n"))}, "\n")
+		sha256Hex(strings.Join(canonical, "\n"))}, "\n")
 	key := []byte("AWS4" + r.key.Secret)
 	for part := range strings.SplitSeq(r.scope(), "/") {
-		key = mac(key, part)
+		key = hmacSHA256(key, part)
 	}
-	return hex.EncodeToString(mac(key, text))
+	return hex.EncodeToString(hmacSHA256(key, text))
 }
 
-// wire returns the request as bytes on the wire.
-func (r *request) wire() string {
+// marshalHTTP returns the request as bytes on the wire.
+func (r *request) marshalHTTP() string {
 	target := r.path
 	if len(r.query) > 0 {
 		target += "?" + strings.ReplaceAll(r.query.Encode(), "+", "%20")
@@ -105,13 +106,13 @@ func (r *request) wire() string {
 	}
 	text := fmt.Sprintf("%s %s HTTP/1.1\r\ncontent-length: %d\r\nconnection: close\r\n", r.method, target,
 		length)
-	for _, name := range r.names() {
+	for _, name := range r.headerNames() {
 		text += name + ": " + r.header[name] + "\r\n"
 	}
 	return text + "\r\n" + r.body
 }
 
-func mac(key []byte, text string) []byte {
+func hmacSHA256(key []byte, text string) []byte {
 	m := hmac.New(sha256.New, key)
 	m.Write([]byte(text))
 	return m.Sum(nil)
@@ -123,7 +124,7 @@ func md5Base64(text string) string {
 	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
-func hash(text string) string {
+func sha256Hex(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:])
 }

@@ -19,7 +19,7 @@ import (
 	"granary/bench/content"
 )
 
-// tool is a client that may be installed.
+// tool is an external S3 client, which is tested if it is installed.
 type tool struct {
 	name    string
 	program string
@@ -31,7 +31,7 @@ type toolStep struct {
 	run  func(ctx context.Context, t *session) error
 }
 
-// tools are run in this order.
+// tools lists the external clients in the order in which they are tested.
 var tools = []tool{
 	{"aws CLI", "aws", awsSteps},
 	{"boto3", "python3", boto3Steps},
@@ -40,29 +40,29 @@ var tools = []tool{
 	{"restic", "restic", resticSteps},
 }
 
-// session is one tool that uses one node.
+// session holds the configuration for running one external client against one node.
 type session struct {
-	endpoint string // host:port
-	key      cluster.Key
-	store    *cluster.Cluster
-	bucket   string
-	folder   string // files of this session
-	program  string
-	env      []string
-	common   []string // arguments of every call
+	endpoint   string // host:port
+	key        cluster.Key
+	store      *cluster.Cluster
+	bucket     string
+	folder     string // directory for the session's files
+	program    string
+	env        []string
+	commonArgs []string // arguments passed to every invocation
 }
 
-// drive runs all steps of a tool, if it is installed and works. It stops at the first failed step.
-func (t *tool) drive(ctx context.Context, s *scene, c *cluster.Cluster) {
+// runSteps runs all steps of a tool, if it is installed and works. It stops at the first failed step.
+func (t *tool) runSteps(ctx context.Context, s *scene, c *cluster.Cluster) {
 	path, err := exec.LookPath(t.program)
 	if err == nil {
 		err = exec.CommandContext(ctx, path, versionArgs(t.program)...).Run()
 	}
 	if err != nil {
-		s.missing(t.name)
+		s.skipClient(t.name)
 		return
 	}
-	s.client(t.name, func() {
+	s.runClient(t.name, func() {
 		var w *session
 		ok := s.step(t.name+": prepare files", func() (err error) {
 			w, err = newSession(s, c, t.program, path)
@@ -92,11 +92,11 @@ func newSession(s *scene, c *cluster.Cluster, program, path string) (*session, e
 		"AWS_ENDPOINT_URL=http://"+w.endpoint, "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_ACCESS_KEY_ID="+c.Key.ID, "AWS_SECRET_ACCESS_KEY="+c.Key.Secret,
 		"AWS_REGION="+cluster.Region, "AWS_DEFAULT_REGION="+cluster.Region)
-	return w, w.files()
+	return w, w.createFiles()
 }
 
-// files makes the files to copy: one of 64 MiB, and a folder to synchronise.
-func (w *session) files() error {
+// createFiles creates the test data: a 64 MiB file and a directory tree to synchronize.
+func (w *session) createFiles() error {
 	if err := os.MkdirAll(w.folder, 0o700); err != nil {
 		return err
 	}
@@ -123,48 +123,48 @@ func (w *session) files() error {
 
 func (w *session) path(name string) string { return filepath.Join(w.folder, name) }
 
-// call runs the tool and returns its standard output.
-func (w *session) call(ctx context.Context, args ...string) (string, error) {
-	return w.run(ctx, w.program, append(slices.Clone(w.common), args...)...)
+// runTool runs the tool and returns its standard output.
+func (w *session) runTool(ctx context.Context, args ...string) (string, error) {
+	return w.run(ctx, w.program, append(slices.Clone(w.commonArgs), args...)...)
 }
 
 func (w *session) run(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
-	var out, complaint bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.folder, &out, &complaint
+	var out, stderr bytes.Buffer
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.folder, &out, &stderr
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err,
-			tail(complaint.String()+out.String(), 2000))
+			tail(stderr.String()+out.String(), 2000))
 	}
 	return out.String(), nil
 }
 
 func tail(s string, most int) string { return s[max(0, len(s)-most):] }
 
-// calls runs the tool several times.
-func (w *session) calls(ctx context.Context, list ...[]string) error {
+// runToolEach runs the tool once per argument list, stopping at the first failure.
+func (w *session) runToolEach(ctx context.Context, list ...[]string) error {
 	for _, args := range list {
-		if _, err := w.call(ctx, args...); err != nil {
+		if _, err := w.runTool(ctx, args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// same compares two files by their SHA-256.
-func (w *session) same(a, b string) error {
-	x, err := sum(w.path(a))
+// compareFiles compares two files by their SHA-256.
+func (w *session) compareFiles(a, b string) error {
+	x, err := hashFile(w.path(a))
 	if err != nil {
 		return err
 	}
-	y, err := sum(w.path(b))
+	y, err := hashFile(w.path(b))
 	if err == nil && x != y {
 		err = fmt.Errorf("%s has SHA-256 %x, %s has %x", a, x, b, y)
 	}
 	return err
 }
 
-func sum(path string) (out [32]byte, err error) {
+func hashFile(path string) (out [32]byte, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return out, err
@@ -177,13 +177,13 @@ func sum(path string) (out [32]byte, err error) {
 	return out, err
 }
 
-// sameTree compares two folders: names and contents of all files.
-func (w *session) sameTree(a, b string) error {
-	x, err := tree(w.path(a))
+// compareTrees compares two folders: names and contents of all files.
+func (w *session) compareTrees(a, b string) error {
+	x, err := hashTree(w.path(a))
 	if err != nil {
 		return err
 	}
-	y, err := tree(w.path(b))
+	y, err := hashTree(w.path(b))
 	if err != nil {
 		return err
 	}
@@ -193,21 +193,21 @@ func (w *session) sameTree(a, b string) error {
 	return nil
 }
 
-// tree returns a line for every file, with its hash.
-func tree(root string) (lines []string, err error) {
+// hashTree returns a line for every file, with its hash.
+func hashTree(root string) (lines []string, err error) {
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		s, err := sum(path)
+		s, err := hashFile(path)
 		lines = append(lines, fmt.Sprintf("%s %x", strings.TrimPrefix(path, root), s[:4]))
 		return err
 	})
 	return lines, err
 }
 
-// manyKeys stores 1,500 keys with minio-go, for the tool to list.
-func (w *session) manyKeys(ctx context.Context) error {
+// putManyKeys stores 1,500 keys with minio-go, for the tool to list.
+func (w *session) putManyKeys(ctx context.Context) error {
 	client, err := w.store.Client(0)
 	if err != nil {
 		return err
@@ -215,8 +215,8 @@ func (w *session) manyKeys(ctx context.Context) error {
 	return putKeys(ctx, client, w.bucket, "list/", listedKeys)
 }
 
-// counted checks the number of lines that contain a text.
-func counted(out, containing string, want int) error {
+// expectLineCount checks the number of lines that contain a text.
+func expectLineCount(out, containing string, want int) error {
 	got := 0
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, containing) {
@@ -240,7 +240,7 @@ func (w *session) presignedGet(ctx context.Context, url, want string) error {
 	if err != nil {
 		return err
 	}
-	return fetch(req, func(r io.Reader) error {
+	return fetchOK(req, func(r io.Reader) error {
 		got, err := io.ReadAll(r)
 		if err == nil && !bytes.Equal(got, expected) {
 			err = errors.New("the presigned URL gave " + strconv.Itoa(len(got)) + " other bytes")

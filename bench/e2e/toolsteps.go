@@ -15,62 +15,62 @@ func newGet(ctx context.Context, url string) (*http.Request, error) {
 
 var awsSteps = []toolStep{
 	{"make a bucket", func(ctx context.Context, w *session) error {
-		_, err := w.call(ctx, "s3", "mb", "s3://"+w.bucket)
+		_, err := w.runTool(ctx, "s3", "mb", "s3://"+w.bucket)
 		return err
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.calls(ctx, []string{"s3", "cp", "--no-progress", "big", "s3://" + w.bucket + "/big"},
+		err := w.runToolEach(ctx, []string{"s3", "cp", "--no-progress", "big", "s3://" + w.bucket + "/big"},
 			[]string{"s3", "cp", "--no-progress", "s3://" + w.bucket + "/big", "big.back"})
 		if err != nil {
 			return err
 		}
-		return w.same("big", "big.back")
+		return w.compareFiles("big", "big.back")
 	}},
 	{"64 MiB both ways, in one request", func(ctx context.Context, w *session) error {
-		err := w.calls(ctx,
+		err := w.runToolEach(ctx,
 			[]string{"s3api", "put-object", "--bucket", w.bucket, "--key", "one", "--body", "big"},
 			[]string{"s3api", "get-object", "--bucket", w.bucket, "--key", "one", "one.back"})
 		if err != nil {
 			return err
 		}
-		return w.same("big", "one.back")
+		return w.compareFiles("big", "one.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.manyKeys(ctx); err != nil {
+		if err := w.putManyKeys(ctx); err != nil {
 			return err
 		}
-		out, err := w.call(ctx, "s3", "ls", "--recursive", "s3://"+w.bucket+"/list/")
+		out, err := w.runTool(ctx, "s3", "ls", "--recursive", "s3://"+w.bucket+"/list/")
 		if err != nil {
 			return err
 		}
-		if err := counted(out, "key ", listedKeys); err != nil {
+		if err := expectLineCount(out, "key ", listedKeys); err != nil {
 			return err
 		}
-		if out, err = w.call(ctx, "s3", "ls", "s3://"+w.bucket+"/list/"); err != nil {
+		if out, err = w.runTool(ctx, "s3", "ls", "s3://"+w.bucket+"/list/"); err != nil {
 			return err
 		}
-		return counted(out, "PRE f", 30)
+		return expectLineCount(out, "PRE f", 30)
 	}},
 	{"CORS rules", func(ctx context.Context, w *session) error {
 		const rules = `{"CORSRules": [{"AllowedOrigins": ["https://app.example"],
 			"AllowedMethods": ["GET"]}]}`
 		about := []string{"--bucket", w.bucket}
-		err := w.calls(ctx, append([]string{"s3api", "put-bucket-cors", "--cors-configuration", rules},
+		err := w.runToolEach(ctx, append([]string{"s3api", "put-bucket-cors", "--cors-configuration", rules},
 			about...))
 		if err != nil {
 			return err
 		}
-		out, err := w.call(ctx, append([]string{"s3api", "get-bucket-cors"}, about...)...)
+		out, err := w.runTool(ctx, append([]string{"s3api", "get-bucket-cors"}, about...)...)
 		if err != nil {
 			return err
 		}
-		if err := counted(out, "https://app.example", 1); err != nil {
+		if err := expectLineCount(out, "https://app.example", 1); err != nil {
 			return err
 		}
-		if err := w.calls(ctx, append([]string{"s3api", "delete-bucket-cors"}, about...)); err != nil {
+		if err := w.runToolEach(ctx, append([]string{"s3api", "delete-bucket-cors"}, about...)); err != nil {
 			return err
 		}
-		if _, err := w.call(ctx, append([]string{"s3api", "get-bucket-cors"}, about...)...); err == nil ||
+		if _, err := w.runTool(ctx, append([]string{"s3api", "get-bucket-cors"}, about...)...); err == nil ||
 			!strings.Contains(err.Error(), "NoSuchCORSConfiguration") {
 			return fmt.Errorf("rules that were deleted: %w", err)
 		}
@@ -78,11 +78,11 @@ var awsSteps = []toolStep{
 	}},
 	{"presigned GET", func(ctx context.Context, w *session) error {
 		// By default this client presigns with Signature Version 2.
-		_, err := w.call(ctx, "configure", "set", "default.s3.signature_version", "s3v4")
+		_, err := w.runTool(ctx, "configure", "set", "default.s3.signature_version", "s3v4")
 		if err != nil {
 			return err
 		}
-		out, err := w.call(ctx, "s3", "presign", "s3://"+w.bucket+"/big")
+		out, err := w.runTool(ctx, "s3", "presign", "s3://"+w.bucket+"/big")
 		if err != nil {
 			return err
 		}
@@ -90,26 +90,26 @@ var awsSteps = []toolStep{
 	}},
 	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *session) error {
 		remote := "s3://" + w.bucket + "/tree"
-		if err := w.calls(ctx, []string{"s3", "sync", "--no-progress", "tree", remote}); err != nil {
+		if err := w.runToolEach(ctx, []string{"s3", "sync", "--no-progress", "tree", remote}); err != nil {
 			return err
 		}
 		if err := os.Remove(w.path("tree/folder 1/file 1 ü+&.txt")); err != nil {
 			return err
 		}
-		out, err := w.call(ctx, "s3", "sync", "--no-progress", "--delete", "tree", remote)
+		out, err := w.runTool(ctx, "s3", "sync", "--no-progress", "--delete", "tree", remote)
 		if err != nil {
 			return err
 		}
 		if n := strings.Count(out, "\n"); n != 1 {
 			return fmt.Errorf("the second sync did %d things, want 1: %s", n, out)
 		}
-		if err := w.calls(ctx, []string{"s3", "sync", "--no-progress", remote, "tree.back"}); err != nil {
+		if err := w.runToolEach(ctx, []string{"s3", "sync", "--no-progress", remote, "tree.back"}); err != nil {
 			return err
 		}
-		return w.sameTree("tree", "tree.back")
+		return w.compareTrees("tree", "tree.back")
 	}},
 	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"s3", "rb", "--force", "s3://" + w.bucket})
+		return w.runToolEach(ctx, []string{"s3", "rb", "--force", "s3://" + w.bucket})
 	}},
 }
 
@@ -119,17 +119,17 @@ var boto3Program string
 // boto3Call runs a function of boto3.py.
 func boto3Call(function string) func(context.Context, *session) error {
 	return func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"-c", boto3Program, function})
+		return w.runToolEach(ctx, []string{"-c", boto3Program, function})
 	}
 }
 
 var boto3Steps = []toolStep{
 	{"make a bucket", boto3Call("make")},
 	{"64 MiB both ways", boto3Call("big")},
-	{"the same bytes", func(_ context.Context, w *session) error { return w.same("big", "big.back") }},
+	{"the same bytes", func(_ context.Context, w *session) error { return w.compareFiles("big", "big.back") }},
 	{"small and empty objects, and copies", boto3Call("small")},
 	{"presigned PUT and GET", boto3Call("links")},
-	{"1,500 keys for it to list", func(ctx context.Context, w *session) error { return w.manyKeys(ctx) }},
+	{"1,500 keys for it to list", func(ctx context.Context, w *session) error { return w.putManyKeys(ctx) }},
 	{"list them, remove everything and the bucket", boto3Call("empty")},
 }
 
@@ -140,35 +140,35 @@ var rcloneSteps = []toolStep{
 		if err := os.WriteFile(w.path("rclone.conf"), []byte(conf), 0o600); err != nil {
 			return err
 		}
-		w.common = []string{"--config", w.path("rclone.conf"), "--retries", "1"}
-		return w.calls(ctx, []string{"mkdir", "g:" + w.bucket})
+		w.commonArgs = []string{"--config", w.path("rclone.conf"), "--retries", "1"}
+		return w.runToolEach(ctx, []string{"mkdir", "g:" + w.bucket})
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.calls(ctx, []string{"copyto", "--s3-upload-cutoff", "8M", "big", "g:" + w.bucket + "/big"},
+		err := w.runToolEach(ctx, []string{"copyto", "--s3-upload-cutoff", "8M", "big", "g:" + w.bucket + "/big"},
 			[]string{"copyto", "g:" + w.bucket + "/big", "big.back"})
 		if err != nil {
 			return err
 		}
-		return w.same("big", "big.back")
+		return w.compareFiles("big", "big.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.manyKeys(ctx); err != nil {
+		if err := w.putManyKeys(ctx); err != nil {
 			return err
 		}
-		out, err := w.call(ctx, "lsf", "-R", "--files-only", "g:"+w.bucket+"/list")
+		out, err := w.runTool(ctx, "lsf", "-R", "--files-only", "g:"+w.bucket+"/list")
 		if err != nil {
 			return err
 		}
-		if err := counted(out, "key ", listedKeys); err != nil {
+		if err := expectLineCount(out, "key ", listedKeys); err != nil {
 			return err
 		}
-		if out, err = w.call(ctx, "lsf", "g:"+w.bucket+"/list"); err != nil {
+		if out, err = w.runTool(ctx, "lsf", "g:"+w.bucket+"/list"); err != nil {
 			return err
 		}
-		return counted(out, "/", 30)
+		return expectLineCount(out, "/", 30)
 	}},
 	{"presigned GET", func(ctx context.Context, w *session) error {
-		out, err := w.call(ctx, "link", "--expire", "10m", "g:"+w.bucket+"/big")
+		out, err := w.runTool(ctx, "link", "--expire", "10m", "g:"+w.bucket+"/big")
 		if err != nil {
 			return err
 		}
@@ -176,61 +176,61 @@ var rcloneSteps = []toolStep{
 	}},
 	{"sync a folder both ways, with a deletion, and check it", func(ctx context.Context, w *session) error {
 		remote := "g:" + w.bucket + "/tree"
-		if err := w.calls(ctx, []string{"sync", "tree", remote}); err != nil {
+		if err := w.runToolEach(ctx, []string{"sync", "tree", remote}); err != nil {
 			return err
 		}
 		if err := os.Remove(w.path("tree/folder 1/file 1 ü+&.txt")); err != nil {
 			return err
 		}
-		err := w.calls(ctx, []string{"sync", "tree", remote}, []string{"check", "tree", remote},
+		err := w.runToolEach(ctx, []string{"sync", "tree", remote}, []string{"check", "tree", remote},
 			[]string{"sync", remote, "tree.back"})
 		if err != nil {
 			return err
 		}
-		return w.sameTree("tree", "tree.back")
+		return w.compareTrees("tree", "tree.back")
 	}},
 	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"purge", "g:" + w.bucket})
+		return w.runToolEach(ctx, []string{"purge", "g:" + w.bucket})
 	}},
 }
 
 var s3cmdSteps = []toolStep{
 	{"make a bucket", func(ctx context.Context, w *session) error {
-		w.common = []string{"--no-ssl", "--host", w.endpoint, "--host-bucket", w.endpoint,
+		w.commonArgs = []string{"--no-ssl", "--host", w.endpoint, "--host-bucket", w.endpoint,
 			"--access_key", w.key.ID, "--secret_key", w.key.Secret, "--region", "us-east-1",
 			"--no-progress", "--config", w.path("s3cfg")}
 		if err := os.WriteFile(w.path("s3cfg"), []byte("[default]\n"), 0o600); err != nil {
 			return err
 		}
-		return w.calls(ctx, []string{"mb", "s3://" + w.bucket})
+		return w.runToolEach(ctx, []string{"mb", "s3://" + w.bucket})
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.calls(ctx, []string{"put", "big", "s3://" + w.bucket + "/big"},
+		err := w.runToolEach(ctx, []string{"put", "big", "s3://" + w.bucket + "/big"},
 			[]string{"get", "s3://" + w.bucket + "/big", "big.back"})
 		if err != nil {
 			return err
 		}
-		return w.same("big", "big.back")
+		return w.compareFiles("big", "big.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.manyKeys(ctx); err != nil {
+		if err := w.putManyKeys(ctx); err != nil {
 			return err
 		}
-		out, err := w.call(ctx, "ls", "--recursive", "s3://"+w.bucket+"/list/")
+		out, err := w.runTool(ctx, "ls", "--recursive", "s3://"+w.bucket+"/list/")
 		if err != nil {
 			return err
 		}
-		if err := counted(out, "key ", listedKeys); err != nil {
+		if err := expectLineCount(out, "key ", listedKeys); err != nil {
 			return err
 		}
-		if out, err = w.call(ctx, "ls", "s3://"+w.bucket+"/list/"); err != nil {
+		if out, err = w.runTool(ctx, "ls", "s3://"+w.bucket+"/list/"); err != nil {
 			return err
 		}
-		return counted(out, "DIR", 30)
+		return expectLineCount(out, "DIR", 30)
 	}},
 	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *session) error {
 		remote := "s3://" + w.bucket + "/tree/"
-		if err := w.calls(ctx, []string{"sync", "tree/", remote}); err != nil {
+		if err := w.runToolEach(ctx, []string{"sync", "tree/", remote}); err != nil {
 			return err
 		}
 		if err := os.Remove(w.path("tree/folder 1/file 1 ü+&.txt")); err != nil {
@@ -239,15 +239,15 @@ var s3cmdSteps = []toolStep{
 		if err := os.MkdirAll(w.path("tree.back"), 0o700); err != nil {
 			return err
 		}
-		err := w.calls(ctx, []string{"sync", "--delete-removed", "tree/", remote},
+		err := w.runToolEach(ctx, []string{"sync", "--delete-removed", "tree/", remote},
 			[]string{"sync", remote, "tree.back/"})
 		if err != nil {
 			return err
 		}
-		return w.sameTree("tree", "tree.back")
+		return w.compareTrees("tree", "tree.back")
 	}},
 	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"del", "--recursive", "--force", "s3://" + w.bucket},
+		return w.runToolEach(ctx, []string{"del", "--recursive", "--force", "s3://" + w.bucket},
 			[]string{"rb", "s3://" + w.bucket})
 	}},
 }
@@ -256,24 +256,24 @@ var resticSteps = []toolStep{
 	{"make a repository", func(ctx context.Context, w *session) error {
 		w.env = append(w.env, "RESTIC_REPOSITORY=s3:http://"+w.endpoint+"/"+w.bucket+"/repo",
 			"RESTIC_PASSWORD=correct horse", "RESTIC_CACHE_DIR="+w.path("cache"))
-		return w.calls(ctx, []string{"init"})
+		return w.runToolEach(ctx, []string{"init"})
 	}},
 	{"back up 64 MiB and a folder, twice", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"backup", "big", "tree"}, []string{"backup", "big", "tree"})
+		return w.runToolEach(ctx, []string{"backup", "big", "tree"}, []string{"backup", "big", "tree"})
 	}},
 	{"check, reading all data", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"check", "--read-data"})
+		return w.runToolEach(ctx, []string{"check", "--read-data"})
 	}},
 	{"restore", func(ctx context.Context, w *session) error {
-		if err := w.calls(ctx, []string{"restore", "latest", "--target", "back"}); err != nil {
+		if err := w.runToolEach(ctx, []string{"restore", "latest", "--target", "back"}); err != nil {
 			return err
 		}
-		if err := w.same("big", "back/big"); err != nil {
+		if err := w.compareFiles("big", "back/big"); err != nil {
 			return err
 		}
-		return w.sameTree("tree", "back/tree")
+		return w.compareTrees("tree", "back/tree")
 	}},
 	{"forget and prune", func(ctx context.Context, w *session) error {
-		return w.calls(ctx, []string{"forget", "--keep-last", "1", "--prune"}, []string{"check"})
+		return w.runToolEach(ctx, []string{"forget", "--keep-last", "1", "--prune"}, []string{"check"})
 	}},
 }

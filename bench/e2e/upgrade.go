@@ -11,24 +11,24 @@ import (
 	"granary/bench/cluster"
 )
 
-// upgradeStory upgrades a cluster from the program of the last commit to this one, node by node.
+// upgradeStory performs a rolling upgrade from the previous commit's binary to the current one.
 func upgradeStory(ctx context.Context, s *scene) {
-	s.chapter("An upgrade: the program of the last commit beside this one")
+	s.printHeading("An upgrade: the program of the last commit beside this one")
 	var err error
 	if s.before == "" {
-		if s.before, err = lastCommit(ctx); err != nil {
+		if s.before, err = previousCommit(ctx); err != nil {
 			s.skip("the upgrade", fmt.Sprintf("there is no history to build the last commit from (%v); in "+
 				"a shallow clone, run git fetch --deepen=1", err))
 			return
 		}
 	}
 	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade")}
-	var c stock
+	var c populatedCluster
 	if !s.step("commit "+s.before+" is built", func() error {
 		opts.Binary, err = buildCommit(ctx, s.before, filepath.Join(s.folder, "before"))
 		return err
 	}) || !s.step("it runs on three nodes", func() error {
-		c.Cluster, err = cluster.Three(ctx, opts)
+		c.Cluster, err = cluster.StartThree(ctx, opts)
 		return err
 	}) {
 		return
@@ -36,7 +36,7 @@ func upgradeStory(ctx context.Context, s *scene) {
 	defer c.Close()
 	first := c.Nodes[0]
 	first.SetBinary(s.binary)
-	// A check looks at the format before it finds the folder in use.
+	// granary check verifies the data format before it notices that the directory is in use.
 	if _, err := first.Run(ctx, "check"); err != nil && strings.Contains(err.Error(), "another format") {
 		s.skip("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
 			s.before, err))
@@ -51,9 +51,9 @@ func upgradeStory(ctx context.Context, s *scene) {
 		{"the third follows", s.binary, 2},
 	} {
 		if !s.step(step.name+", and no request fails", func() error {
-			err := c.install(ctx, c.Nodes[step.node], step.binary)
+			err := c.restartWithBinary(ctx, c.Nodes[step.node], step.binary)
 			if err == nil && step.node == 1 {
-				err = says(ctx, first, "different versions")
+				err = awaitStatusText(ctx, first, "different versions")
 			}
 			return err
 		}) {
@@ -61,15 +61,17 @@ func upgradeStory(ctx context.Context, s *scene) {
 		}
 	}
 	s.step("each node took a snapshot before, and status has its version",
-		func() error { return upgraded(ctx, c.Cluster) })
+		func() error { return checkUpgraded(ctx, c.Cluster) })
 	s.step("granary upgrade finish; the old program starts only if the feature level stays",
-		func() error { return c.finish(ctx, opts.Binary) })
+		func() error { return c.finishUpgrade(ctx, opts.Binary) })
 }
 
-// install restarts a node with a program, as the docs say. Clients work before, meanwhile and after.
-func (c *stock) install(ctx context.Context, n *cluster.Node, binary string) error {
-	err := errors.Join(c.work(ctx), prints(ctx, n, "", "node", "stop-check", "--wait", "1m"), n.Stop(ctx),
-		c.work(ctx))
+// restartWithBinary restarts a node with the given binary, following the documented upgrade procedure. It
+// writes and reads objects before, during and after the restart.
+func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Node, binary string) error {
+	err := errors.Join(c.writeAndVerify(ctx), awaitOutput(ctx, n, "", "node", "stop-check", "--wait", "1m"),
+		n.Stop(ctx),
+		c.writeAndVerify(ctx))
 	if err != nil {
 		return err
 	}
@@ -77,11 +79,12 @@ func (c *stock) install(ctx context.Context, n *cluster.Node, binary string) err
 	if _, err := n.Restart(ctx); err != nil {
 		return err
 	}
-	return errors.Join(c.WaitConnected(ctx), c.work(ctx))
+	return errors.Join(c.WaitConnected(ctx), c.writeAndVerify(ctx))
 }
 
-// upgraded checks the snapshots of all nodes, and that the first one knows their versions.
-func upgraded(ctx context.Context, c *cluster.Cluster) error {
+// checkUpgraded checks that every node took a pre-upgrade snapshot and that the first node reports the same
+// version for all nodes.
+func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 	for _, n := range c.Nodes {
 		if out, err := n.Run(ctx, "restore"); err != nil || !strings.Contains(out, "upgrade-") {
 			return errors.Join(err, fmt.Errorf("the snapshots of %s: %s", n.Name, out))
@@ -100,14 +103,15 @@ func upgraded(ctx context.Context, c *cluster.Cluster) error {
 	return err
 }
 
-// finish finishes the upgrade, and tries the old program on another node.
-func (c *stock) finish(ctx context.Context, old string) error {
+// finishUpgrade runs granary upgrade finish, and checks that the old binary starts on another node only if
+// the feature level is unchanged.
+func (c *populatedCluster) finishUpgrade(ctx context.Context, old string) error {
 	var level struct{ From, To int }
 	if err := runJSON(ctx, c.Nodes[0], &level, "upgrade", "finish"); err != nil {
 		return err
 	}
 	n := c.Nodes[1]
-	err := c.install(ctx, n, old)
+	err := c.restartWithBinary(ctx, n, old)
 	if level.From == level.To {
 		return err
 	}
@@ -116,7 +120,7 @@ func (c *stock) finish(ctx context.Context, old string) error {
 	}
 	n.SetBinary(c.Nodes[0].Binary())
 	_, err = n.Restart(ctx)
-	return errors.Join(err, c.work(ctx))
+	return errors.Join(err, c.writeAndVerify(ctx))
 }
 
 func runJSON(ctx context.Context, n *cluster.Node, out any, args ...string) error {

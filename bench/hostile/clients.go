@@ -15,69 +15,73 @@ import (
 	"granary/bench/slow"
 )
 
-// objectSize is the size of what hostile clients transfer, in bytes: more than any of them completes.
+// objectSize is the size in bytes of the objects that hostile clients transfer. It is large enough that no
+// transfer completes.
 const objectSize = 64 << 20
 
 // honestEvery is how often an honest client puts an object and reads it. Without a pause they would use all
 // CPUs, and measure only who else needs some.
 const honestEvery = time.Second
 
-// measured are the requests of honest clients beside a crowd, and what the node used.
-type measured struct {
+// loadResult holds the latencies of the honest clients and the node's resource usage during one measurement.
+type loadResult struct {
 	puts, gets slow.Times
 	memory     int64
 	cpus       float64
 }
 
-// clients compares honest clients beside idle ones and beside hostile ones.
-func (b *bench) clients(ctx context.Context) error {
-	quiet, err := b.beside(ctx, "idle", idle, idle, idle, idle)
+// measureClients compares the latency of honest clients beside idle connections and beside hostile clients.
+func (b *bench) measureClients(ctx context.Context) error {
+	quiet, err := b.measureBeside(ctx, "idle", idle, idle, idle, idle)
 	if err != nil {
 		return fmt.Errorf("beside idle clients: %w", err)
 	}
-	hostile, err := b.beside(ctx, "hostile", idle, upload, idle, download)
+	hostile, err := b.measureBeside(ctx, "hostile", idle, upload, idle, download)
 	if err != nil {
 		return fmt.Errorf("beside hostile clients: %w", err)
 	}
-	b.compare("PUT", &quiet.puts, &hostile.puts)
-	b.compare("GET", &quiet.gets, &hostile.gets)
-	b.bound(hostile.memory <= memoryMax, "the node took %d MB of memory, more than %d", hostile.memory/1e6,
+	b.checkSlowdown("PUT", &quiet.puts, &hostile.puts)
+	b.checkSlowdown("GET", &quiet.gets, &hostile.gets)
+	b.checkBound(hostile.memory <= memoryMax, "the node took %d MB of memory, more than %d", hostile.memory/1e6,
 		memoryMax/1_000_000)
 	return nil
 }
 
-// compare checks the requests of honest clients beside idle and beside hostile ones.
-func (b *bench) compare(method string, quiet, hostile *slow.Times) {
-	was, is := quiet.At(0.99), hostile.At(0.99)
-	b.bound(is <= slowdownMax*was, "%s: p99 is %v beside hostile clients, %v beside idle ones", method,
+// checkSlowdown checks that the honest clients' p99 latency beside hostile clients is within slowdownMax
+// times the p99 beside idle connections.
+func (b *bench) checkSlowdown(method string, quiet, hostile *slow.Times) {
+	was, is := quiet.Quantile(0.99), hostile.Quantile(0.99)
+	b.checkBound(is <= slowdownMax*was, "%s: p99 is %v beside hostile clients, %v beside idle ones", method,
 		is.Round(time.Millisecond), was.Round(time.Millisecond))
 }
 
-// beside measures honest clients beside hostile ones with the given behaviors in turn, on a store of its own:
-// while those arrive, and then again. It returns the latter.
-func (b *bench) beside(ctx context.Context, name string, behaviors ...behavior) (m measured, err error) {
-	c, _, err := cluster.Dev(ctx, b.options(name))
+// measureBeside starts a new node and hostile clients that are assigned the given behaviors round-robin. It
+// measures the honest clients while the hostile ones are connecting and again afterwards, and returns the
+// second result.
+func (b *bench) measureBeside(ctx context.Context, name string, behaviors ...behavior) (m loadResult, err error) {
+	c, _, err := cluster.StartDev(ctx, b.clusterOptions(name))
 	if err != nil {
 		return m, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	clients, err := b.invent(ctx, c, behaviors)
+	clients, err := b.newHostileClients(ctx, c, behaviors)
 	if err != nil {
 		return m, err
 	}
-	c.From = honestAddress
-	crowd := gather(ctx, hostileAddress, clients)
-	first, err := b.work(ctx, c, b.settle)
-	b.report(name+", arriving", &first, "")
+	c.SourceIP = honestAddress
+	crowd := startCrowd(ctx, hostileAddress, clients)
+	first, err := b.runHonestClients(ctx, c, b.settle)
+	b.addRequestRows(name+", arriving", &first, "")
 	if err == nil {
-		m, err = b.work(ctx, c, b.span)
+		m, err = b.runHonestClients(ctx, c, b.span)
 	}
-	b.report(name, &m, fmt.Sprint(crowd.disperse()))
+	b.addRequestRows(name, &m, fmt.Sprint(crowd.disconnect()))
 	return m, err
 }
 
-// work measures honest clients for some time.
-func (b *bench) work(ctx context.Context, c *cluster.Cluster, span time.Duration) (m measured, err error) {
+// runHonestClients measures the honest clients for the given duration.
+func (b *bench) runHonestClients(ctx context.Context, c *cluster.Cluster, span time.Duration) (m loadResult,
+	err error) {
 	before, err := c.Nodes[0].Usage()
 	if err != nil {
 		return m, err
@@ -88,9 +92,9 @@ func (b *bench) work(ctx context.Context, c *cluster.Cluster, span time.Duration
 	b.contents += 1 << 32
 	go func() {
 		defer close(done)
-		m.puts, m.gets, _ = slow.Quick(quick, c, b.honest, span, b.interval, b.contents)
+		m.puts, m.gets, _ = slow.RunFastClients(quick, c, b.honest, span, b.interval, b.contents)
 	}()
-	m.memory, err = b.watch(ctx, c.Nodes[0], done)
+	m.memory, err = b.watchMemory(ctx, c.Nodes[0], done)
 	stop()
 	<-done
 	if err != nil {
@@ -101,8 +105,8 @@ func (b *bench) work(ctx context.Context, c *cluster.Cluster, span time.Duration
 	return m, err
 }
 
-// invent returns hostile clients of a store.
-func (b *bench) invent(ctx context.Context, c *cluster.Cluster, behaviors []behavior) ([]*client, error) {
+// newHostileClients prepares the hostile clients and their requests, without connecting them.
+func (b *bench) newHostileClients(ctx context.Context, c *cluster.Cluster, behaviors []behavior) ([]*client, error) {
 	s3, err := c.Client(0)
 	if err != nil {
 		return nil, err
@@ -132,7 +136,7 @@ func (b *bench) invent(ctx context.Context, c *cluster.Cluster, behaviors []beha
 		}
 		one.head = fmt.Appendf(nil, "%s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n", line, get.Host,
 			length)
-		if err := one.aim(c.Nodes[0].S3); err != nil {
+		if err := one.setTarget(c.Nodes[0].S3); err != nil {
 			return nil, err
 		}
 		clients[i] = one
@@ -140,8 +144,8 @@ func (b *bench) invent(ctx context.Context, c *cluster.Cluster, behaviors []beha
 	return clients, nil
 }
 
-// aim sets the server of a client.
-func (c *client) aim(addr string) error {
+// setTarget sets the address to which the client connects.
+func (c *client) setTarget(addr string) error {
 	to, err := net.ResolveTCPAddr("tcp4", addr)
 	if err == nil {
 		c.to.Port, c.to.Addr = to.Port, [4]byte(to.IP.To4())
@@ -149,24 +153,24 @@ func (c *client) aim(addr string) error {
 	return err
 }
 
-// watch returns the largest memory of a node until done. It fails if that is far beyond its bound, to spare
-// the machine.
-func (b *bench) watch(ctx context.Context, n *cluster.Node, done <-chan time.Time) (most int64, err error) {
+// watchMemory samples a node's memory until done is closed, and returns the peak. To protect the machine, it
+// fails early if the memory far exceeds memoryMax.
+func (b *bench) watchMemory(ctx context.Context, n *cluster.Node, done <-chan time.Time) (peak int64, err error) {
 	every := time.NewTicker(time.Second / 2)
 	defer every.Stop()
 	for {
 		u, err := n.Usage()
 		if err != nil {
-			return most, fmt.Errorf("%w\n%s", err, n.LogTail(10))
+			return peak, fmt.Errorf("%w\n%s", err, n.LogTail(10))
 		}
-		if most = u.Peak; u.RSS > 3*memoryMax {
-			return most, fmt.Errorf("the node took %d MB of memory: ended", u.RSS/1e6)
+		if peak = u.Peak; u.RSS > 3*memoryMax {
+			return peak, fmt.Errorf("the node took %d MB of memory: ended", u.RSS/1e6)
 		}
 		select {
 		case <-done:
-			return most, nil
+			return peak, nil
 		case <-ctx.Done():
-			return most, context.Cause(ctx)
+			return peak, context.Cause(ctx)
 		case <-every.C:
 		}
 	}
@@ -176,19 +180,19 @@ func (b *bench) watch(ctx context.Context, n *cluster.Node, done <-chan time.Tim
 var requestColumns = []string{"beside", "operation", "operations", "p50 ms", "p99 ms", "failed",
 	"most memory MB", "server CPUs"}
 
-// report adds a PUT row and a GET row to the table of requests, each followed by extraCells. A failed request
+// addRequestRows adds a PUT row and a GET row to the table of requests, each followed by extraCells. A failed request
 // counts as an exceeded bound.
-func (b *bench) report(name string, m *measured, extraCells ...string) {
+func (b *bench) addRequestRows(name string, m *loadResult, extraCells ...string) {
 	for _, op := range []struct {
 		name string
 		slow.Times
 	}{{"PUT", m.puts}, {"GET", m.gets}} {
-		line := []string{fmt.Sprint(b.hostile, " ", name), op.name, fmt.Sprint(len(op.Took)),
-			report.Short(report.Millis(op.At(0.5))), report.Short(report.Millis(op.At(0.99))),
+		line := []string{fmt.Sprint(b.hostile, " ", name), op.name, fmt.Sprint(len(op.Latencies)),
+			report.Short(report.Millis(op.Quantile(0.5))), report.Short(report.Millis(op.Quantile(0.99))),
 			fmt.Sprint(len(op.Failed)), fmt.Sprint(m.memory / 1e6), fmt.Sprintf("%.2f", m.cpus)}
 		line = append(line, extraCells...)
 		if n := len(op.Failed); n > 0 {
-			b.bound(false, "%s (%s): %d answered, %d failed, the first: %w", op.name, name, len(op.Took), n,
+			b.checkBound(false, "%s (%s): %d answered, %d failed, the first: %w", op.name, name, len(op.Latencies), n,
 				op.Failed[0])
 		}
 		b.requests = append(b.requests, line)

@@ -35,24 +35,24 @@ var (
 )
 
 const (
-	// slowdownMax is how many times as long honest requests, and restarts, may take.
+	// slowdownMax is the maximum factor by which hostile clients may slow down honest requests and restarts.
 	slowdownMax = 2
 	// memoryMax bounds the resident size of a node, in bytes.
 	memoryMax = 1 << 30
 )
 
-// bench is one run.
+// bench holds the options and results of one run.
 type bench struct {
 	harness           *harness.Harness
 	binary            string
-	hostile, honest   int // clients
-	connections       int // that a node accepts; 0: its default
+	hostile, honest   int // number of clients of each kind
+	connections       int // the node's connection limit; 0 means its default
 	restarts          int
 	span, settle      time.Duration
 	interval          time.Duration // between the uploads of each honest client; 0: no pause
-	contents          uint64        // first number of the contents that were last used
-	requests, members [][]string    // lines of the tables
-	broken            []error       // bounds
+	contents          uint64        // first content ID of the most recent measurement
+	requests, members [][]string    // rows of the two result tables
+	violations        []error       // bounds that were exceeded
 }
 
 // Main runs the hostile subcommand.
@@ -72,17 +72,17 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if err := raiseFileLimit(uint64(b.hostile + 4096)); err != nil {
 		return err
 	}
-	if err := b.clients(ctx); err != nil {
+	if err := b.measureClients(ctx); err != nil {
 		return err
 	}
-	if err := b.peers(ctx); err != nil {
+	if err := b.measurePeerPort(ctx); err != nil {
 		return err
 	}
-	return errors.Join(append(b.broken, b.write())...)
+	return errors.Join(append(b.violations, b.writeReport())...)
 }
 
-// options are those of a store in a folder of its own.
-func (b *bench) options(folder string) cluster.Options {
+// clusterOptions returns the options for a cluster in the given subdirectory.
+func (b *bench) clusterOptions(folder string) cluster.Options {
 	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, folder),
 		Env: []string{fmt.Sprint("GOMEMLIMIT=", memoryMax*9/10)}}
 	if b.connections > 0 {
@@ -91,28 +91,28 @@ func (b *bench) options(folder string) cluster.Options {
 	return o
 }
 
-// bound notes a broken bound.
-func (b *bench) bound(holds bool, format string, args ...any) {
+// checkBound records a violation unless holds is true.
+func (b *bench) checkBound(holds bool, format string, args ...any) {
 	if !holds {
-		b.broken = append(b.broken, fmt.Errorf(format, args...))
+		b.violations = append(b.violations, fmt.Errorf(format, args...))
 	}
 }
 
-// write writes the results to their file.
-func (b *bench) write() error {
+// writeReport writes the results as Markdown.
+func (b *bench) writeReport() error {
 	text := fmt.Sprintf("# Hostile clients\n\nWritten by `go run ./bench hostile`. %s.\n\n"+
 		"%d honest clients put an object of 1 MiB and read it again every %v, for %v. Beside\n"+
 		"them, %d connections come from one other address. They are all idle; or half are idle, a\n"+
 		"quarter uploads and a quarter downloads %d KiB a second each. All run on the same machine.\n"+
 		"The first %v, in which those arrive, are measured apart.\n\n",
-		b.harness.Machine, b.honest, b.interval, b.span, b.hostile, littleBytes>>10, b.settle) +
+		b.harness.Machine, b.honest, b.interval, b.span, b.hostile, trickleBytes>>10, b.settle) +
 		report.Table(slices.Concat(requestColumns, []string{"connections at the end"}), b.requests) +
 		fmt.Sprintf("\nA member of a cluster of three restarts %d times, until it serves and all nodes\n"+
 			"are connected. Strangers hold connections to the ports of peers, and send nothing.\n\n",
 			b.restarts) +
 		report.Table([]string{"strangers", "fastest s", "slowest s", "connections at the end"}, b.members) +
 		"\nBounds: "
-	if err := errors.Join(b.broken...); err != nil {
+	if err := errors.Join(b.violations...); err != nil {
 		text += "broken.\n\n```\n" + err.Error() + "\n```\n"
 	} else {
 		text += "all hold.\n"

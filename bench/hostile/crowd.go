@@ -11,57 +11,59 @@ import (
 	"granary/bench/content"
 )
 
-// behavior is what a hostile client does on its connection. When it loses that, it opens a new one.
+// behavior is the traffic pattern of a hostile client. A client that loses its connection reconnects.
 type behavior int
 
 const (
-	silent   behavior = iota // sends nothing
-	idle                     // sends one request, which is refused, and no other
-	upload                   // sends a part of a block at once, and a little every second after that
-	download                 // takes a little every second
+	silent   behavior = iota // sends no data
+	idle                     // sends one request, which is rejected, and then stays idle
+	upload                   // sends part of a block immediately, and then trickleBytes per second
+	download                 // reads trickleBytes per second
 )
 
 const (
-	// ticks is how many parts a second has. Each client acts in one of them.
-	ticks = 10
-	// openMax is how many connections a crowd opens in a tick.
-	openMax = 100
-	// pause is how long a client waits after it lost a connection. Thousands that return at once would
-	// measure how fast the node accepts.
-	pause = 30 * time.Second
-	// littleBytes is what a slow client sends or takes every second.
-	littleBytes = 1 << 10
-	// uploadBytes is what a slow upload sends at once. Its first block is not whole for a quarter of an hour.
+	// ticksPerSecond is the number of time slots in a second. Each client acts in one slot.
+	ticksPerSecond = 10
+	// connectsPerTick is the maximum number of connections that a crowd opens in one tick.
+	connectsPerTick = 100
+	// reconnectDelay is how long a client waits after losing its connection. If thousands reconnected
+	// immediately, the benchmark would measure only the node's accept rate.
+	reconnectDelay = 30 * time.Second
+	// trickleBytes is the number of bytes that a slow client sends or reads per second.
+	trickleBytes = 1 << 10
+	// uploadBytes is the size of a slow upload's initial burst. Its first block then stays incomplete for a
+	// quarter of an hour.
 	uploadBytes = 64 << 10
-	// windowBytes is the receive buffer of a client. With larger ones the kernel takes the whole download.
+	// windowBytes is the size of a client's receive buffer. With a larger buffer, the kernel would absorb the
+	// whole download.
 	windowBytes = 64 << 10
 )
 
 // client is one hostile client.
 type client struct {
 	behavior
-	to   syscall.SockaddrInet4
-	head []byte // of its request
-	fd   int    // -1: not connected
-	lost time.Time
-	sent int  // bytes, with the head
-	read bool // something came
+	to             syscall.SockaddrInet4
+	head           []byte // request line and headers
+	fd             int    // -1 while disconnected
+	disconnectedAt time.Time
+	sent           int  // bytes sent, including head
+	gotResponse    bool // at least one byte has been received
 }
 
-// crowd is many hostile clients at one address. One goroutine serves them all, by system calls that do not
-// wait, so that they cost little CPU.
+// crowd is a set of hostile clients that share a source address. A single goroutine drives them all with
+// non-blocking system calls, so that they use little CPU time.
 type crowd struct {
-	from    [4]byte
-	clients []*client
-	body    []byte // of uploads
-	buf     [littleBytes]byte
-	stop    context.CancelFunc
-	done    chan struct{}
-	held    int // connections that were open at the end, valid after done
+	from      [4]byte
+	clients   []*client
+	body      []byte // request body for uploads
+	buf       [trickleBytes]byte
+	stop      context.CancelFunc
+	done      chan struct{}
+	openConns int // connections that were open at the end, valid after done
 }
 
-// gather starts a crowd at an address.
-func gather(ctx context.Context, from [4]byte, clients []*client) *crowd {
+// startCrowd starts driving the clients from the given source address.
+func startCrowd(ctx context.Context, from [4]byte, clients []*client) *crowd {
 	ctx, stop := context.WithCancel(ctx)
 	c := &crowd{from: from, clients: clients, body: content.Content{ID: 2, Size: 1 << 20}.Bytes(), stop: stop,
 		done: make(chan struct{})}
@@ -69,23 +71,23 @@ func gather(ctx context.Context, from [4]byte, clients []*client) *crowd {
 	return c
 }
 
-// disperse disconnects the clients, and returns how many connections the node had left to them.
-func (c *crowd) disperse() int {
+// disconnect stops the clients and returns the number of connections that the node had left open.
+func (c *crowd) disconnect() int {
 	c.stop()
 	<-c.done
-	return c.held
+	return c.openConns
 }
 
 func (c *crowd) run(ctx context.Context) {
 	defer close(c.done)
-	every := time.NewTicker(time.Second / ticks)
+	every := time.NewTicker(time.Second / ticksPerSecond)
 	defer every.Stop()
 	for tick := 0; ; tick++ {
 		select {
 		case <-ctx.Done():
 			for _, one := range c.clients {
 				if one.fd >= 0 {
-					c.held++
+					c.openConns++
 					syscall.Close(one.fd)
 				}
 			}
@@ -93,21 +95,22 @@ func (c *crowd) run(ctx context.Context) {
 		case <-every.C:
 		}
 		opened := 0
-		for i := tick % ticks; i < len(c.clients); i += ticks {
+		for i := tick % ticksPerSecond; i < len(c.clients); i += ticksPerSecond {
 			one := c.clients[i]
-			if one.fd < 0 && opened < openMax && time.Since(one.lost) > pause {
+			if one.fd < 0 && opened < connectsPerTick && time.Since(one.disconnectedAt) > reconnectDelay {
 				opened++
 				one.connect(c.from)
 			}
-			if one.fd >= 0 && !c.act(i) {
+			if one.fd >= 0 && !c.serviceClient(i) {
 				syscall.Close(one.fd)
-				one.fd, one.lost = -1, time.Now()
+				one.fd, one.disconnectedAt = -1, time.Now()
 			}
 		}
 	}
 }
 
-// connect begins to connect. If that fails, act will tell, or the next tick tries again.
+// connect starts a non-blocking connection attempt. A failure is detected by serviceClient or retried on a
+// later tick.
 func (c *client) connect(from [4]byte) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
@@ -124,21 +127,22 @@ func (c *client) connect(from [4]byte) {
 		syscall.Close(fd)
 		return
 	}
-	c.fd, c.sent, c.read = fd, 0, false
+	c.fd, c.sent, c.gotResponse = fd, 0, false
 }
 
-// act lets a client receive and send what it can, and reports whether it keeps its connection.
-func (c *crowd) act(i int) bool {
+// serviceClient performs one round of non-blocking reads and writes for client i, and reports whether its
+// connection should stay open.
+func (c *crowd) serviceClient(i int) bool {
 	one := c.clients[i]
 	n, err := syscall.Read(one.fd, c.buf[:])
 	if err != nil && !errors.Is(err, syscall.EAGAIN) || err == nil && n == 0 {
 		return false
 	}
-	if n > 0 && (one.behavior == upload || // the node refuses it
-		one.behavior == download && !one.read && !bytes.HasPrefix(c.buf[:n], []byte("HTTP/1.1 200 "))) {
+	if n > 0 && (one.behavior == upload || // an early response means that the node rejected the upload
+		one.behavior == download && !one.gotResponse && !bytes.HasPrefix(c.buf[:n], []byte("HTTP/1.1 200 "))) {
 		return false
 	}
-	one.read = one.read || n > 0
+	one.gotResponse = one.gotResponse || n > 0
 	for one.sent < len(one.head) {
 		if !one.send(one.head[one.sent:]) {
 			return true
@@ -152,21 +156,21 @@ func (c *crowd) act(i int) bool {
 			return true
 		}
 	}
-	one.send(c.body[:littleBytes])
+	one.send(c.body[:trickleBytes])
 	return true
 }
 
-// send sends as much of p as fits into the buffer of the connection, and reports whether that was anything.
+// send writes as much of p as fits into the socket buffer, and reports whether the write succeeded.
 func (c *client) send(p []byte) bool {
 	n, err := syscall.Write(c.fd, p)
 	if err != nil {
-		return false // full, or lost: the next Read tells
+		return false // the buffer is full or the connection is lost; the next Read distinguishes them
 	}
 	c.sent += n
 	return true
 }
 
-// raiseFileLimit lets this process and its children open so many files.
+// raiseFileLimit raises the open-file limit of this process and its children to at least files.
 func raiseFileLimit(files uint64) error {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

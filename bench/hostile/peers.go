@@ -10,9 +10,10 @@ import (
 	"granary/bench/cluster"
 )
 
-// peers compares how soon a member is back with and without strangers at the ports of peers.
-func (b *bench) peers(ctx context.Context) (err error) {
-	c, err := cluster.Three(ctx, b.options("peers"))
+// measurePeerPort compares a member's restart time with and without unauthenticated connections to the peer
+// ports.
+func (b *bench) measurePeerPort(ctx context.Context) (err error) {
+	c, err := cluster.StartThree(ctx, b.clusterOptions("peers"))
 	if err != nil {
 		return err
 	}
@@ -20,38 +21,39 @@ func (b *bench) peers(ctx context.Context) (err error) {
 	if err := c.WaitReady(ctx); err != nil {
 		return err
 	}
-	usual, err := b.restart(ctx, c)
+	usual, err := b.timeRestarts(ctx, c)
 	if err != nil {
 		return err
 	}
-	b.member(0, usual, 0)
+	b.addRestartRow(0, usual, 0)
 	strangers := make([]*client, b.hostile/2)
 	for i := range strangers {
 		strangers[i] = &client{behavior: silent, fd: -1}
-		if err := strangers[i].aim(c.Nodes[i%len(c.Nodes)].Peers); err != nil {
+		if err := strangers[i].setTarget(c.Nodes[i%len(c.Nodes)].Peers); err != nil {
 			return err
 		}
 	}
-	crowd := gather(ctx, hostileAddress, strangers)
-	defer crowd.disperse()
+	crowd := startCrowd(ctx, hostileAddress, strangers)
+	defer crowd.disconnect()
 	select {
 	case <-time.After(b.settle):
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	beside, err := b.restart(ctx, c)
-	b.member(len(strangers), beside, crowd.disperse())
-	b.bound(err == nil, "among strangers: %w", err)
+	beside, err := b.timeRestarts(ctx, c)
+	b.addRestartRow(len(strangers), beside, crowd.disconnect())
+	b.checkBound(err == nil, "among strangers: %w", err)
 	if err == nil {
 		was, is := slices.Max(usual), slices.Max(beside)
-		b.bound(is <= slowdownMax*was, "a member is back after %v among strangers, %v without them",
+		b.checkBound(is <= slowdownMax*was, "a member is back after %v among strangers, %v without them",
 			is.Round(time.Millisecond), was.Round(time.Millisecond))
 	}
 	return ctx.Err()
 }
 
-// restart restarts the last node, and returns how long it took each time until all nodes were connected.
-func (b *bench) restart(ctx context.Context, c *cluster.Cluster) (took []time.Duration, err error) {
+// timeRestarts restarts the last node repeatedly, and returns the time until all nodes were connected after
+// each restart.
+func (b *bench) timeRestarts(ctx context.Context, c *cluster.Cluster) (took []time.Duration, err error) {
 	last := c.Nodes[len(c.Nodes)-1]
 	for range b.restarts {
 		if err := last.Stop(ctx); err != nil {
@@ -69,8 +71,8 @@ func (b *bench) restart(ctx context.Context, c *cluster.Cluster) (took []time.Du
 	return took, nil
 }
 
-// member adds a line to the table.
-func (b *bench) member(strangers int, took []time.Duration, held int) {
+// addRestartRow adds a row to the table of restart times.
+func (b *bench) addRestartRow(strangers int, took []time.Duration, held int) {
 	line := []string{fmt.Sprint(strangers), "never", "never", fmt.Sprint(held)}
 	if len(took) == b.restarts {
 		line[1] = fmt.Sprintf("%.1f", slices.Min(took).Seconds())

@@ -39,17 +39,18 @@ func SlowMain(ctx context.Context, h *harness.Harness) error {
 		"%d fast clients upload objects of 1 MiB and read them back for %v, beside clients that are idle or\n"+
 		"transfer %d KiB per second each. All run on the same machine.\n\n",
 		h.Machine, b.honest, b.span, *rate>>10) + report.Table(requestColumns, b.requests)
-	return errors.Join(append(b.broken, h.Report("slow.md", text))...)
+	return errors.Join(append(b.violations, h.Report("slow.md", text))...)
 }
 
 // measureBesideSlow measures the fast clients on a new node, beside slow clients of one kind.
 func (b *bench) measureBesideSlow(ctx context.Context, kind slow.Kind, rate int) (err error) {
-	c, _, err := cluster.Dev(ctx, cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, string(kind))})
+	c, _, err := cluster.StartDev(ctx, cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir,
+		string(kind))})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	crowd, err := slow.Gather(ctx, c, kind, b.hostile, rate)
+	crowd, err := slow.StartCrowd(ctx, c, kind, b.hostile, rate)
 	if err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ func (b *bench) measureBesideSlow(ctx context.Context, kind slow.Kind, rate int)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	m, err := b.work(ctx, c, b.span)
-	b.report(string(kind), &m)
+	m, err := b.runHonestClients(ctx, c, b.span)
+	b.addRequestRows(string(kind), &m)
 	return err
 }

@@ -26,23 +26,23 @@ import (
 
 const bucket = "photos"
 
-// reader is a key of Garage that may only read.
-var reader = cluster.Key{ID: "GK" + strings.Repeat("1", 24), Secret: strings.Repeat("2", 64)}
+// readOnlyKey is a Garage access key with read permission only.
+var readOnlyKey = cluster.Key{ID: "GK" + strings.Repeat("1", 24), Secret: strings.Repeat("2", 64)}
 
-// move is one run.
-type move struct {
-	objects int
-	garage  *cluster.GarageCluster // nil: the source is a granary
-	from    *cluster.Cluster
-	to      *cluster.Cluster
-	there   *minio.Core
-	here    *minio.Core
+// importRun holds the source and destination clusters of one run.
+type importRun struct {
+	objects     int
+	garage      *cluster.GarageCluster // nil if the source is granary
+	from        *cluster.Cluster
+	to          *cluster.Cluster
+	source      *minio.Core
+	destination *minio.Core
 }
 
 // Main runs the import subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
 	var granary, garage string
-	m := &move{}
+	m := &importRun{}
 	h.GranaryFlag(&granary)
 	h.ProgramFlag(&garage, "garage", "", "`path` of a Garage 2 binary to use as the source")
 	h.Flags.IntVar(&m.objects, "objects", 100_000, "number of objects, at least 3000")
@@ -51,45 +51,45 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(h.Dir, "source")}
 	if garage == "" {
-		m.from, _, err = cluster.Dev(ctx, source)
-	} else if m.garage, err = cluster.Garage(ctx, source, 1); err == nil {
+		m.from, _, err = cluster.StartDev(ctx, source)
+	} else if m.garage, err = cluster.StartGarage(ctx, source, 1); err == nil {
 		m.from = &m.garage.Cluster
 	}
 	if err != nil {
 		return err
 	}
 	defer m.from.Close()
-	if m.to, _, err = cluster.Dev(ctx, cluster.Options{Binary: granary, Folder: h.Dir}); err != nil {
+	if m.to, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary, Folder: h.Dir}); err != nil {
 		return err
 	}
 	defer m.to.Close()
-	if m.there, err = m.from.Client(0); err != nil {
+	if m.source, err = m.from.Client(0); err != nil {
 		return err
 	}
 	if m.garage != nil {
-		m.to.Key = reader
+		m.to.Key = readOnlyKey
 	}
-	if m.here, err = m.to.Client(0); err != nil {
+	if m.destination, err = m.to.Client(0); err != nil {
 		return err
 	}
-	return m.steps(ctx)
+	return m.runSteps(ctx)
 }
 
-func (m *move) steps(ctx context.Context) error {
+func (m *importRun) runSteps(ctx context.Context) error {
 	for _, step := range []struct {
 		name string
 		do   func() error
 	}{
-		{fmt.Sprint("the source has ", m.objects, " objects"), func() error { return m.fill(ctx) }},
+		{fmt.Sprint("the source has ", m.objects, " objects"), func() error { return m.fillSource(ctx) }},
 		{"the import is killed", func() error { return m.killAt(ctx, m.objects/3) }},
-		{"read-through shows all objects", func() error { return m.readThrough(ctx) }},
+		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
 		{"the import is killed again", func() error { return m.killAt(ctx, m.objects*2/3) }},
-		{"read-through shows all objects", func() error { return m.readThrough(ctx) }},
-		{"the import ends", func() error { return m.command(ctx).Run() }},
+		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
+		{"the import ends", func() error { return m.importCommand(ctx).Run() }},
 		{"without the source, each object has its SHA-256, type and metadata", func() error {
-			return errors.Join(m.from.Close(), m.each(ctx, m.check))
+			return errors.Join(m.from.Close(), m.forEachObject(ctx, m.verifyObject))
 		}},
-		{"all are listed", func() error { return m.listed(ctx) }},
+		{"all are listed", func() error { return m.checkListing(ctx) }},
 	} {
 		began := time.Now()
 		if err := step.do(); err != nil {
@@ -100,8 +100,8 @@ func (m *move) steps(ctx context.Context) error {
 	return nil
 }
 
-// command returns granary import. The end of ctx kills it by SIGKILL.
-func (m *move) command(ctx context.Context) *exec.Cmd {
+// importCommand returns the granary import command, which is killed with SIGKILL when ctx ends.
+func (m *importRun) importCommand(ctx context.Context) *exec.Cmd {
 	n := m.to.Nodes[0]
 	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+m.from.Nodes[0].S3, "--key",
 		m.from.Key.ID, "--read-through", bucket)
@@ -113,13 +113,13 @@ func (m *move) command(ctx context.Context) *exec.Cmd {
 	return cmd
 }
 
-// killAt runs the import until so many objects are here.
-func (m *move) killAt(ctx context.Context, objects int) error {
+// killAt runs the import and kills it once the destination has the given number of objects.
+func (m *importRun) killAt(ctx context.Context, objects int) error {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- m.command(ctx).Run()
+		ended <- m.importCommand(ctx).Run()
 		kill()
 	}()
 	var info struct{ Usage struct{ Objects int } }

@@ -15,8 +15,8 @@ import (
 	"granary/bench/content"
 )
 
-// object returns the key and content of object i. Keys ascend. The last object has three parts.
-func (m *move) object(i int) (string, content.Content) {
+// objectAt returns the key and content of object i. Keys ascend. The last object has three parts.
+func (m *importRun) objectAt(i int) (string, content.Content) {
 	v := content.Content{ID: uint64(i), Size: int64(100 + i%1900)}
 	if i == m.objects-1 {
 		v.Size = 11 << 20
@@ -24,8 +24,8 @@ func (m *move) object(i int) (string, content.Content) {
 	return fmt.Sprintf("é %05d/a+%d", i/100, 100+i%100), v
 }
 
-// each calls f for all objects, several at a time, until one call fails.
-func (m *move) each(ctx context.Context, f func(context.Context, int) error) error {
+// forEachObject calls f for all objects, several at a time, until one call fails.
+func (m *importRun) forEachObject(ctx context.Context, f func(context.Context, int) error) error {
 	const workers = 16
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -43,24 +43,24 @@ func (m *move) each(ctx context.Context, f func(context.Context, int) error) err
 	return context.Cause(ctx)
 }
 
-// fill gives the source the bucket and the objects.
-func (m *move) fill(ctx context.Context) error {
-	if err := m.create(ctx); err != nil {
+// fillSource creates the bucket and its objects in the source.
+func (m *importRun) fillSource(ctx context.Context) error {
+	if err := m.createBucket(ctx); err != nil {
 		return err
 	}
-	return m.each(ctx, func(ctx context.Context, i int) error { return m.put(ctx, m.there, i) })
+	return m.forEachObject(ctx, func(ctx context.Context, i int) error { return m.put(ctx, m.source, i) })
 }
 
-// create creates the bucket. Garage also gets the reader, and a key without grants.
-func (m *move) create(ctx context.Context) error {
+// createBucket creates the source bucket. On Garage it also adds readOnlyKey and a key without permissions.
+func (m *importRun) createBucket(ctx context.Context) error {
 	if m.garage == nil {
-		return m.there.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
+		return m.source.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
 	}
 	for _, args := range [][]string{
 		{"bucket", "create", bucket},
 		{"key", "create", "unused"},
-		{"key", "import", "--yes", "-n", "reader", reader.ID, reader.Secret},
-		{"bucket", "allow", bucket, "--read", "--key", reader.ID},
+		{"key", "import", "--yes", "-n", "reader", readOnlyKey.ID, readOnlyKey.Secret},
+		{"bucket", "allow", bucket, "--read", "--key", readOnlyKey.ID},
 		{"bucket", "allow", bucket, "--read", "--write", "--key", m.from.Key.ID},
 	} {
 		if _, err := m.from.Nodes[0].Run(ctx, args...); err != nil {
@@ -70,18 +70,19 @@ func (m *move) create(ctx context.Context) error {
 	return nil
 }
 
-func (m *move) put(ctx context.Context, c *minio.Core, i int) error {
-	key, v := m.object(i)
+func (m *importRun) put(ctx context.Context, c *minio.Core, i int) error {
+	key, v := m.objectAt(i)
 	_, err := c.Client.PutObject(ctx, bucket, key, v.Reader(), v.Size, minio.PutObjectOptions{
 		ContentType: "text/x", UserMetadata: map[string]string{"Number": fmt.Sprint(i)}, PartSize: 5 << 20,
 		DisableContentSha256: true})
 	return err
 }
 
-// check reads an object from granary, and compares it with what the source was given.
-func (m *move) check(ctx context.Context, i int) error {
-	key, v := m.object(i)
-	body, info, _, err := m.here.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
+// verifyObject reads object i from the destination and compares its content, type and metadata with the
+// original.
+func (m *importRun) verifyObject(ctx context.Context, i int) error {
+	key, v := m.objectAt(i)
+	body, info, _, err := m.destination.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
 	}
@@ -101,34 +102,35 @@ func (m *move) check(ctx context.Context, i int) error {
 	return nil
 }
 
-// readThrough compares the listings of both stores, and reads the last objects, which are not imported yet.
-func (m *move) readThrough(ctx context.Context) error {
+// checkReadThrough compares the listings of both stores, and reads the last objects, which are not imported yet.
+func (m *importRun) checkReadThrough(ctx context.Context) error {
 	for _, o := range []minio.ListObjectsOptions{{Recursive: true}, {MaxKeys: 7}} {
-		want, failed := list(ctx, m.there, o)
-		got, err := list(ctx, m.here, o)
+		want, failed := listEntries(ctx, m.source, o)
+		got, err := listEntries(ctx, m.destination, o)
 		if err = errors.Join(err, failed); err != nil || !slices.Equal(got, want) {
 			return errors.Join(err, fmt.Errorf("listings differ: %d entries, want %d", len(got), len(want)))
 		}
 	}
-	return errors.Join(m.check(ctx, m.objects-2), m.check(ctx, m.objects-1))
+	return errors.Join(m.verifyObject(ctx, m.objects-2), m.verifyObject(ctx, m.objects-1))
 }
 
-func list(ctx context.Context, c *minio.Core, o minio.ListObjectsOptions) (all []string, err error) {
+func listEntries(ctx context.Context, c *minio.Core, o minio.ListObjectsOptions) (all []string, err error) {
 	for e := range c.Client.ListObjects(ctx, bucket, o) {
 		all, err = append(all, fmt.Sprint(e.Key, e.Size, e.ETag)), errors.Join(err, e.Err)
 	}
 	return all, err
 }
 
-// listed counts the objects, and checks that the reader may not write.
-func (m *move) listed(ctx context.Context) error {
-	if all, err := list(ctx, m.here, minio.ListObjectsOptions{Recursive: true}); len(all) != m.objects {
+// checkListing checks the number of objects in the destination and, with Garage as the source, that
+// readOnlyKey cannot write.
+func (m *importRun) checkListing(ctx context.Context) error {
+	if all, err := listEntries(ctx, m.destination, minio.ListObjectsOptions{Recursive: true}); len(all) != m.objects {
 		return errors.Join(err, fmt.Errorf("%d objects are listed", len(all)))
 	}
 	if m.garage == nil {
 		return nil
 	}
-	if err := m.put(ctx, m.here, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
+	if err := m.put(ctx, m.destination, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
 		return errors.Join(err, errors.New("a write was not denied"))
 	}
 	return nil

@@ -17,14 +17,14 @@ import (
 	"granary/core/s3/auth"
 )
 
-// plan is the size of the measurements.
+// plan sets the duration and size of the measurements.
 type plan struct {
 	perCell    time.Duration // duration of a measurement
 	partitions int
 	polls      int
 }
 
-// bench is one run against one store.
+// bench holds the state for measuring one cluster.
 type bench struct {
 	plan
 	name    string
@@ -50,9 +50,9 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		o := cluster.Options{Binary: binary, Folder: filepath.Join(h.Dir, nodes)}
 		var c *cluster.Cluster
 		if nodes == "one" {
-			c, _, err = cluster.Dev(ctx, o)
+			c, _, err = cluster.StartDev(ctx, o)
 		} else {
-			c, err = cluster.Three(ctx, o)
+			c, err = cluster.StartThree(ctx, o)
 		}
 		if err != nil {
 			return err
@@ -70,7 +70,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 
 const bucket = "load"
 
-// measure measures everything on one store.
+// measure runs all measurements on the cluster.
 func (b *bench) measure(ctx context.Context) error {
 	if _, err := b.cluster.Nodes[0].Run(ctx, "bucket", "create", bucket, "--owner",
 		b.cluster.Key.ID); err != nil {
@@ -84,7 +84,8 @@ func (b *bench) measure(ctx context.Context) error {
 			Key:    auth.KeyID(b.cluster.Key.ID),
 			Secret: auth.Secret(b.cluster.Key.Secret), Now: time.Now})
 	}
-	for _, step := range []func(context.Context) error{b.items, b.batches, b.index, b.poll} {
+	for _, step := range []func(context.Context) error{b.measureItems, b.measureBatches, b.measureIndex,
+		b.measurePolls} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%s: %w", b.name, err)
 		}

@@ -9,7 +9,7 @@ import (
 	"granary/bench/report"
 )
 
-// results collects the results, and prints each at once.
+// results collects the measurements and prints each as it is added.
 type results struct {
 	rows, facts [][]string
 }

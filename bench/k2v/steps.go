@@ -13,9 +13,9 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// cell runs operations with a number of concurrent clients, and prints their latency and CPU time. It stops
-// after most operations, or after perCell if most is 0.
-func (b *bench) cell(what string, clients, most int, op func(k *client.Client, i int) error) error {
+// measureCell runs op with the given number of concurrent clients, and records its latency and the servers'
+// CPU time. It stops after maxOps operations, or after perCell if maxOps is 0.
+func (b *bench) measureCell(what string, clients, maxOps int, op func(k *client.Client, i int) error) error {
 	before, err := b.cluster.Usage()
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func (b *bench) cell(what string, clients, most int, op func(k *client.Client, i
 		wg.Go(func() {
 			for {
 				i := int(next.Add(1)) - 1
-				if most > 0 && i >= most || most == 0 && time.Since(start) > b.perCell {
+				if maxOps > 0 && i >= maxOps || maxOps == 0 && time.Since(start) > b.perCell {
 					return
 				}
 				from := time.Now()
@@ -61,18 +61,18 @@ func (b *bench) cell(what string, clients, most int, op func(k *client.Client, i
 	return nil
 }
 
-// value is the value of all items: 100 bytes.
-var value = client.Value(fmt.Sprintf("%0100d", 1))
+// itemValue is the 100-byte value of every item.
+var itemValue = client.Value(fmt.Sprintf("%0100d", 1))
 
-func place(i int) (pk, sk string) { return fmt.Sprintf("items/%d", i%100), fmt.Sprintf("%08d", i) }
+func itemKeys(i int) (pk, sk string) { return fmt.Sprintf("items/%d", i%100), fmt.Sprintf("%08d", i) }
 
-// items measures inserts and reads of single items.
-func (b *bench) items(ctx context.Context) error {
+// measureItems measures inserts and reads of single items.
+func (b *bench) measureItems(ctx context.Context) error {
 	var written atomic.Int64
 	for _, clients := range []int{1, 16} {
-		err := b.cell("insert", clients, 0, func(k *client.Client, _ int) error {
-			pk, sk := place(int(written.Add(1)) - 1)
-			_, err := k.Insert(ctx, pk, sk, "", value)
+		err := b.measureCell("insert", clients, 0, func(k *client.Client, _ int) error {
+			pk, sk := itemKeys(int(written.Add(1)) - 1)
+			_, err := k.Insert(ctx, pk, sk, "", itemValue)
 			return err
 		})
 		if err != nil {
@@ -80,8 +80,8 @@ func (b *bench) items(ctx context.Context) error {
 		}
 	}
 	for _, clients := range []int{1, 16} {
-		err := b.cell("read", clients, 0, func(k *client.Client, i int) error {
-			pk, sk := place(i % int(written.Load()))
+		err := b.measureCell("read", clients, 0, func(k *client.Client, i int) error {
+			pk, sk := itemKeys(i % int(written.Load()))
 			_, err := k.Read(ctx, pk, sk)
 			return err
 		})
@@ -92,13 +92,13 @@ func (b *bench) items(ctx context.Context) error {
 	return nil
 }
 
-// batches measures batches of 100 items, in one partition and in 100.
-func (b *bench) batches(ctx context.Context) error {
+// measureBatches measures batch inserts of 100 items, into one partition and spread over 100.
+func (b *bench) measureBatches(ctx context.Context) error {
 	for _, kind := range []string{"one partition", "100 partitions"} {
-		err := b.cell("insert batch of 100, "+kind, 4, 0, func(k *client.Client, i int) error {
+		err := b.measureCell("insert batch of 100, "+kind, 4, 0, func(k *client.Client, i int) error {
 			list := make([]client.Insertion, 100)
 			for n := range list {
-				list[n] = client.Insertion{PK: fmt.Sprint("batch/", i), SK: fmt.Sprint(n), Value: value}
+				list[n] = client.Insertion{PK: fmt.Sprint("batch/", i), SK: fmt.Sprint(n), Value: itemValue}
 				if kind != "one partition" {
 					list[n].PK = fmt.Sprint("spread/", n)
 					list[n].SK = fmt.Sprint(i)
@@ -113,14 +113,14 @@ func (b *bench) batches(ctx context.Context) error {
 	return nil
 }
 
-// index fills many partition keys, and lists them.
-func (b *bench) index(ctx context.Context) error {
+// measureIndex inserts many partition keys and measures listing them with ReadIndex.
+func (b *bench) measureIndex(ctx context.Context) error {
 	const batch = 500
-	err := b.cell(fmt.Sprintf("insert batch of %d partition keys", batch), 4, b.partitions/batch,
+	err := b.measureCell(fmt.Sprintf("insert batch of %d partition keys", batch), 4, b.partitions/batch,
 		func(k *client.Client, i int) error {
 			list := make([]client.Insertion, batch)
 			for n := range list {
-				list[n] = client.Insertion{PK: fmt.Sprintf("index/%07d", i*batch+n), SK: "x", Value: value}
+				list[n] = client.Insertion{PK: fmt.Sprintf("index/%07d", i*batch+n), SK: "x", Value: itemValue}
 			}
 			return k.InsertBatch(ctx, list)
 		})
@@ -155,8 +155,9 @@ func (b *bench) index(ctx context.Context) error {
 	}
 }
 
-// poll lets many polls wait for items of one partition through one node, and wakes them all.
-func (b *bench) poll(ctx context.Context) error {
+// measurePolls starts many polls on one partition through one node, wakes them with one batch, and records
+// their memory use and wake-up latency.
+func (b *bench) measurePolls(ctx context.Context) error {
 	k := b.clients[0]
 	before, err := b.cluster.Usage()
 	if err != nil {
@@ -171,14 +172,14 @@ func (b *bench) poll(ctx context.Context) error {
 			woken[i] = time.Now()
 		})
 	}
-	time.Sleep(15 * time.Second) // all polls wait now, and have renewed their subscription once
+	time.Sleep(15 * time.Second) // by then all polls are waiting and have renewed their subscription once
 	after, err := b.cluster.Usage()
 	if err != nil {
 		return err
 	}
 	list := make([]client.Insertion, b.polls)
 	for i := range list {
-		list[i] = client.Insertion{PK: "polled", SK: fmt.Sprint(i), Value: value}
+		list[i] = client.Insertion{PK: "polled", SK: fmt.Sprint(i), Value: itemValue}
 	}
 	from := time.Now()
 	if err := k.InsertBatch(ctx, list); err != nil {

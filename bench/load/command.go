@@ -18,25 +18,25 @@ import (
 	"granary/bench/report"
 )
 
-// plan is the size of the measurements.
+// plan sets the duration and size of the measurements.
 type plan struct {
-	perCell    time.Duration // the shortest duration of one measurement
-	bigOps     int           // the most operations with objects of 64 MiB
-	deletes    int           // the fewest deletions
+	perCell    time.Duration // minimum duration of one measurement
+	bigOps     int           // maximum number of operations on 64 MiB objects
+	deletes    int           // minimum number of deletions
 	listedKeys int
-	batches    int           // of 1,000 rows each, for the start on many rows
-	idle       time.Duration // before the memory is read
-	settle     time.Duration // for background work of writes that are answered
+	batches    int           // batches of 1,000 rows written before measuring startup
+	idle       time.Duration // idle period before memory is sampled
+	settle     time.Duration // pause for the background work of acknowledged writes to finish
 }
 
 var (
-	wholePlan = plan{perCell: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
+	fullPlan = plan{perCell: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
 		idle: 30 * time.Second, settle: 500 * time.Millisecond}
 	quickPlan = plan{perCell: 400 * time.Millisecond, bigOps: 2, deletes: 30, listedKeys: 1100, batches: 10,
 		idle: 2 * time.Second, settle: 100 * time.Millisecond}
 )
 
-// bench is one run.
+// bench holds the options and results of one run.
 type bench struct {
 	plan
 	harness  *harness.Harness
@@ -45,15 +45,15 @@ type bench struct {
 	only     string
 	results  results
 
-	counts []int // the numbers of concurrent clients
+	concurrency []int // the numbers of concurrent clients
 
-	cellsOnly bool // neither memory nor start-up
+	cellsOnly bool // skip the memory and startup measurements
 	garage    bool // the binary is Garage
 }
 
 // Main runs the load subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &bench{plan: wholePlan, harness: h, counts: []int{1, 16}}
+	b := &bench{plan: fullPlan, harness: h, concurrency: []int{1, 16}}
 	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
 	h.GranaryFlag(&b.binary)
 	h.ResultsFlag()
@@ -73,13 +73,14 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	b.perCell = cmp.Or(*perCell, b.perCell)
 	if *clients > 0 {
-		b.counts = []int{*clients}
+		b.concurrency = []int{*clients}
 	}
 	b.results.quick, b.results.machine = *quick, h.Machine
 	if before != "" || garage != "" {
-		return b.compare(ctx, before, garage, *rounds)
+		return b.compareBinaries(ctx, before, garage, *rounds)
 	}
-	for _, part := range []func(context.Context) error{b.one, b.three, b.startUp, b.simulator} {
+	for _, part := range []func(context.Context) error{b.measureOneNode, b.measureThreeNodes, b.measureStartup,
+		b.measureSimulator} {
 		if err := part(ctx); err != nil {
 			return err
 		}
@@ -93,13 +94,13 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	return err
 }
 
-// one measures a single node.
-func (b *bench) one(ctx context.Context) error {
-	return b.store(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
+// measureOneNode measures a single node.
+func (b *bench) measureOneNode(ctx context.Context) error {
+	return b.measureCluster(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
 		if b.garage {
 			return startGarage(ctx, o, 1)
 		}
-		c, took, err := cluster.Dev(ctx, o)
+		c, took, err := cluster.StartDev(ctx, o)
 		if err == nil {
 			b.results.addFact("start-up of one node, new folder", "%.0f ms", report.Millis(took))
 		}
@@ -107,30 +108,30 @@ func (b *bench) one(ctx context.Context) error {
 	})
 }
 
-// three measures three nodes in three zones of this machine.
-func (b *bench) three(ctx context.Context) error {
-	return b.store(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
+// measureThreeNodes measures three nodes in three zones of this machine.
+func (b *bench) measureThreeNodes(ctx context.Context) error {
+	return b.measureCluster(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
 		if b.garage {
 			return startGarage(ctx, o, 3)
 		}
-		return cluster.Three(ctx, o)
+		return cluster.StartThree(ctx, o)
 	})
 }
 
 func startGarage(ctx context.Context, o cluster.Options, nodes int) (*cluster.Cluster, error) {
-	g, err := cluster.Garage(ctx, o, nodes)
+	g, err := cluster.StartGarage(ctx, o, nodes)
 	if err != nil {
 		return nil, err
 	}
 	return &g.Cluster, nil
 }
 
-// starter starts a store.
+// starter starts a cluster to be measured.
 type starter func(cluster.Options) (*cluster.Cluster, error)
 
-// store measures everything on one store, and removes it.
-func (b *bench) store(ctx context.Context, name string, start starter) error {
-	if !b.wanted(name) {
+// measureCluster starts a cluster, runs all measurements on it, and removes it.
+func (b *bench) measureCluster(ctx context.Context, name string, start starter) error {
+	if !b.isSelected(name) {
 		return nil
 	}
 	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, name)}

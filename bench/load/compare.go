@@ -11,10 +11,10 @@ import (
 	"granary/bench/report"
 )
 
-// compare measures this build, an older one and Garage in turns; an empty path leaves one out. It prints the
-// medians of each cell and their ratios. Times on one machine drift by more than most changes are worth;
-// ratios within a run do not.
-func (b *bench) compare(ctx context.Context, before, garage string, rounds int) (err error) {
+// compareBinaries measures this build, an older build and Garage in alternating rounds; an empty path omits
+// that binary. It prints the median of each cell and the ratios. Absolute times on one machine drift by more
+// than the effect of most changes, whereas ratios within a run are stable.
+func (b *bench) compareBinaries(ctx context.Context, before, garage string, rounds int) (err error) {
 	b.cellsOnly = true
 	all := []*bench{b}
 	for _, path := range []string{before, garage} {
@@ -28,7 +28,7 @@ func (b *bench) compare(ctx context.Context, before, garage string, rounds int) 
 	for round := range rounds {
 		for _, build := range all {
 			fmt.Printf("round %d: %s\n", round+1, build.binary)
-			if err := errors.Join(build.one(ctx), build.three(ctx)); err != nil {
+			if err := errors.Join(build.measureOneNode(ctx), build.measureThreeNodes(ctx)); err != nil {
 				return err
 			}
 			if n := build.results.failed; n > 0 {
@@ -48,19 +48,19 @@ func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int) erro
 	if other.garage {
 		name, title = "garage", "Garage"
 	}
-	version, err := other.version(ctx)
+	version, err := other.binaryVersion(ctx)
 	if err != nil {
 		return err
 	}
 	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE -time %v`. %s.\n\n"+
 		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the "+
 		"numbers are medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name,
-		b.perCell, b.results.machine, version, rounds, ratios(other.results.rows, b.results.rows))
+		b.perCell, b.results.machine, version, rounds, ratioTable(other.results.rows, b.results.rows))
 	return b.harness.Report(name+".md", text)
 }
 
-// version returns what the binary says of itself.
-func (b *bench) version(ctx context.Context) (string, error) {
+// binaryVersion returns the version string that the binary prints.
+func (b *bench) binaryVersion(ctx context.Context) (string, error) {
 	ask := "version"
 	if b.garage {
 		ask = "--version"
@@ -69,8 +69,8 @@ func (b *bench) version(ctx context.Context) (string, error) {
 	return strings.Join(strings.Fields(string(out)), " "), err
 }
 
-// ratios returns a table with a line for each cell.
-func ratios(before, now []row) string {
+// ratioTable returns a Markdown table that compares the medians of each cell.
+func ratioTable(before, now []row) string {
 	columns := []string{"nodes", "operation", "size", "clients", "CPU ms/op, other", "this", "ratio",
 		"p50 ms, other", "this", "ratio"}
 	var lines [][]string

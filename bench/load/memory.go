@@ -15,8 +15,8 @@ import (
 	"granary/bench/report"
 )
 
-// idleMemory waits while the store is idle, and reads the memory of each process.
-func (s *store) idleMemory(ctx context.Context, when string) error {
+// measureIdleMemory leaves the cluster idle for a while and then records the memory of each process.
+func (s *store) measureIdleMemory(ctx context.Context, when string) error {
 	fmt.Printf("%s: idle for %v\n", s.name, s.idle)
 	select {
 	case <-time.After(s.idle):
@@ -37,9 +37,10 @@ func (s *store) idleMemory(ctx context.Context, when string) error {
 
 func megabytes(n int64) string { return fmt.Sprintf("%.0f MB", float64(n)/1e6) }
 
-// uploadMemory lets 16 clients upload 64 MiB each concurrently. The processes must have been idle before.
-func (s *store) uploadMemory(ctx context.Context) error {
-	err := s.parallel(16, func(w int, client *minio.Core) error {
+// measureUploadMemory records the peak memory while 16 clients each upload 64 MiB concurrently. The processes
+// must have been idle until then.
+func (s *store) measureUploadMemory(ctx context.Context) error {
+	err := s.runParallel(16, func(w int, client *minio.Core) error {
 		return s.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigSize)
 	})
 	if err != nil {
@@ -56,13 +57,13 @@ func (s *store) uploadMemory(ctx context.Context) error {
 	return nil
 }
 
-// startUp measures the start on an empty store, and on many rows after SIGKILL.
-func (b *bench) startUp(ctx context.Context) (err error) {
-	if !b.wanted("start-up") {
+// measureStartup measures the startup time of an empty node, and of a node with many rows after SIGKILL.
+func (b *bench) measureStartup(ctx context.Context) (err error) {
+	if !b.isSelected("start-up") {
 		return nil
 	}
 	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, "start")}
-	c, _, err := cluster.Dev(ctx, o)
+	c, _, err := cluster.StartDev(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func (b *bench) startUp(ctx context.Context) (err error) {
 	}
 	b.results.addFact("start-up on an empty store", "%.0f ms", report.Millis(took))
 	s := &store{bench: b, name: "start-up", cluster: c}
-	if err := s.fill(ctx); err != nil {
+	if err := s.fillTombstones(ctx); err != nil {
 		return err
 	}
 	if err := c.Nodes[0].Kill(ctx); err != nil {
@@ -98,8 +99,9 @@ func (b *bench) startUp(ctx context.Context) (err error) {
 	return err
 }
 
-// fill makes rows quickly: each deletion of an absent key leaves a tombstone, and one request deletes 1,000.
-func (s *store) fill(ctx context.Context) error {
+// fillTombstones creates rows quickly: deleting an absent key leaves a tombstone, and one request deletes
+// 1,000 keys.
+func (s *store) fillTombstones(ctx context.Context) error {
 	client, err := s.cluster.Client(0)
 	if err != nil {
 		return err
@@ -110,7 +112,7 @@ func (s *store) fill(ctx context.Context) error {
 	s.clients = append(s.clients, client)
 	var next atomic.Int64
 	began := time.Now()
-	err = s.parallel(4, func(_ int, client *minio.Core) error {
+	err = s.runParallel(4, func(_ int, client *minio.Core) error {
 		for i := next.Add(1) - 1; i < int64(s.batches) && ctx.Err() == nil; i = next.Add(1) - 1 {
 			if err := deleteBatch(ctx, client, i); err != nil {
 				return err

@@ -16,25 +16,26 @@ type row struct {
 	cell
 	ops      int // successful operations
 	failures failures
-	cpu      time.Duration // of all servers together
+	cpu      time.Duration // total CPU time of all servers
 	elapsed  time.Duration
 	p50, p99 time.Duration
 }
 
-// fact is any other number.
+// fact is a named result that is not a cell, such as a memory size or startup time.
 type fact struct{ name, value string }
 
-// results collects the results, and prints each at once.
+// results collects the measurements and prints each as it is added.
 type results struct {
 	machine string
 	quick   bool
-	failed  int // operations
+	failed  int // number of failed operations
 	rows    []row
 	facts   []fact
 }
 
-// aims are CPU milliseconds per operation on three nodes: half of what the best comparable store needs.
-var aims = map[string]float64{
+// cpuTargets holds the target CPU time per operation on three nodes, in ms: half of what the best comparable
+// store needs.
+var cpuTargets = map[string]float64{
 	"PUT 4 KiB": 1.6, "GET 4 KiB": 0.45, "LIST 1,000 keys": 17.5, "DELETE 4 KiB": 0.3,
 	"PUT 1 MiB": 9.5, "GET 1 MiB": 0.5, "PUT 64 MiB": 410, "GET 64 MiB": 52,
 }
@@ -64,7 +65,7 @@ func (r row) fields() []string {
 	if r.bytes > 0 {
 		moved = fmt.Sprintf("%.1f", float64(r.bytes)*float64(r.ops)/seconds/1e6)
 	}
-	if a, ok := aims[r.op+" "+r.size]; ok && r.store == "three" {
+	if a, ok := cpuTargets[r.op+" "+r.size]; ok && r.store == "three" {
 		aim = fmt.Sprint(a)
 	}
 	perOp := report.Short(report.Millis(r.cpu) / float64(r.ops))

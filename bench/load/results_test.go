@@ -14,19 +14,19 @@ import (
 
 func TestBenchLine(t *testing.T) {
 	line := "BenchmarkQuorum/3dc-100ms-2  \t 3196\t 99163 events/cpu-s\t 4330 quorum-ops/cpu-s\n"
-	name, metrics, ok := benchLine(line)
+	name, metrics, ok := parseBenchLine(line)
 	if name != "Quorum/3dc-100ms" || metrics != "99163 events/cpu-s, 4330 quorum-ops/cpu-s" || !ok {
 		t.Errorf("benchLine: %q, %q, %v", name, metrics, ok)
 	}
 	for _, line := range []string{"", "PASS", "ok  \tgranary\t5.1s", "goos: linux", "Benchmark 1 2"} {
-		if name, _, ok := benchLine(line); ok {
+		if name, _, ok := parseBenchLine(line); ok {
 			t.Errorf("benchLine(%q): %q", line, name)
 		}
 	}
 }
 
-// TestWrites checks the written files, and that failed operations are counted.
-func TestWrites(t *testing.T) {
+// TestWriteResults checks the written files, and that failed operations are counted.
+func TestWriteResults(t *testing.T) {
 	r := results{machine: "a machine"}
 	r.addFact("memory", "%d MB", 17)
 	r.addRow(row{store: "three", cell: cell{"GET", "1 MiB", 1 << 20, 16, 0}, ops: 100,
@@ -52,7 +52,7 @@ func TestWrites(t *testing.T) {
 	}
 }
 
-// TestRatios: the ratio of a cell is that of the medians.
+// The ratio of a cell is the ratio of its medians.
 func TestRatios(t *testing.T) {
 	rows := func(millis ...int) (all []row) {
 		for _, n := range millis {
@@ -62,7 +62,7 @@ func TestRatios(t *testing.T) {
 		}
 		return all
 	}
-	table := ratios(rows(10, 1000, 8), rows(5, 4, 500))
+	table := ratioTable(rows(10, 1000, 8), rows(5, 4, 500))
 	want := "| one | GET | 4 KiB | 1 | 10 | 5 | 0.50 | 20 | 10 | 0.50 |"
 	if lines := strings.Split(strings.TrimSpace(table), "\n"); len(lines) != 3 || lines[2] != want {
 		t.Errorf("%s\nwant %s", table, want)

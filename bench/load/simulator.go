@@ -8,36 +8,36 @@ import (
 	"strings"
 )
 
-// simulator runs the benchmarks of the simulator, and records their metrics.
-func (b *bench) simulator(ctx context.Context) error {
-	if !b.wanted("simulator") {
+// measureSimulator runs the benchmarks of the simulator, and records their metrics.
+func (b *bench) measureSimulator(ctx context.Context) error {
+	if !b.isSelected("simulator") {
 		return nil
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", ".", "-benchtime",
 		b.perCell.String(), "./sim/world")
-	var complaint bytes.Buffer
-	cmd.Stderr = &complaint
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("%s: %w: %s%s", strings.Join(cmd.Args, " "), err, out, complaint.String())
+		return fmt.Errorf("%s: %w: %s%s", strings.Join(cmd.Args, " "), err, out, stderr.String())
 	}
 	for line := range strings.Lines(string(out)) {
-		if name, metrics, ok := benchLine(line); ok {
+		if name, metrics, ok := parseBenchLine(line); ok {
 			b.results.addFact("simulator, "+name, "%s", metrics)
 		}
 	}
 	return nil
 }
 
-// benchLine parses a line of `go test -bench`: name, count, and pairs of value and unit.
-func benchLine(line string) (name, metrics string, ok bool) {
+// parseBenchLine parses a line of `go test -bench`: name, count, and pairs of value and unit.
+func parseBenchLine(line string) (name, metrics string, ok bool) {
 	fields := strings.Fields(line)
 	if len(fields) < 4 || !strings.HasPrefix(fields[0], "Benchmark") {
 		return "", "", false
 	}
 	name = strings.TrimPrefix(fields[0], "Benchmark")
 	if i := strings.LastIndexByte(name, '-'); i >= 0 && strings.Trim(name[i+1:], "0123456789") == "" {
-		name = name[:i] // the number of CPUs
+		name = name[:i] // strip the GOMAXPROCS suffix
 	}
 	var pairs []string
 	for i := 2; i+1 < len(fields); i += 2 {

@@ -21,13 +21,13 @@ import (
 
 const bucket = "load"
 
-// store is a store that is measured.
+// store is a running cluster under measurement, with its clients.
 type store struct {
 	*bench
-	name    string
-	cluster *cluster.Cluster
-	clients []*minio.Core // one for each node
-	values  atomic.Uint64
+	name          string
+	cluster       *cluster.Cluster
+	clients       []*minio.Core // one for each node
+	lastContentID atomic.Uint64
 }
 
 // sizes are the sizes of the objects.
@@ -38,17 +38,18 @@ var sizes = []struct {
 
 const bigSize = 64 << 20
 
-// cell is one measurement.
+// cell describes one measurement: an operation, an object size and a number of clients.
 type cell struct {
 	op      string
 	size    string
-	bytes   int64 // transferred by one operation
+	bytes   int64 // bytes transferred per operation
 	clients int
-	most    int // number of operations; 0: as many as fit into the time
+	maxOps  int // limit on the number of operations; 0 means as many as fit into the duration
 }
 
-// wanted reports whether -only names a measurement, or one that begins so.
-func (b *bench) wanted(text string) bool {
+// isSelected reports whether -only selects the named measurement, or a measurement whose name starts with
+// text.
+func (b *bench) isSelected(text string) bool {
 	return slices.ContainsFunc(strings.Split(b.only, ","), func(only string) bool {
 		return strings.Contains(text, only) || strings.HasPrefix(only, text)
 	})
@@ -65,35 +66,35 @@ func (s *store) measureAll(ctx context.Context) error {
 	if err := s.clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	if s.wanted(s.name+" memory") && !s.cellsOnly {
-		if err := errors.Join(s.idleMemory(ctx, "after start"), s.uploadMemory(ctx)); err != nil {
+	if s.isSelected(s.name+" memory") && !s.cellsOnly {
+		if err := errors.Join(s.measureIdleMemory(ctx, "after start"), s.measureUploadMemory(ctx)); err != nil {
 			return err
 		}
 	}
 	for _, size := range sizes {
-		if err := s.size(ctx, size.name, size.bytes); err != nil {
+		if err := s.measureSize(ctx, size.name, size.bytes); err != nil {
 			return err
 		}
 	}
-	if err := s.list(ctx); err != nil {
+	if err := s.measureList(ctx); err != nil {
 		return err
 	}
-	if !s.wanted(s.name+" memory") || s.cellsOnly {
+	if !s.isSelected(s.name+" memory") || s.cellsOnly {
 		return nil
 	}
-	return s.idleMemory(ctx, "after all load")
+	return s.measureIdleMemory(ctx, "after all load")
 }
 
-// size measures PUT, GET and DELETE of one size.
-func (s *store) size(ctx context.Context, name string, bytes int64) error {
+// measureSize measures PUT, GET and DELETE for one object size.
+func (s *store) measureSize(ctx context.Context, name string, bytes int64) error {
 	var keys []string
 	most := 0
 	if bytes == bigSize {
 		most = s.bigOps
 	}
-	for _, n := range s.counts {
+	for _, n := range s.concurrency {
 		var mu sync.Mutex
-		err := s.measure(ctx, cell{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
+		err := s.measureCell(ctx, cell{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			key := fmt.Sprintf("%s/%d/%07d", name, n, i)
 			err := s.put(ctx, client, key, bytes)
 			if err == nil {
@@ -108,7 +109,7 @@ func (s *store) size(ctx context.Context, name string, bytes int64) error {
 		}
 	}
 	if len(keys) == 0 {
-		if !s.wanted(s.name+" GET "+name) && !s.wanted(s.name+" DELETE "+name) {
+		if !s.isSelected(s.name+" GET "+name) && !s.isSelected(s.name+" DELETE "+name) {
 			return nil
 		}
 		for i := range 20 {
@@ -118,8 +119,8 @@ func (s *store) size(ctx context.Context, name string, bytes int64) error {
 			}
 		}
 	}
-	for _, n := range s.counts {
-		err := s.measure(ctx, cell{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
+	for _, n := range s.concurrency {
+		err := s.measureCell(ctx, cell{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			return s.get(ctx, client, keys[rand.IntN(len(keys))], bytes)
 		})
 		if err != nil {
@@ -130,7 +131,7 @@ func (s *store) size(ctx context.Context, name string, bytes int64) error {
 }
 
 func (s *store) put(ctx context.Context, client *minio.Core, key string, size int64) error {
-	c := content.Content{ID: s.values.Add(1), Size: size}
+	c := content.Content{ID: s.lastContentID.Add(1), Size: size}
 	var body io.Reader = c.Reader()
 	if size < bigSize {
 		body = bytes.NewReader(c.Bytes())
@@ -152,12 +153,12 @@ func (s *store) get(ctx context.Context, client *minio.Core, key string, size in
 	return err
 }
 
-// deleteAll deletes the objects of one size, and copies of them if there are too few.
+// deleteAll measures deleting the objects of one size, first creating copies if there are too few.
 func (s *store) deleteAll(ctx context.Context, name string, keys []string) error {
-	if !s.wanted(s.name + " DELETE " + name) {
+	if !s.isSelected(s.name + " DELETE " + name) {
 		return nil
 	}
-	for i := 0; len(keys) < len(s.counts)*s.deletes; i++ {
+	for i := 0; len(keys) < len(s.concurrency)*s.deletes; i++ {
 		to := fmt.Sprintf("%s/copy/%d", name, i)
 		if _, err := s.clients[0].CopyObject(ctx, bucket, keys[0], bucket, to, nil, minio.CopySrcOptions{},
 			minio.PutObjectOptions{}); err != nil {
@@ -165,9 +166,9 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 		}
 		keys = append(keys, to)
 	}
-	for i, n := range s.counts {
-		mine := keys[i*len(keys)/len(s.counts) : (i+1)*len(keys)/len(s.counts)]
-		err := s.measure(ctx, cell{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
+	for i, n := range s.concurrency {
+		mine := keys[i*len(keys)/len(s.concurrency) : (i+1)*len(keys)/len(s.concurrency)]
+		err := s.measureCell(ctx, cell{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
 			return client.RemoveObject(ctx, bucket, mine[i], minio.RemoveObjectOptions{})
 		})
 		if err != nil {
@@ -179,13 +180,13 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 
 const listPage = 1000
 
-// list measures pages of a listing, from random keys on.
-func (s *store) list(ctx context.Context) error {
-	if !s.wanted(s.name + " LIST") {
+// measureList measures listing one page, starting from a random key.
+func (s *store) measureList(ctx context.Context) error {
+	if !s.isSelected(s.name + " LIST") {
 		return nil
 	}
 	var filled atomic.Int64
-	err := s.parallel(16, func(_ int, client *minio.Core) error {
+	err := s.runParallel(16, func(_ int, client *minio.Core) error {
 		for i := filled.Add(1) - 1; i < int64(s.listedKeys); i = filled.Add(1) - 1 {
 			if err := s.put(ctx, client, listKey(int(i)), 4<<10); err != nil {
 				return err
@@ -196,8 +197,8 @@ func (s *store) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range s.counts {
-		err := s.measure(ctx, cell{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
+	for _, n := range s.concurrency {
+		err := s.measureCell(ctx, cell{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
 			after := listKey(rand.IntN(s.listedKeys - listPage))
 			page, err := client.ListObjectsV2(bucket, "list/", after, "", "", listPage)
 			if err == nil && len(page.Contents) != listPage {
@@ -214,8 +215,8 @@ func (s *store) list(ctx context.Context) error {
 
 func listKey(i int) string { return fmt.Sprintf("list/folder %02d/object %06d", i/500, i) }
 
-// parallel runs f in n goroutines, each with the client of one node.
-func (s *store) parallel(n int, f func(worker int, client *minio.Core) error) error {
+// runParallel runs f in n goroutines, each with the client of one node.
+func (s *store) runParallel(n int, f func(worker int, client *minio.Core) error) error {
 	errs := make([]error, n)
 	var wait sync.WaitGroup
 	for w := range n {
@@ -225,13 +226,13 @@ func (s *store) parallel(n int, f func(worker int, client *minio.Core) error) er
 	return errors.Join(errs...)
 }
 
-// measure lets clients repeat f for the time of a cell; i counts from 0. It continues after failures, and
-// reports them.
-func (s *store) measure(ctx context.Context, c cell, f func(i int, client *minio.Core) error) error {
-	if !s.wanted(s.name + " " + c.op + " " + c.size) {
+// measureCell has the cell's clients call f repeatedly for the duration of a measurement, with i counting
+// from 0, and records the result. Failures are counted and do not stop the measurement.
+func (s *store) measureCell(ctx context.Context, c cell, f func(i int, client *minio.Core) error) error {
+	if !s.isSelected(s.name + " " + c.op + " " + c.size) {
 		return nil
 	}
-	before, err := s.quiet(ctx)
+	before, err := s.settledUsage(ctx)
 	if err != nil {
 		return err
 	}
@@ -239,15 +240,15 @@ func (s *store) measure(ctx context.Context, c cell, f func(i int, client *minio
 	failed := failures{mu: new(sync.Mutex)}
 	took := make([][]time.Duration, c.clients)
 	began := time.Now()
-	err = s.parallel(c.clients, func(w int, client *minio.Core) error {
+	err = s.runParallel(c.clients, func(w int, client *minio.Core) error {
 		for ctx.Err() == nil && (c.op == "DELETE" || time.Since(began) < s.perCell) {
 			i := int(next.Add(1)) - 1
-			if c.most > 0 && i >= c.most {
+			if c.maxOps > 0 && i >= c.maxOps {
 				return nil
 			}
 			from := time.Now()
 			if err := f(i, client); err != nil {
-				failed.note(err)
+				failed.record(err)
 				continue
 			}
 			took[w] = append(took[w], time.Since(from))
@@ -258,7 +259,7 @@ func (s *store) measure(ctx context.Context, c cell, f func(i int, client *minio
 	if err != nil {
 		return err
 	}
-	after, err := s.quiet(ctx)
+	after, err := s.settledUsage(ctx)
 	if err != nil {
 		return err
 	}
@@ -272,14 +273,14 @@ func (s *store) measure(ctx context.Context, c cell, f func(i int, client *minio
 	return nil
 }
 
-// failures counts failed operations, and keeps the first error. It may be used by many goroutines.
+// failures counts failed operations and keeps the first error. It is safe for concurrent use.
 type failures struct {
 	mu    *sync.Mutex
 	count int
 	first error
 }
 
-func (f *failures) note(err error) {
+func (f *failures) record(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count++; f.first == nil {
@@ -287,8 +288,8 @@ func (f *failures) note(err error) {
 	}
 }
 
-// quiet waits for background work of the servers, and returns their usage.
-func (s *store) quiet(ctx context.Context) (cluster.Usage, error) {
+// settledUsage pauses for the servers' background work to finish, and returns their resource usage.
+func (s *store) settledUsage(ctx context.Context) (cluster.Usage, error) {
 	select {
 	case <-time.After(s.settle):
 		return s.cluster.Usage()

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	password     = "a password for benchmarks"
-	messageBytes = 16 << 10
-	perUser      = 40 // idle connections; granary allows a user 50
+	password           = "a password for benchmarks"
+	messageBytes       = 16 << 10
+	connectionsPerUser = 40 // idle connections per user; granary's limit is 50
 )
 
-// bench is one run against one server.
+// bench holds the state for measuring one server setup.
 type bench struct {
 	plan
 	server
@@ -29,25 +29,26 @@ type bench struct {
 	setup string
 }
 
-func user(i int) string { return fmt.Sprintf("user%d@example.org", i) }
+func userAddress(i int) string { return fmt.Sprintf("user%d@example.org", i) }
 
-// users returns the users with their passwords.
+// users returns the passwords of the benchmark users, keyed by address.
 func (p plan) users() map[string]string {
 	users := map[string]string{}
-	for i := range p.connections/perUser + 1 {
-		users[user(i)] = password
+	for i := range p.connections/connectionsPerUser + 1 {
+		users[userAddress(i)] = password
 	}
 	return users
 }
 
-// measure makes the selected measurements. That of memory comes last: it leaves a node slow.
+// measure runs the selected measurements. The memory measurement comes last because it leaves the node slow.
 func (b *bench) measure(ctx context.Context) error {
 	for _, step := range []struct {
 		name string
 		run  func(context.Context) error
 	}{
-		{"append and fetch", b.appendAndFetch}, {"select and store", b.selectAndStore}, {"list", b.list},
-		{"lmtp and idle", b.deliverOne}, {"deliveries", b.deliverMany}, {"memory", b.idleMemory},
+		{"append and fetch", b.appendAndFetch}, {"select and store", b.selectAndStore}, {"list", b.measureList},
+		{"lmtp and idle", b.measureDeliveryLatency}, {"deliveries", b.measureDeliveryRate},
+		{"memory", b.measureIdleMemory},
 	} {
 		if !strings.Contains(step.name, b.only) {
 			continue
@@ -67,7 +68,7 @@ func (b *bench) login(last bool, user string, commands ...string) (*client.IMAP,
 	if err != nil {
 		return nil, err
 	}
-	// The certificate is our own, and the server is on this machine.
+	// The benchmark generated the certificate, and the server is local.
 	c, err := client.Login(tls.Client(conn, &tls.Config{InsecureSkipVerify: true}), user, password)
 	for i := 0; err == nil && i < len(commands); i++ {
 		if _, err = c.Do("%s", commands[i]); err != nil {
@@ -77,8 +78,8 @@ func (b *bench) login(last bool, user string, commands ...string) (*client.IMAP,
 	return c, err
 }
 
-// timed returns how long a command takes. Its answer must have a text n times.
-func timed(c *client.IMAP, command, text string, n int) (time.Duration, error) {
+// timeCommand returns the latency of a command, whose response must contain text exactly n times.
+func timeCommand(c *client.IMAP, command, text string, n int) (time.Duration, error) {
 	began := time.Now()
 	answer, err := c.Do("%s", command)
 	took := time.Since(began)
@@ -88,8 +89,8 @@ func timed(c *client.IMAP, command, text string, n int) (time.Duration, error) {
 	return took, err
 }
 
-// latency adds a row with the median and the greatest of n samples.
-func (b *bench) latency(r row, n int, sample func(i int) (time.Duration, error)) (err error) {
+// measureLatency takes n samples and records their median and maximum in row r.
+func (b *bench) measureLatency(r row, n int, sample func(i int) (time.Duration, error)) (err error) {
 	times := make([]time.Duration, n)
 	for i := range times {
 		if times[i], err = sample(i); err != nil {
@@ -106,8 +107,8 @@ func (b *bench) addTimes(r row, times []time.Duration) {
 		report.Short(report.Millis(times[len(times)-1]))))
 }
 
-// message returns a message of about 16 KiB, which differs for each number. It compresses to about a half.
-func message(number int) []byte {
+// generateMessage returns a message of about 16 KiB, which differs for each number. It compresses to about a half.
+func generateMessage(number int) []byte {
 	random := rand.New(rand.NewPCG(uint64(number), 0))
 	text := fmt.Appendf(nil, "Date: Mon, 2 Nov 2026 10:00:00 +0100\r\nMessage-ID: <%d@example.net>\r\n"+
 		"From: Alice Sender <alice@example.net>\r\nTo: Bob Reader <bob@example.org>, carol@example.org\r\n"+

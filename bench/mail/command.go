@@ -18,15 +18,15 @@ import (
 	"granary/bench/harness"
 )
 
-// plan is what to measure, and how much of it.
+// plan holds the benchmark's binaries, sizes and selection of measurements.
 type plan struct {
 	granary, wan string // paths of the binaries
-	folder       string // for data
-	messages     int    // of the large mailbox; STORE changes a tenth of them
+	folder       string // parent of the data directories
+	messages     int    // size of the large mailbox; STORE changes a tenth of its messages
 	mailboxes    int
 	connections  int
-	samples      int           // of each latency
-	load         time.Duration // of deliveries at full speed
+	samples      int           // samples per latency measurement
+	load         time.Duration // duration of the delivery rate measurement
 	only         string
 }
 
@@ -57,13 +57,13 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return h.Report("mail.md", page)
 }
 
-// measureAll measures one setup after the other, and returns the page of results.
+// measureAll measures the setups in sequence and returns the results as Markdown.
 func (p plan) measureAll(ctx context.Context, machine string, setups []string) (page string, err error) {
 	version, err := dovecot.Version()
 	if err != nil {
 		return "", err
 	}
-	// Dovecot runs all the time: granary uses its certificate.
+	// Dovecot runs throughout, because granary uses its certificate.
 	other, err := dovecot.Start(ctx, dovecot.Options{Users: p.users()})
 	if err != nil {
 		return "", err
@@ -71,7 +71,7 @@ func (p plan) measureAll(ctx context.Context, machine string, setups []string) (
 	defer func() { err = errors.Join(err, other.Close()) }()
 	r := &results{cells: map[[2]string]string{}}
 	for _, name := range setups {
-		s, err := p.start(ctx, name, other)
+		s, err := p.startSetup(ctx, name, other)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
@@ -80,5 +80,5 @@ func (p plan) measureAll(ctx context.Context, machine string, setups []string) (
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return r.page(machine, version, p, setups), nil
+	return r.formatMarkdown(machine, version, p, setups), nil
 }

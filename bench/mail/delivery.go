@@ -17,8 +17,8 @@ import (
 // senders is the number of LMTP connections of the load. Postfix opens up to 20.
 const senders = 20
 
-// parallel runs n jobs at the same time.
-func parallel(n int, job func(i int) error) error {
+// runParallel runs n jobs at the same time.
+func runParallel(n int, job func(i int) error) error {
 	errs := make([]error, n)
 	var all sync.WaitGroup
 	for i := range n {
@@ -28,7 +28,7 @@ func parallel(n int, job func(i int) error) error {
 	return errors.Join(errs...)
 }
 
-func (b *bench) sender() (*client.LMTP, error) {
+func (b *bench) dialLMTP() (*client.LMTP, error) {
 	conn, err := b.dial(false, lmtp)
 	if err != nil {
 		return nil, err
@@ -36,30 +36,31 @@ func (b *bench) sender() (*client.LMTP, error) {
 	return client.Hello(conn)
 }
 
-// deliverOne delivers one message at a time at the first node, while a session idles at the last.
-func (b *bench) deliverOne(context.Context) error {
-	sender, err := b.sender()
+// measureDeliveryLatency delivers messages one at a time through the first node, while a session waits in
+// IDLE on the last node.
+func (b *bench) measureDeliveryLatency(context.Context) error {
+	sender, err := b.dialLMTP()
 	if err != nil {
 		return err
 	}
 	defer sender.Close()
-	reader, err := b.login(true, user(0), "SELECT INBOX")
+	reader, err := b.login(true, userAddress(0), "SELECT INBOX")
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
 	var told []time.Duration
-	err = b.latency(row{"LMTP, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
+	err = b.measureLatency(row{"LMTP, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
 		if err := reader.Idle(); err != nil {
 			return 0, err
 		}
-		text, began := message(i), time.Now()
-		if err := sender.Deliver(user(0), text); err != nil {
+		text, began := generateMessage(i), time.Now()
+		if err := sender.Deliver(userAddress(0), text); err != nil {
 			return 0, err
 		}
 		accepted := time.Now()
 		exists := fmt.Sprintf("* %d EXISTS\r\n", i+1)
-		_, _, err := reader.Until(func(answer string) bool { return answer == exists })
+		_, _, err := reader.ReadUntil(func(answer string) bool { return answer == exists })
 		if told = append(told, time.Since(accepted)); err == nil {
 			err = reader.Done()
 		}
@@ -71,11 +72,11 @@ func (b *bench) deliverOne(context.Context) error {
 	return err
 }
 
-// deliverMany delivers to all users at the first node, as fast as it accepts.
-func (b *bench) deliverMany(context.Context) error {
+// measureDeliveryRate delivers to all users through the first node, as fast as it accepts messages.
+func (b *bench) measureDeliveryRate(context.Context) error {
 	connections := make([]*client.LMTP, senders)
 	for i := range connections {
-		c, err := b.sender()
+		c, err := b.dialLMTP()
 		if err != nil {
 			return err
 		}
@@ -85,9 +86,9 @@ func (b *bench) deliverMany(context.Context) error {
 	before, errBefore := b.usage()
 	var count atomic.Int64
 	users, began := len(b.users()), time.Now()
-	err := parallel(senders, func(i int) (err error) {
+	err := runParallel(senders, func(i int) (err error) {
 		for err == nil && time.Since(began) < b.load {
-			err = connections[i].Deliver(user(i%users), message(1000+int(count.Add(1))))
+			err = connections[i].Deliver(userAddress(i%users), generateMessage(1000+int(count.Add(1))))
 		}
 		return err
 	})
@@ -101,16 +102,17 @@ func (b *bench) deliverMany(context.Context) error {
 	return nil
 }
 
-// idleMemory measures what a connection with TLS adds that idles in INBOX, without COMPRESS and with it.
-func (b *bench) idleMemory(ctx context.Context) error {
-	if b.setup == "three" || b.setup == "sites" { // the same as at one node
+// measureIdleMemory measures the memory used by a TLS connection that is in IDLE on INBOX, with and without
+// COMPRESS.
+func (b *bench) measureIdleMemory(ctx context.Context) error {
+	if b.setup == "three" || b.setup == "sites" { // the result would be the same as for a single node
 		return nil
 	}
 	for _, compress := range []bool{false, true} {
-		if err := b.forget(ctx, eagerGC); err != nil {
+		if err := b.dropCaches(ctx, eagerGC); err != nil {
 			return err
 		}
-		each, err := b.idleCost(ctx, compress)
+		each, err := b.bytesPerIdleConn(ctx, compress)
 		if err != nil {
 			return err
 		}
@@ -123,8 +125,9 @@ func (b *bench) idleMemory(ctx context.Context) error {
 	return nil
 }
 
-// idleCost returns the bytes of one connection. Each user has a first one before, which opens the account.
-func (b *bench) idleCost(ctx context.Context, compress bool) (float64, error) {
+// bytesPerIdleConn returns the memory used per idle connection. One connection per user is opened beforehand,
+// so that the cost of loading the account is excluded.
+func (b *bench) bytesPerIdleConn(ctx context.Context, compress bool) (float64, error) {
 	users := len(b.users())
 	var before int64
 	for i := range users + b.connections {
@@ -134,7 +137,7 @@ func (b *bench) idleCost(ctx context.Context, compress bool) (float64, error) {
 				return 0, err
 			}
 		}
-		c, err := b.login(false, user(i%users))
+		c, err := b.login(false, userAddress(i%users))
 		if err != nil {
 			return 0, err
 		}

@@ -9,13 +9,13 @@ import (
 	"granary/bench/report"
 )
 
-// row is what is measured, with the targets of the design.
+// row names a measurement and its design targets for one node and for three zones.
 type row struct{ name, targetOne, targetSites string }
 
-// results collects the results, and prints each at once.
+// results collects the measurements and prints each as it is added.
 type results struct {
 	rows  []row
-	cells map[[2]string]string // by name of the row, and setup
+	cells map[[2]string]string // keyed by row name and setup
 }
 
 func (r *results) add(what row, setup, value string) {
@@ -48,8 +48,8 @@ greatest, of %d samples.
 
 `
 
-// page returns the results as Markdown.
-func (r *results) page(machine, version string, p plan, setups []string) string {
+// formatMarkdown returns the results as Markdown.
+func (r *results) formatMarkdown(machine, version string, p plan, setups []string) string {
 	var lines [][]string
 	for _, what := range r.rows {
 		line := []string{what.name}

@@ -16,7 +16,7 @@ import (
 	"granary/netsim"
 )
 
-// listener is one of the ports of a node.
+// listener identifies a mail protocol port of a node.
 type listener int
 
 const (
@@ -24,12 +24,12 @@ const (
 	lmtp
 )
 
-// server is a mail server of one node or more.
+// server is a mail server under test, with one or more nodes.
 type server interface {
 	// dial connects to the first node, or to the last one.
 	dial(last bool, l listener) (net.Conn, error)
-	// forget makes the first node forget what it has in memory. Its sessions must have ended.
-	forget(ctx context.Context, env ...string) error
+	// dropCaches discards the in-memory state of the first node. Its sessions must have ended.
+	dropCaches(ctx context.Context, env ...string) error
 	// usage returns the CPU time of all nodes.
 	usage() (cluster.Usage, error)
 	// memory returns the bytes that the first node uses.
@@ -37,27 +37,27 @@ type server interface {
 	close() error
 }
 
-// start starts a setup.
-func (p plan) start(ctx context.Context, setup string, d *dovecot.Server) (server, error) {
+// startSetup starts the server for the named setup.
+func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (server, error) {
 	o := cluster.Options{Binary: p.granary, Folder: filepath.Join(p.folder, setup),
 		Env: []string{"GRANARY_MAIL_TLS_CERT=" + d.Cert, "GRANARY_MAIL_TLS_KEY=" + d.Key}}
-	g := &granary{}
+	g := &granaryServer{}
 	var err error
 	switch setup {
 	case "dovecot":
 		return dovecotServer{d}, nil
 	case "one":
-		if g.Cluster, _, err = cluster.Dev(ctx, o); err != nil {
+		if g.Cluster, _, err = cluster.StartDev(ctx, o); err != nil {
 			return nil, err
 		}
 	case "three":
-		if g.Cluster, err = cluster.Three(ctx, o); err != nil {
+		if g.Cluster, err = cluster.StartThree(ctx, o); err != nil {
 			return nil, err
 		}
 	case "sites":
 		topology, err := netsim.Preset("3dc-100ms")
 		if err == nil {
-			g.sites, err = cluster.OnSites(ctx, o, p.wan, topology)
+			g.sites, err = cluster.StartOnWAN(ctx, o, p.wan, topology)
 		}
 		if err != nil {
 			return nil, err
@@ -78,10 +78,10 @@ func (d dovecotServer) dial(_ bool, l listener) (net.Conn, error) {
 	return net.Dial("tcp", []string{imaps: d.IMAPS, lmtp: d.LMTP}[l])
 }
 
-// forget does nothing: each session has a new process.
-func (d dovecotServer) forget(context.Context, ...string) error { return nil }
+// dropCaches is a no-op, because Dovecot starts a new process for each session.
+func (d dovecotServer) dropCaches(context.Context, ...string) error { return nil }
 
-func (d dovecotServer) usage() (cluster.Usage, error) { return cluster.FamilyUsage(d.PID()) }
+func (d dovecotServer) usage() (cluster.Usage, error) { return cluster.UsageWithChildren(d.PID()) }
 
 func (d dovecotServer) memory(context.Context) (int64, error) {
 	u, err := d.usage()
@@ -90,15 +90,15 @@ func (d dovecotServer) memory(context.Context) (int64, error) {
 
 func (d dovecotServer) close() error { return nil }
 
-// granary is a cluster whose nodes serve mail.
-type granary struct {
+// granaryServer is a cluster whose nodes serve mail.
+type granaryServer struct {
 	*cluster.Cluster
-	sites     *cluster.Sites // nil: all nodes are on loopback
-	addresses [][]string     // by node and listener
+	sites     *cluster.WANCluster // nil if all nodes are on loopback
+	addresses [][]string          // by node and listener
 }
 
 // serveMail restarts each node with listeners for mail, and adds users.
-func (g *granary) serveMail(ctx context.Context, users map[string]string) error {
+func (g *granaryServer) serveMail(ctx context.Context, users map[string]string) error {
 	if err := g.WaitStable(ctx); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (g *granary) serveMail(ctx context.Context, users map[string]string) error 
 	return nil
 }
 
-func (g *granary) restart(ctx context.Context, n *cluster.Node, env ...string) error {
+func (g *granaryServer) restart(ctx context.Context, n *cluster.Node, env ...string) error {
 	for _, setting := range env {
 		n.Setenv(setting)
 	}
@@ -134,7 +134,7 @@ func (g *granary) restart(ctx context.Context, n *cluster.Node, env ...string) e
 	return g.WaitConnected(ctx)
 }
 
-func (g *granary) dial(last bool, l listener) (net.Conn, error) {
+func (g *granaryServer) dial(last bool, l listener) (net.Conn, error) {
 	node := 0
 	if last {
 		node = len(g.Nodes) - 1
@@ -145,34 +145,35 @@ func (g *granary) dial(last bool, l listener) (net.Conn, error) {
 	return net.Dial("tcp", g.addresses[node][l])
 }
 
-func (g *granary) forget(ctx context.Context, env ...string) error {
+func (g *granaryServer) dropCaches(ctx context.Context, env ...string) error {
 	return g.restart(ctx, g.Nodes[0], env...)
 }
 
-func (g *granary) usage() (cluster.Usage, error) { return g.Usage() }
+func (g *granaryServer) usage() (cluster.Usage, error) { return g.Usage() }
 
-// eagerGC makes a node collect its garbage all the time. Else new connections would fill the memory that
-// logins have left, and seem to cost nothing.
+// eagerGC makes a node collect garbage continuously. Otherwise new connections would reuse the memory freed
+// after logins and appear to cost nothing.
 const eagerGC = "GOGC=1"
 
-// memory returns heap and stacks after the next collections. Each request for metrics makes some garbage.
-func (g *granary) memory(ctx context.Context) (used int64, err error) {
+// memory returns the heap and stack size after a few more garbage collections, which the metrics requests
+// themselves trigger.
+func (g *granaryServer) memory(ctx context.Context) (used int64, err error) {
 	const collections = "go_gc_duration_seconds_count"
 	n := g.Nodes[0]
-	before, err := n.Count(ctx, collections)
+	before, err := n.SumCounters(ctx, collections)
 	for now, asked := before, 0; err == nil && now < before+3; asked++ {
 		if asked == 1000 {
 			return 0, fmt.Errorf("%s collects no garbage", n.Name)
 		}
-		now, err = n.Count(ctx, collections)
+		now, err = n.SumCounters(ctx, collections)
 	}
 	if err != nil {
 		return 0, err
 	}
-	return n.Count(ctx, "go_memstats_heap_inuse_bytes", "go_memstats_stack_inuse_bytes")
+	return n.SumCounters(ctx, "go_memstats_heap_inuse_bytes", "go_memstats_stack_inuse_bytes")
 }
 
-func (g *granary) close() error {
+func (g *granaryServer) close() error {
 	if g.sites != nil {
 		return g.sites.Close()
 	}

@@ -40,7 +40,7 @@ func startDev(b *testing.B) *devStore {
 			b.Error(err)
 		}
 	})
-	key := d.Dev()
+	key := d.DevCredentials()
 	return &devStore{d: d, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
 		base: d.S3URL(), signer: auth.Signer{Key: auth.KeyID(key.KeyID), Secret: auth.Secret(key.Secret),
 			Region: c.S3.Region, Service: "s3"}}

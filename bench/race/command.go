@@ -49,7 +49,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return nil
 }
 
-// checkRaceBuild refuses a program without the race detector, which would pass whatever it did.
+// checkRaceBuild rejects a binary built without the race detector, which would always pass.
 func checkRaceBuild(path string) error {
 	info, err := buildinfo.ReadFile(path)
 	if err != nil {
@@ -79,7 +79,7 @@ func printReports(prefix string) error {
 
 // exerciseCluster creates a cluster, runs the load and the restarts, and stops the nodes.
 func exerciseCluster(ctx context.Context, options cluster.Options, duration time.Duration) (err error) {
-	c, err := cluster.Three(ctx, options)
+	c, err := cluster.StartThree(ctx, options)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func exerciseCluster(ctx context.Context, options cluster.Options, duration time
 	return errors.Join(err, l.finish(os.Stdout), c.Stop(ctx))
 }
 
-// createBuckets creates the buckets of the load, each with settings that take requests down other paths.
+// createBuckets creates the buckets of the load, each with settings that exercise different code paths.
 func createBuckets(ctx context.Context, c *cluster.Cluster, webhook string) error {
 	var commands [][]string
 	for _, name := range buckets {

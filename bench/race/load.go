@@ -21,9 +21,10 @@ import (
 const (
 	// workers is the number of concurrent clients.
 	workers = 12
-	// keys is the number of keys in each bucket. It is small, so that requests meet at the same rows.
+	// keys is the number of keys per bucket. It is small so that requests contend for the same rows.
 	keys = 8
-	// cancelOneIn is the share of operations that their client cancels at a random moment.
+	// cancelOneIn sets the fraction of operations, one in this many, that their client cancels at a random
+	// time.
 	cancelOneIn = 3
 	// failurePause keeps a worker from spinning on the refused connections of a node that is down.
 	failurePause = 20 * time.Millisecond
@@ -42,7 +43,7 @@ var buckets = []string{plainBucket, monotonicBucket, versionedBucket}
 type outcomes struct {
 	succeeded, cancelled, failed int
 	lastError                    error
-	latency                      time.Duration // of the last success
+	latency                      time.Duration // latency of the most recent success
 }
 
 // load is a set of running clients.

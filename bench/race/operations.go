@@ -40,7 +40,7 @@ var operations = []struct {
 	{"k2v poll", pollItem},
 }
 
-// partitionKey holds all K2V items of the load.
+// partitionKey is the K2V partition used by the single-item operations.
 const partitionKey = "items"
 
 // randomContent returns one of a few contents, so that uploads share blocks.
@@ -171,7 +171,7 @@ func pollItem(ctx context.Context, t target) error {
 		return err
 	}
 	_, err = t.k2v.Poll(ctx, partitionKey, t.key, item.Token, time.Second)
-	if errors.Is(err, client.ErrNothingNew) {
+	if errors.Is(err, client.ErrNotModified) {
 		return nil
 	}
 	return err

@@ -31,14 +31,14 @@ const (
 // clients is the number of concurrent writers.
 const clients = 8
 
-// rebuildMax bounds one rebuild.
-const rebuildMax = 20 * time.Minute
+// rebuildTimeout is the time limit for one rebuild.
+const rebuildTimeout = 20 * time.Minute
 
-// bench is one run.
+// bench holds the cluster and options of one run.
 type bench struct {
 	c            *cluster.Cluster
 	out          io.Writer
-	large, small int // objects
+	large, small int // number of objects of each size
 }
 
 // Main runs the rebuild subcommand.
@@ -51,7 +51,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if b.c, err = cluster.Three(ctx, cluster.Options{Binary: binary, Folder: h.Dir}); err != nil {
+	if b.c, err = cluster.StartThree(ctx, cluster.Options{Binary: binary, Folder: h.Dir}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.c.Close()) }()
@@ -61,54 +61,54 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	fmt.Fprintln(b.out, "| rebuild | rows | rows/s | blocks | MiB | s | MiB/s |")
 	fmt.Fprintln(b.out, "|---|---|---|---|---|---|---|")
 	disk := filepath.Join(h.Dir, "new disk")
-	return errors.Join(b.absence(ctx), b.lostDisk(ctx, disk), b.lostNode(ctx, disk))
+	return errors.Join(b.measureCatchUp(ctx), b.measureLostDisk(ctx, disk), b.measureLostNode(ctx, disk))
 }
 
-// absence writes while the third node is down, and measures how it catches up.
-func (b *bench) absence(ctx context.Context) error {
+// measureCatchUp writes objects while the third node is down, and measures how fast it catches up.
+func (b *bench) measureCatchUp(ctx context.Context) error {
 	late := b.c.Nodes[2]
 	if err := late.Kill(ctx); err != nil {
 		return err
 	}
-	if err := b.fill(ctx); err != nil {
+	if err := b.writeObjects(ctx); err != nil {
 		return err
 	}
 	if _, err := late.Restart(ctx); err != nil {
 		return err
 	}
-	return b.measure(ctx, "after an absence", late, 0, b.rows())
+	return b.awaitRebuild(ctx, "after an absence", late, 0, b.rowCount())
 }
 
-// lostDisk replaces the third node's disk for blocks by an empty one.
-func (b *bench) lostDisk(ctx context.Context, disk string) error {
+// measureLostDisk replaces the third node's block directory with an empty one, and measures the resync.
+func (b *bench) measureLostDisk(ctx context.Context, disk string) error {
 	late := b.c.Nodes[2]
 	if err := late.ReplaceDisk(ctx, disk); err != nil {
 		return err
 	}
-	return b.measure(ctx, "after the loss of the disk", late, 0, 0)
+	return b.awaitRebuild(ctx, "after the loss of the disk", late, 0, 0)
 }
 
-// lostNode deletes everything of the third node but its key, and lets it join again.
-func (b *bench) lostNode(ctx context.Context, disk string) error {
+// measureLostNode wipes the third node except for its key, joins it again, and measures the rebuild.
+func (b *bench) measureLostNode(ctx context.Context, disk string) error {
 	late := b.c.Nodes[2]
 	if err := errors.Join(late.Kill(ctx), os.RemoveAll(disk)); err != nil {
 		return err
 	}
-	before, err := b.ask(ctx, late)
+	before, err := b.readProgress(ctx, late)
 	if err != nil {
 		return err
 	}
 	if err := b.c.Rejoin(ctx, late); err != nil {
 		return err
 	}
-	return b.measure(ctx, "after the loss of everything but its key", late, before.rows, b.rows())
+	return b.awaitRebuild(ctx, "after the loss of everything but its key", late, before.rows, b.rowCount())
 }
 
-// rows returns the number of rows that fill writes.
-func (b *bench) rows() int { return b.small + b.large + b.blocks() } // each block has a reference
+// rowCount returns the number of rows that fill writes.
+func (b *bench) rowCount() int { return b.small + b.large + b.blockCount() } // each block has a reference
 
-// fill writes all objects through the first node.
-func (b *bench) fill(ctx context.Context) error {
+// writeObjects writes all objects through the first node.
+func (b *bench) writeObjects(ctx context.Context) error {
 	client, err := b.c.Client(0)
 	if err != nil {
 		return err
@@ -135,27 +135,27 @@ func (b *bench) fill(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// blocks returns the number of blocks that fill writes.
-func (b *bench) blocks() int { return b.large * largeSize / blockSize }
+// blockCount returns the number of blocks that fill writes.
+func (b *bench) blockCount() int { return b.large * largeSize / blockSize }
 
-// progress is what a node has copied.
+// progress counts the rows and blocks copied to a node.
 type progress struct {
 	rows, blocks int64
 }
 
-// measure waits until a node has copied that many rows, and all blocks, and prints how long it took. before
-// is the number of rows that were counted at the start.
-func (b *bench) measure(ctx context.Context, what string, n *cluster.Node, before int64, rows int) error {
+// awaitRebuild waits until a node has received the given number of rows and all blocks, and prints the
+// elapsed time. before is the value of the row counter at the start.
+func (b *bench) awaitRebuild(ctx context.Context, what string, n *cluster.Node, before int64, rows int) error {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, rebuildMax)
+	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
 	defer cancel()
 	if _, err := n.Run(ctx, "job", "speed", "resync", "0"); err != nil {
 		return err
 	}
-	blocks := int64(b.blocks())
+	blocks := int64(b.blockCount())
 	var rowsTook, blocksTook time.Duration
 	for rowsTook == 0 || blocksTook == 0 {
-		now, err := b.ask(ctx, n)
+		now, err := b.readProgress(ctx, n)
 		if err != nil {
 			return err
 		}
@@ -182,8 +182,9 @@ func (b *bench) measure(ctx context.Context, what string, n *cluster.Node, befor
 	return nil
 }
 
-// ask reads the progress of a node from metrics: rows that it fetched, and rows that the others sent to it.
-func (b *bench) ask(ctx context.Context, late *cluster.Node) (p progress, err error) {
+// readProgress reads a node's rebuild progress from the metrics. The row count includes rows that it fetched
+// and rows that other nodes sent.
+func (b *bench) readProgress(ctx context.Context, late *cluster.Node) (p progress, err error) {
 	if p.rows, err = b.c.RowsCopiedTo(ctx, late); err == nil && late.Up() {
 		p.blocks, err = late.BlocksResynced(ctx)
 	}

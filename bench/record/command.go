@@ -27,7 +27,7 @@ import (
 	"granary/bench/harness"
 )
 
-// bodyMax bounds the body of a recorded request, in bytes, because people read the records.
+// bodyMax is the maximum body size of a recorded request, in bytes. It keeps the recordings readable.
 const bodyMax = 1 << 20
 
 // Main runs the record subcommand until ctx is cancelled.
@@ -46,7 +46,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if err != nil {
 		return err
 	}
-	s := httptest.NewUnstartedServer(&recorder{proxy: forward(target), out: os.Stdout})
+	s := httptest.NewUnstartedServer(&recorder{proxy: newProxy(target), out: os.Stdout})
 	s.Listener.Close()
 	s.Listener = l
 	defer s.Close()
@@ -64,8 +64,8 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return nil
 }
 
-// forward returns a proxy that keeps everything that a signature covers.
-func forward(to *url.URL) http.Handler {
+// newProxy returns a reverse proxy that preserves every part of a request covered by its signature.
+func newProxy(to *url.URL) http.Handler {
 	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		path, query, _ := bytes.Cut([]byte(r.In.RequestURI), []byte("?"))
 		r.Out.URL = &url.URL{Scheme: to.Scheme, Host: to.Host, Opaque: string(path), RawQuery: string(query)}
@@ -86,7 +86,7 @@ func (rec *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "record: the body cannot be read, or is larger than 1 MiB", http.StatusBadRequest)
 		return
 	}
-	text := shape(r, body)
+	text := formatRequest(r, body)
 	rec.mu.Lock()
 	fmt.Fprintln(rec.out, text)
 	rec.mu.Unlock()

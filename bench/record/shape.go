@@ -10,40 +10,41 @@ import (
 	"strings"
 )
 
-// derived are headers that are left out, because they follow from the body, the connection or the signature.
-var derived = map[string]bool{
+// derivedHeaders lists headers that are omitted because they follow from the body, the connection or the
+// signature.
+var derivedHeaders = map[string]bool{
 	"Accept": true, "Accept-Encoding": true, "Accept-Language": true, "Authorization": true,
 	"Connection": true, "Content-Length": true, "Date": true, "User-Agent": true, "X-Amz-Date": true,
 }
 
-// private are headers whose values identify the machine or the call.
-var private = map[string]bool{
+// privateHeaders lists headers whose values are redacted because they identify the machine or the call.
+var privateHeaders = map[string]bool{
 	"Amz-Sdk-Invocation-Id": true, "X-Amz-Security-Token": true, "X-Amz-User-Agent": true,
 	"X-Amzn-Trace-Id": true,
 }
 
-// secrets matches the parts of a target that identify the time, the key or one upload.
-var secrets = regexp.MustCompile(`((?:X-Amz-(?:Credential|Date|Signature)|uploadId)=)[^&]*`)
+// secretParams matches the query parameters that identify the time, the access key or an upload.
+var secretParams = regexp.MustCompile(`((?:X-Amz-(?:Credential|Date|Signature)|uploadId)=)[^&]*`)
 
-// shape writes a request as text: the request line, the headers by name, and the body with "| " before each
+// formatRequest writes a request as text: the request line, the headers by name, and the body with "| " before each
 // line. A body in the aws-chunked encoding is shown decoded, with "~ " before the fields of its trailer.
-func shape(r *http.Request, body []byte) string {
+func formatRequest(r *http.Request, body []byte) string {
 	var b strings.Builder
-	b.WriteString(r.Method + " " + secrets.ReplaceAllString(r.RequestURI, "${1}-") + "\n")
+	b.WriteString(r.Method + " " + secretParams.ReplaceAllString(r.RequestURI, "${1}-") + "\n")
 	mode := r.Header.Get("X-Amz-Content-Sha256")
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		value := strings.Join(r.Header[name], ",")
-		if derived[name] || name == "X-Amz-Content-Sha256" && len(mode) == 64 {
+		if derivedHeaders[name] || name == "X-Amz-Content-Sha256" && len(mode) == 64 {
 			continue
 		}
-		if private[name] {
+		if privateHeaders[name] {
 			value = "-"
 		}
 		b.WriteString(name + ": " + value + "\n")
 	}
 	var trailer []string
 	if strings.HasPrefix(mode, "STREAMING-") {
-		body, trailer = unchunk(body)
+		body, trailer = decodeAWSChunked(body)
 	}
 	if len(body) > 0 {
 		b.WriteString("| " + strings.ReplaceAll(string(body), "\n", "\n| ") + "\n")
@@ -54,8 +55,8 @@ func shape(r *http.Request, body []byte) string {
 	return b.String()
 }
 
-// unchunk decodes a body in the aws-chunked encoding as far as it is well-formed.
-func unchunk(wire []byte) (body []byte, trailer []string) {
+// decodeAWSChunked decodes a body in the aws-chunked encoding as far as it is well-formed.
+func decodeAWSChunked(wire []byte) (body []byte, trailer []string) {
 	for {
 		line, rest, _ := bytes.Cut(wire, []byte("\r\n"))
 		size, _, _ := strings.Cut(string(line), ";")

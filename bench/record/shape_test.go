@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestShape checks that a record contains the request, and nothing about the machine that sent it.
-func TestShape(t *testing.T) {
+// A recording contains the request and no information about the machine that sent it.
+func TestFormatRequest(t *testing.T) {
 	body := "2;chunk-signature=0a\r\nhe\r\n3;chunk-signature=0b\r\nllo\r\n0;chunk-signature=0c\r\n" +
 		"x-amz-checksum-crc32:NhCmhg==\r\nx-amz-trailer-signature:0d\r\n\r\n"
 	r := httptest.NewRequest("PUT", "/b/a%20b?x-id=PutObject&uploadId=12&X-Amz-Signature=34", nil)
@@ -20,7 +20,7 @@ X-Amz-User-Agent: -
 | hello
 ~ x-amz-checksum-crc32:NhCmhg==
 `
-	if got := shape(r, []byte(body)); got != want {
+	if got := formatRequest(r, []byte(body)); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

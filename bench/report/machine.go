@@ -13,16 +13,17 @@ import (
 	"time"
 )
 
-// Machine describes the machine: processor, memory, kernel, the time of an fsync on the disk of a folder, and
-// the commit.
+// Machine returns a one-line description of the test environment: CPU, memory, kernel, fsync latency in the
+// given directory, and the git commit.
 func Machine(ctx context.Context, folder string) (string, error) {
-	sync, err := syncTime(folder)
+	sync, err := medianSyncTime(folder)
 	if err != nil {
 		return "", err
 	}
 	text := fmt.Sprintf("%d CPUs (%s), %s of memory, %s, %s; ", runtime.NumCPU(),
-		field("/proc/cpuinfo", "model name"), field("/proc/meminfo", "MemTotal"), runtime.Version(), kernel())
-	text += fmt.Sprintf("a write of 4 KiB with fsync takes %.2f ms (median of %d)", Millis(sync), syncs)
+		procField("/proc/cpuinfo", "model name"), procField("/proc/meminfo", "MemTotal"), runtime.Version(),
+		kernelVersion())
+	text += fmt.Sprintf("a write of 4 KiB with fsync takes %.2f ms (median of %d)", Millis(sync), syncSamples)
 	if load, err := os.ReadFile("/proc/loadavg"); err == nil {
 		text += "; load before: " + strings.Join(strings.Fields(string(load))[:3], " ")
 	}
@@ -35,8 +36,8 @@ func Machine(ctx context.Context, folder string) (string, error) {
 	return text, nil
 }
 
-// field returns the value of a line "name: value" of a file in /proc.
-func field(path, name string) string {
+// procField returns the value of a line "name: value" of a file in /proc.
+func procField(path, name string) string {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return "unknown"
@@ -49,7 +50,7 @@ func field(path, name string) string {
 	return "unknown"
 }
 
-func kernel() string {
+func kernelVersion() string {
 	raw, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {
 		return runtime.GOOS
@@ -57,11 +58,11 @@ func kernel() string {
 	return "Linux " + strings.TrimSpace(string(raw))
 }
 
-// syncs is how many writes syncTime makes.
-const syncs = 41
+// syncSamples is the number of writes that medianSyncTime measures.
+const syncSamples = 41
 
-// syncTime returns the median time of appending 4 KiB to a file and syncing it.
-func syncTime(folder string) (time.Duration, error) {
+// medianSyncTime returns the median time of appending 4 KiB to a file and syncing it.
+func medianSyncTime(folder string) (time.Duration, error) {
 	f, err := os.Create(filepath.Join(folder, "sync"))
 	if err != nil {
 		return 0, err
@@ -69,7 +70,7 @@ func syncTime(folder string) (time.Duration, error) {
 	defer os.Remove(f.Name())
 	defer f.Close()
 	var took []time.Duration
-	for range syncs {
+	for range syncSamples {
 		began := time.Now()
 		if _, err := f.Write(make([]byte, 4096)); err != nil {
 			return 0, err

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// Millis returns a time in milliseconds.
+// Millis converts a duration to milliseconds.
 func Millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// Short returns a number with three digits, or as an integer from 100 on.
+// Short formats a number with three significant digits, or as an integer if it is at least 100.
 func Short(x float64) string {
 	if x >= 100 {
 		return fmt.Sprintf("%.0f", x)
@@ -19,7 +19,7 @@ func Short(x float64) string {
 	return fmt.Sprintf("%.3g", x)
 }
 
-// WriteCSV writes lines with a header.
+// WriteCSV writes a CSV file with a header and the given records.
 func WriteCSV(path string, head []string, lines [][]string) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -30,7 +30,7 @@ func WriteCSV(path string, head []string, lines [][]string) error {
 	if err := w.Write(head); err != nil {
 		return err
 	}
-	if err := w.WriteAll(lines); err != nil { // flushes
+	if err := w.WriteAll(lines); err != nil { // WriteAll also flushes
 		return err
 	}
 	return f.Close()

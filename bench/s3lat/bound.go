@@ -8,10 +8,12 @@ import (
 	"granary/netsim"
 )
 
-// SiteRound returns one round trip between a node and the nearest other site, without jitter; 0 if there is
-// no other site. Errors: netsim.ErrTopology, netsim.ErrName.
-func SiteRound(t netsim.Topology, node string) (time.Duration, error) {
-	sites, err := otherSites(t, node)
+// NearestZoneRTT returns the round-trip time, without jitter, between a node and the nearest other zone, or 0
+// if there is no other zone.
+//
+// Errors: netsim.ErrTopology, netsim.ErrUnknownName.
+func NearestZoneRTT(t netsim.Topology, node string) (time.Duration, error) {
+	sites, err := remoteRoundTrips(t, node)
 	if err != nil || len(sites) == 0 {
 		return 0, err
 	}
@@ -22,17 +24,18 @@ func SiteRound(t netsim.Topology, node string) (time.Duration, error) {
 	return time.Duration(math.Round(least)), nil
 }
 
-// Bound returns the mean time until need of the sites have answered one message each from a node, on a
-// topology without load. The node's own site is one of them and answers at once. So it is the mean of the
-// (need-1)-th fastest of the jittered round trips to the others. Loss and bandwidth are ignored: it is a
-// lower bound.
+// QuorumBound returns the mean time until need zones have replied to one message each from a node, on an idle
+// network. The node's own zone counts as one and replies immediately, so the result is the mean of the
+// (need-1)-th fastest jittered round trip to the other zones. Loss and bandwidth are ignored, which makes it
+// a lower bound.
 //
-// The round trip with two uniform jitters has a trapezoidal density. The mean of the order statistic is
+// A round trip with two uniform jitters has a trapezoidal density. The mean of the order statistic is
 // integrated numerically, to about a microsecond.
 //
-// Errors: netsim.ErrTopology, netsim.ErrName, and need beyond the number of sites.
-func Bound(t netsim.Topology, node string, need int) (time.Duration, error) {
-	sites, err := otherSites(t, node)
+// Errors: netsim.ErrTopology, netsim.ErrUnknownName, or an error if need is below 1 or exceeds the number of
+// zones.
+func QuorumBound(t netsim.Topology, node string, need int) (time.Duration, error) {
+	sites, err := remoteRoundTrips(t, node)
 	if err != nil {
 		return 0, err
 	}
@@ -50,7 +53,7 @@ func Bound(t netsim.Topology, node string, need int) (time.Duration, error) {
 	width := (most - least) / steps
 	mean := least
 	for i := range steps {
-		mean += width * (1 - atLeast(need-1, sites, least+(float64(i)+0.5)*width))
+		mean += width * (1 - probAtLeast(need-1, sites, least+(float64(i)+0.5)*width))
 	}
 	return time.Duration(math.Round(mean)), nil
 }
@@ -58,8 +61,8 @@ func Bound(t netsim.Topology, node string, need int) (time.Duration, error) {
 // roundTrip is the distribution of a round trip, in ns: mean ± wide ± narrow, both uniform.
 type roundTrip struct{ mean, wide, narrow float64 }
 
-// otherSites returns the best round trip from a node to each other zone that has nodes.
-func otherSites(t netsim.Topology, node string) ([]roundTrip, error) {
+// remoteRoundTrips returns the best round trip from a node to each other zone that has nodes.
+func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
 	m, err := netsim.NewModel(t)
 	if err != nil {
 		return nil, err
@@ -101,8 +104,8 @@ func otherSites(t netsim.Topology, node string) ([]roundTrip, error) {
 	return sites, nil
 }
 
-// within is the probability that the round trip takes at most x.
-func (r roundTrip) within(x float64) float64 {
+// cdf returns the probability that the round trip takes at most x.
+func (r roundTrip) cdf(x float64) float64 {
 	x -= r.mean
 	// area is the integral of the distribution function of the wide jitter, from -infinity to y.
 	area := func(y float64) float64 {
@@ -125,12 +128,12 @@ func (r roundTrip) within(x float64) float64 {
 	return (area(x+r.narrow) - area(x-r.narrow)) / (2 * r.narrow)
 }
 
-// atLeast is the probability that k or more of the round trips take at most x.
-func atLeast(k int, sites []roundTrip, x float64) float64 {
-	exactly := make([]float64, len(sites)+1) // by their number
+// probAtLeast returns the probability that k or more of the round trips take at most x.
+func probAtLeast(k int, sites []roundTrip, x float64) float64 {
+	exactly := make([]float64, len(sites)+1) // exactly[n] is the probability that exactly n round trips take at most x
 	exactly[0] = 1
 	for i, s := range sites {
-		p := s.within(x)
+		p := s.cdf(x)
 		for n := i + 1; n > 0; n-- {
 			exactly[n] = exactly[n]*(1-p) + exactly[n-1]*p
 		}

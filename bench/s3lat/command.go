@@ -19,7 +19,7 @@ type options struct {
 	endpoint  Endpoint
 	plan      Plan
 	sizes     string
-	bar       Bar
+	bar       RowKey
 	node, csv string
 	topology  netsim.Topology
 }
@@ -28,14 +28,14 @@ type options struct {
 // It reads AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from the environment;
 // "granary env" prints them.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	o := &options{bar: Bar{World: Real}}
+	o := &options{bar: RowKey{World: Real}}
 	h.Flags.StringVar(&o.endpoint.URL, "endpoint", cmp.Or(os.Getenv("AWS_ENDPOINT_URL"), "http://127.0.0.1:3900"),
 		"`URL` of the server")
 	h.Flags.StringVar(&o.endpoint.Region, "region", cmp.Or(os.Getenv("AWS_REGION"), "us-east-1"),
 		"region of the server")
 	h.Flags.StringVar(&o.endpoint.Bucket, "bucket", "s3lat", "bucket to use; created and removed again if missing")
 	h.Flags.IntVar(&o.plan.Count, "n", 100, "measured requests per operation")
-	h.Flags.IntVar(&o.plan.Warm, "warm", 10, "warm-up requests per operation")
+	h.Flags.IntVar(&o.plan.WarmUp, "warm", 10, "warm-up requests per operation")
 	h.Flags.StringVar(&o.sizes, "sizes", "256,1048576", "sizes of objects in bytes")
 	h.Flags.DurationVar(&o.plan.Idle, "idle", 0, "pause before each request")
 	ops := h.Flags.String("operations", "", "operations to measure, separated by commas; empty: all")
@@ -48,7 +48,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	o.endpoint.Key, o.endpoint.Secret = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	o.plan.Operations = Whole
+	o.plan.Operations = WholeRequests
 	if *ops != "" {
 		o.plan.Operations = nil
 		for name := range strings.SplitSeq(*ops, ",") {
@@ -70,8 +70,8 @@ func (o *options) latencyBounds() (round, quorum time.Duration, err error) {
 	if o.topology.Name == "" {
 		return 0, 0, nil
 	}
-	if round, err = SiteRound(o.topology, o.node); err == nil {
-		quorum, err = Bound(o.topology, o.node, len(o.topology.Zones)/2+1)
+	if round, err = NearestZoneRTT(o.topology, o.node); err == nil {
+		quorum, err = QuorumBound(o.topology, o.node, len(o.topology.Zones)/2+1)
 	}
 	return round, quorum, err
 }

@@ -16,7 +16,7 @@ import (
 var columns = []string{"world", "system", "topology", "operation", "size_bytes", "idle_s", "count",
 	"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound"}
 
-// ErrCSV wraps every fault in a file of rows.
+// ErrCSV is wrapped by every error caused by a malformed results file.
 var ErrCSV = errors.New("bad file of latencies")
 
 // WriteCSV writes rows with their header, in the order given.
@@ -30,17 +30,21 @@ func WriteCSV(w io.Writer, rows []Row) error {
 		}
 		idle := strconv.FormatFloat(r.Idle.Seconds(), 'f', -1, 64)
 		out.Write([]string{r.World, r.System, r.Topology, string(r.Operation), fmt.Sprint(r.Size), idle,
-			fmt.Sprint(r.Count), ms(r.Mean), ms(r.Min), ms(r.Max), ms(r.P50), ms(r.P99),
-			fmt.Sprintf("%.3f", r.Rounds()), ms(r.Bound), over})
+			fmt.Sprint(r.Count), formatMillis(r.Mean), formatMillis(r.Min), formatMillis(r.Max),
+			formatMillis(r.P50), formatMillis(r.P99),
+			fmt.Sprintf("%.3f", r.RoundTrips()), formatMillis(r.Bound), over})
 	}
 	out.Flush()
 	return out.Error()
 }
 
-func ms(d time.Duration) string { return fmt.Sprintf("%.3f", float64(d)/float64(time.Millisecond)) }
+func formatMillis(d time.Duration) string {
+	return fmt.Sprintf("%.3f", float64(d)/float64(time.Millisecond))
+}
 
-// ReadCSV reads the output of WriteCSV. Times are exact to the microsecond. Errors: ErrCSV with the line,
-// those of the reader.
+// ReadCSV parses the output of WriteCSV. Times have microsecond precision.
+//
+// Errors: ErrCSV, with the line number; the errors of r.
 func ReadCSV(r io.Reader) ([]Row, error) {
 	in := csv.NewReader(r)
 	head, err := in.Read()
@@ -60,7 +64,7 @@ func ReadCSV(r io.Reader) ([]Row, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrCSV, err)
 		}
-		row, err := parse(texts)
+		row, err := parseRow(texts)
 		if err != nil {
 			line, _ := in.FieldPos(0)
 			return nil, fmt.Errorf("%w: line %d: %w", ErrCSV, line, err)
@@ -69,34 +73,36 @@ func ReadCSV(r io.Reader) ([]Row, error) {
 	}
 }
 
-func parse(texts []string) (Row, error) {
-	var faults []error
+func parseRow(texts []string) (Row, error) {
+	var errs []error
 	number := func(column int) float64 {
 		v, err := strconv.ParseFloat(texts[column], 64)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("%s: %w", columns[column], err))
+			errs = append(errs, fmt.Errorf("%s: %w", columns[column], err))
 		}
 		return v
 	}
 	span := func(column int) time.Duration {
 		return time.Duration(number(column) * float64(time.Millisecond)).Round(time.Microsecond)
 	}
-	r := Row{Bar: Bar{World: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
+	r := Row{RowKey: RowKey{World: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
 		Size: int64(number(4)), Idle: time.Duration(number(5) * float64(time.Second))},
 		Count: int(number(6)), Mean: span(7), Min: span(8), Max: span(9), P50: span(10), P99: span(11),
 		Bound: span(13)}
 	if !slices.Contains(Operations, r.Operation) {
-		faults = append(faults, fmt.Errorf("operation %q: there are %q", r.Operation, Operations))
+		errs = append(errs, fmt.Errorf("operation %q: there are %q", r.Operation, Operations))
 	}
 	if rounds := number(12); rounds > 0 {
-		r.Round = time.Duration(float64(r.Mean) / rounds).Round(time.Microsecond)
+		r.RTT = time.Duration(float64(r.Mean) / rounds).Round(time.Microsecond)
 	}
-	return r, errors.Join(faults...)
+	return r, errors.Join(errs...)
 }
 
-// UpdateCSV merges rows into a file, which may be absent. drop, if given, selects old rows to remove first.
-// Errors: ErrCSV; those of the file.
-func UpdateCSV(name string, fresh []Row, drop func(Bar) bool) error {
+// UpdateCSV merges rows into a file, creating it if necessary. If drop is not nil, the existing rows that it
+// selects are removed first.
+//
+// Errors: ErrCSV; file system errors.
+func UpdateCSV(name string, fresh []Row, drop func(RowKey) bool) error {
 	var old []Row
 	f, err := os.Open(name)
 	if err == nil {
@@ -109,7 +115,7 @@ func UpdateCSV(name string, fresh []Row, drop func(Bar) bool) error {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if drop != nil {
-		old = slices.DeleteFunc(old, func(r Row) bool { return drop(r.Bar) })
+		old = slices.DeleteFunc(old, func(r Row) bool { return drop(r.RowKey) })
 	}
 	var text strings.Builder
 	if err := WriteCSV(&text, Merge(old, fresh)); err != nil {
@@ -131,7 +137,7 @@ func Table(rows []Row) string {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%v\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t%s\t\n",
 			r.World, r.System, r.Operation, sizeText(r.Size), r.Idle, r.Count, millis(r.Mean), millis(r.Min),
-			millis(r.Max), millis(r.P50), millis(r.P99), r.Rounds(), millis(r.Bound), over)
+			millis(r.Max), millis(r.P50), millis(r.P99), r.RoundTrips(), millis(r.Bound), over)
 	}
 	w.Flush()
 	return text.String()

@@ -1,24 +1,25 @@
-// Package s3lat measures the latency of single S3 requests, one at a time. It measures real endpoints through
-// an S3 client, and simulated ones in virtual time. They differ in [Store] and [Sleep] only. The plan, the
-// summary, the lower bound and the file are the same, so that one file can hold and compare rows of both.
+// Package s3lat measures the latency of individual S3 requests, sent one at a time. It measures real
+// endpoints through an S3 client and simulated endpoints in virtual time; the two differ only in their
+// [Store] and [Sleep]. They share the plan, the statistics, the lower bound and the file format, so one file
+// can hold and compare results from both.
 //
-//   - [Measure] makes the requests of a [Plan] and returns the duration of each.
-//   - [Summarize] makes a [Row] of them: count, mean, minimum, maximum, median, 99th percentile.
-//   - [Bound] is a lower bound of the mean for every store that waits for a majority of sites.
+//   - [Measure] sends the requests of a [Plan] and returns their latencies.
+//   - [Summarize] reduces them to a [Row]: count, mean, minimum, maximum, median and 99th percentile.
+//   - [QuorumBound] is a lower bound on the mean for any store that waits for a majority of zones.
 //   - [WriteCSV], [ReadCSV] and [Table] write and read the results.
 //
-// The file has one line per (world, system, topology, operation, size_bytes, idle_s). Its columns:
+// The file has one line per (world, system, topology, operation, size_bytes, idle_s), with these columns:
 //
-//	world       real, sim, or published (a chart of others, read off; only the mean is known)
-//	system      what answered, and where its client stood if that matters: "raftlog, leader's site"
-//	topology    the name of a netsim topology
+//	world       real, sim, or published (read off a third party's chart; only the mean is known)
+//	system      the store, and the client's location if it matters: "raftlog, leader's site"
+//	topology    name of a netsim topology
 //	operation   ListBuckets, ListObjects, GetObject, GetObject first byte, PutObject,
 //	            PutObject after last byte, RemoveObject
-//	size_bytes  of the objects of the run, also where none is moved
-//	idle_s      how long all rested before each request
-//	count       requests; 0 if unknown
+//	size_bytes  object size of the run, also for operations that transfer no object
+//	idle_s      idle period before each request
+//	count       number of requests; 0 if unknown
 //	mean_ms min_ms max_ms p50_ms p99_ms
-//	rtts        mean_ms over one round trip between sites, without jitter; 0 if the topology has no sites
-//	bound_ms    lower bound of the mean; 0: none
-//	over_bound  mean_ms over bound_ms; empty if there is no bound
+//	rtts        mean_ms divided by the inter-zone round-trip time without jitter; 0 with a single zone
+//	bound_ms    lower bound on the mean; 0 if there is none
+//	over_bound  mean_ms divided by bound_ms; empty if there is no bound
 package s3lat

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// Store makes requests to one bucket of an endpoint. It belongs to one goroutine, and keeps its connections
-// open.
+// Store sends requests to one bucket of an endpoint over persistent connections. It is not safe for
+// concurrent use.
 type Store interface {
-	// Do makes one request and returns its duration. Key and size are those of the object, if there is one.
-	// An object that is read must have that size. ListObjects lists the prefix that Listed returns.
-	Do(ctx context.Context, op Operation, key string, size int64) (Took, error)
+	// Do sends one request and returns its timing. key and size describe the object, if the operation has
+	// one, and reading an object of a different size is an error. ListObjects lists the prefix
+	// ListPrefix(key).
+	Do(ctx context.Context, op Operation, key string, size int64) (Timing, error)
 }
 
-// Took is the duration of one request.
-type Took struct {
+// Timing holds the latency of one request.
+type Timing struct {
 	Whole time.Duration
-	// Part is the time of GetFirstByte within GetObject and of PutLastByte within PutObject.
+	// Part is the time to first byte for GetObject, and the time after the last byte for PutObject.
 	Part time.Duration
 }
 
@@ -36,58 +37,59 @@ func RealSleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Plan is the plan of a measurement. Every field but Idle must be set.
+// Plan describes the requests of a measurement. All fields except Idle must be set.
 type Plan struct {
-	Count int   // requests of each operation
-	Warm  int   // objects that are put, listed, read and removed before that, unmeasured
-	Size  int64 // bytes of each object
-	Idle  time.Duration
-	// Operations are the ones to measure: some of Whole, and ReplaceObject. Those of Whole always run,
-	// without pause and unmeasured if they are not named.
+	Count  int   // requests per operation
+	WarmUp int   // number of objects that are written, listed, read and removed before measuring
+	Size   int64 // object size in bytes
+	Idle   time.Duration
+	// Operations selects the operations to measure, from WholeRequests and ReplaceObject. Operations in
+	// WholeRequests that are not selected still run, but without idle periods and unmeasured.
 	Operations []Operation
 }
 
-// requests are the operations that run, in order.
-func (p Plan) requests() []Operation {
+// operationOrder returns the operations that the plan runs, in order.
+func (p Plan) operationOrder() []Operation {
 	if !slices.Contains(p.Operations, ReplaceObject) {
-		return Whole
+		return WholeRequests
 	}
-	return slices.Insert(slices.Clone(Whole), 1, ReplaceObject) // after PutObject
+	return slices.Insert(slices.Clone(WholeRequests), 1, ReplaceObject) // after PutObject
 }
 
-// Whole are the operations that are measured as whole requests.
-var Whole = []Operation{PutObject, GetObject, ListObjects, ListBuckets, RemoveObject}
+// WholeRequests lists the operations that every plan runs, each of which is a complete request.
+var WholeRequests = []Operation{PutObject, GetObject, ListObjects, ListBuckets, RemoveObject}
 
-// Validate reports every fault at once.
+// Validate checks the plan and reports all problems at once.
 func (p Plan) Validate() error {
-	var faults []error
-	if p.Count < 1 || p.Warm < 0 || p.Size < 1 || p.Idle < 0 {
-		faults = append(faults, fmt.Errorf("%d requests, %d to warm up, of %d bytes after %v: "+
-			"want 1, 0, 1, 0 or more", p.Count, p.Warm, p.Size, p.Idle))
+	var errs []error
+	if p.Count < 1 || p.WarmUp < 0 || p.Size < 1 || p.Idle < 0 {
+		errs = append(errs, fmt.Errorf("%d requests, %d to warm up, of %d bytes after %v: "+
+			"want 1, 0, 1, 0 or more", p.Count, p.WarmUp, p.Size, p.Idle))
 	}
 	for _, op := range p.Operations {
-		if !slices.Contains(Whole, op) && op != ReplaceObject {
-			faults = append(faults, fmt.Errorf("operation %q: want some of %q", op, Whole))
+		if !slices.Contains(WholeRequests, op) && op != ReplaceObject {
+			errs = append(errs, fmt.Errorf("operation %q: want some of %q", op, WholeRequests))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// Times are the durations of each operation, in the order of the requests.
+// Times holds the latencies of each operation, in request order.
 type Times map[Operation][]time.Duration
 
-// Measure carries out a plan, one request at a time. It puts all objects, reads them, lists the bucket, lists
-// the buckets, and removes the objects, each operation Count times. It stops at the first request that fails.
+// Measure executes a plan, one request at a time. It writes all objects, reads them, lists the bucket, lists
+// the buckets and removes the objects, performing each operation Count times. It stops at the first failed
+// request.
 func Measure(ctx context.Context, s Store, sleep Sleep, p Plan) (Times, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	warm := run{store: s, plan: Plan{Count: p.Warm, Size: p.Size}, prefix: "warm"}
-	if err := warm.all(ctx); err != nil {
+	warm := run{store: s, plan: Plan{Count: p.WarmUp, Size: p.Size}, prefix: "warm"}
+	if err := warm.runAll(ctx); err != nil {
 		return nil, fmt.Errorf("warming up: %w", err)
 	}
 	r := run{store: s, plan: p, sleep: sleep, prefix: "key", times: Times{}}
-	return r.times, r.all(ctx)
+	return r.times, r.runAll(ctx)
 }
 
 type run struct {
@@ -98,10 +100,10 @@ type run struct {
 	times  Times
 }
 
-func (r *run) all(ctx context.Context) error {
-	for _, op := range r.plan.requests() {
+func (r *run) runAll(ctx context.Context) error {
+	for _, op := range r.plan.operationOrder() {
 		for i := range r.plan.Count {
-			if err := r.one(ctx, op, fmt.Sprintf("%s-%04d", r.prefix, i)); err != nil {
+			if err := r.runRequest(ctx, op, fmt.Sprintf("%s-%04d", r.prefix, i)); err != nil {
 				return fmt.Errorf("%s %d of %d: %w", op, i+1, r.plan.Count, err)
 			}
 		}
@@ -109,7 +111,7 @@ func (r *run) all(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) one(ctx context.Context, op Operation, key string) error {
+func (r *run) runRequest(ctx context.Context, op Operation, key string) error {
 	measured := slices.Contains(r.plan.Operations, op)
 	if measured && r.plan.Idle > 0 {
 		if err := r.sleep(ctx, r.plan.Idle); err != nil {
@@ -130,19 +132,19 @@ func (r *run) one(ctx context.Context, op Operation, key string) error {
 	return nil
 }
 
-// Rows returns the rows of a measurement with one plan. like has the world, system and topology. round is one
-// round trip between sites, as SiteRound returns it. quorum is the lower bound of an answer from a majority
-// of sites, as Bound returns it.
-func (t Times) Rows(like Bar, p Plan, round, quorum time.Duration) []Row {
+// Rows summarizes the latencies measured with plan p. template supplies the world, system and topology. rtt
+// is the inter-zone round-trip time from NearestZoneRTT, and quorum is the lower bound for a reply from a
+// majority of zones, from QuorumBound.
+func (t Times) Rows(template RowKey, p Plan, rtt, quorum time.Duration) []Row {
 	var rows []Row
 	for _, op := range Operations {
 		if len(t[op]) == 0 {
 			continue
 		}
-		b := like
+		b := template
 		b.Operation, b.Size, b.Idle = op, p.Size, p.Idle
 		bound := time.Duration(op.QuorumRounds()) * quorum
-		rows = append(rows, Summarize(b, t[op], round, bound))
+		rows = append(rows, Summarize(b, t[op], rtt, bound))
 	}
 	return rows
 }

@@ -17,18 +17,18 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// Endpoint is the address of an S3 server, and the access key.
+// Endpoint holds the address, credentials and bucket of an S3 server.
 type Endpoint struct {
 	URL         string // http://host:port or https://host:port
 	Region      string
 	Key, Secret string
 	Bucket      string
-	// Dial opens connections. nil: net.Dialer.
+	// Dial opens connections. If nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// S3 is a Store behind an endpoint. It uses minio-go over persistent connections. The client never repeats a
-// request, and signs bodies over plain HTTP only as far as it does by default.
+// S3 is a Store for a real endpoint, using minio-go over persistent connections. It never retries a request,
+// and keeps minio-go's default for signing bodies over plain HTTP.
 type S3 struct {
 	client *minio.Core
 	bucket string
@@ -36,7 +36,7 @@ type S3 struct {
 	buf    []byte
 }
 
-// DialS3 returns the store of an endpoint. It sends no request yet.
+// DialS3 returns a Store for an endpoint without sending a request.
 func DialS3(e Endpoint) (*S3, error) {
 	scheme, host, found := strings.Cut(e.URL, "://")
 	if !found || scheme != "http" && scheme != "https" {
@@ -54,7 +54,7 @@ func DialS3(e Endpoint) (*S3, error) {
 	return &S3{client: client, bucket: e.Bucket, buf: make([]byte, 256<<10)}, nil
 }
 
-// MakeBucket creates the bucket unless the key owns one of that name, and reports whether it did.
+// MakeBucket creates the bucket unless the access key already owns it, and reports whether it was created.
 func (s *S3) MakeBucket(ctx context.Context) (made bool, err error) {
 	err = s.client.MakeBucket(ctx, s.bucket, minio.MakeBucketOptions{})
 	if code := minio.ToErrorResponse(err).Code; code == "BucketAlreadyOwnedByYou" {
@@ -67,9 +67,9 @@ func (s *S3) MakeBucket(ctx context.Context) (made bool, err error) {
 func (s *S3) RemoveBucket(ctx context.Context) error { return s.client.RemoveBucket(ctx, s.bucket) }
 
 // Do implements Store.
-func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Took, error) {
+func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Timing, error) {
 	if op == PutObject || op == ReplaceObject {
-		s.body = noise(s.body, size) // before the time is taken
+		s.body = randomBody(s.body, size) // generated before the timer starts
 	}
 	start := time.Now()
 	var part time.Time
@@ -78,7 +78,7 @@ func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Took
 	case ListBuckets:
 		_, err = s.client.ListBuckets(ctx)
 	case ListObjects:
-		_, err = s.client.ListObjectsV2(s.bucket, Listed(key), "", "", "", 1000)
+		_, err = s.client.ListObjectsV2(s.bucket, ListPrefix(key), "", "", "", 1000)
 	case GetObject:
 		part, err = s.get(ctx, key, size)
 	case PutObject:
@@ -91,7 +91,7 @@ func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Took
 		err = s.client.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})
 	}
 	end := time.Now()
-	took := Took{Whole: end.Sub(start)}
+	took := Timing{Whole: end.Sub(start)}
 	switch op {
 	case GetObject:
 		took.Part = part.Sub(start)
@@ -101,7 +101,7 @@ func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Took
 	return took, err
 }
 
-// get reads an object, and returns when its first byte arrived.
+// get reads an object and returns the time at which its first byte arrived.
 func (s *S3) get(ctx context.Context, key string, size int64) (first time.Time, err error) {
 	r, _, _, err := s.client.GetObject(ctx, s.bucket, key, minio.GetObjectOptions{})
 	if err != nil {
@@ -122,33 +122,33 @@ func (s *S3) get(ctx context.Context, key string, size int64) (first time.Time, 
 // onlyWriter hides other methods of a writer, so that CopyBuffer uses its buffer.
 type onlyWriter struct{ io.Writer }
 
-// put writes an object, and returns when the client read the last byte of its body.
+// put writes an object and returns the time at which the client consumed the last byte of the body.
 func (s *S3) put(ctx context.Context, key string, o minio.PutObjectOptions) (last time.Time, err error) {
-	body := &timedReader{left: s.body}
+	body := &timedReader{remaining: s.body}
 	_, err = s.client.PutObject(ctx, s.bucket, key, body, int64(len(s.body)), "", "", o)
 	return body.last, err
 }
 
 // timedReader records when its last byte was read.
 type timedReader struct {
-	left []byte
-	last time.Time
+	remaining []byte
+	last      time.Time
 }
 
 // Read implements io.Reader.
 func (r *timedReader) Read(p []byte) (int, error) {
-	if len(r.left) == 0 {
+	if len(r.remaining) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p, r.left)
-	if r.left = r.left[n:]; len(r.left) == 0 {
+	n := copy(p, r.remaining)
+	if r.remaining = r.remaining[n:]; len(r.remaining) == 0 {
 		r.last = time.Now()
 	}
 	return n, nil
 }
 
-// noise returns a random body that does not compress. It reuses old if that is long enough.
-func noise(old []byte, size int64) []byte {
+// randomBody returns size incompressible bytes, reusing old if it has enough capacity.
+func randomBody(old []byte, size int64) []byte {
 	b := slices.Grow(old[:0], int(size))[:size]
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], rand.Uint64())

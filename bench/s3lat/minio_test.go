@@ -88,11 +88,11 @@ func TestS3(t *testing.T) {
 			t.Fatalf("made the bucket: %t, %v; want %t", made, err, want)
 		}
 	}
-	do := func(op Operation, size int64) (Took, error) {
+	do := func(op Operation, size int64) (Timing, error) {
 		return store.Do(context.Background(), op, "key", size)
 	}
 	const size = 300 << 10
-	for _, op := range Whole {
+	for _, op := range WholeRequests {
 		took, err := do(op, size)
 		if err != nil {
 			t.Fatalf("%s: %v", op, err)

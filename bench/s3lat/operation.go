@@ -1,6 +1,7 @@
 package s3lat
 
-// Operation is a measured operation. Two of them are parts of a request, measured with the whole.
+// Operation names a measured operation. GetFirstByte and PutLastByte are phases of a request, and are
+// measured together with the whole request.
 type Operation string
 
 // The operations.
@@ -9,10 +10,10 @@ const (
 	ListObjects  Operation = "ListObjects"
 	GetObject    Operation = "GetObject"
 	GetFirstByte Operation = "GetObject first byte"      // from the request until the first byte of the body
-	PutObject    Operation = "PutObject"                 // the whole, body included
-	PutLastByte  Operation = "PutObject after last byte" // from the end of the body until the answer
+	PutObject    Operation = "PutObject"                 // the whole request, including the body
+	PutLastByte  Operation = "PutObject after last byte" // from the end of the body until the response
 	RemoveObject Operation = "RemoveObject"
-	// ReplaceObject is a conditional PutObject: only if there is an object.
+	// ReplaceObject is a conditional PutObject that succeeds only if the object exists.
 	ReplaceObject Operation = "PutObject If-Match"
 )
 
@@ -20,14 +21,14 @@ const (
 var Operations = []Operation{ListBuckets, GetObject, GetFirstByte, PutObject, PutLastByte, ReplaceObject,
 	ListObjects, RemoveObject}
 
-// Listed returns the prefix that ListObjects lists for an object: its key without the last character. So it
-// lists at most ten objects. Their answer fits into one packet, which meets the jitter once. Several packets
-// would meet the worst of as many draws.
-func Listed(key string) string { return key[:max(len(key)-1, 0)] }
+// ListPrefix returns the prefix that ListObjects uses for an object: its key without the last character. The
+// listing then has at most ten objects and fits into one packet, so it is subject to jitter only once. A
+// response of several packets would be delayed by the worst of their jitters.
+func ListPrefix(key string) string { return key[:max(len(key)-1, 0)] }
 
-// QuorumRounds returns how many round trips to a majority of sites an operation needs, one after the other.
-// It is none for data that every node has, else one. Large objects need no second one: a site that has both
-// row and data can confirm them at once.
+// QuorumRounds returns the number of sequential round trips to a majority of zones that the operation
+// requires: none for data that every node stores, and otherwise one. Large objects need no second round,
+// because a zone that has both the row and the data can acknowledge them together.
 func (o Operation) QuorumRounds() int {
 	if o == ListBuckets {
 		return 0

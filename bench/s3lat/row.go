@@ -6,36 +6,36 @@ import (
 	"time"
 )
 
-// The worlds of rows.
+// The values of RowKey.World, which identifies the source of a measurement.
 const (
 	Real      = "real"
 	Simulated = "sim"
 	Published = "published"
 )
 
-// Bar is what was measured: the key of a Row.
-type Bar struct {
+// RowKey identifies a measurement, and is the unique key of a Row.
+type RowKey struct {
 	World, System, Topology string
 	Operation               Operation
 	Size                    int64 // size of the objects of the run, also for operations without one
 	Idle                    time.Duration
 }
 
-// Row is the result of one bar.
+// Row holds the latency statistics of one measurement.
 type Row struct {
-	Bar
-	Count                    int // requests; 0: unknown, as in a published chart
+	RowKey
+	Count                    int // number of requests; 0 if unknown, as in a published chart
 	Mean, Min, Max, P50, P99 time.Duration
-	// Round is one round trip between sites without jitter. Zero: unknown.
-	Round time.Duration
-	// Bound is the lower bound of the mean. Zero: there is none.
+	// RTT is the round-trip time between zones without jitter, or 0 if unknown.
+	RTT time.Duration
+	// Bound is the lower bound on the mean, or 0 if there is none.
 	Bound time.Duration
 }
 
-// Rounds returns the mean in round trips, 0 if Round is unknown.
-func (r Row) Rounds() float64 { return ratio(r.Mean, r.Round) }
+// RoundTrips returns the mean as a multiple of RTT, or 0 if RTT is unknown.
+func (r Row) RoundTrips() float64 { return ratio(r.Mean, r.RTT) }
 
-// OverBound returns the mean over its lower bound, 0 if there is none.
+// OverBound returns the ratio of the mean to its lower bound, or 0 if there is no bound.
 func (r Row) OverBound() float64 { return ratio(r.Mean, r.Bound) }
 
 func ratio(a, b time.Duration) float64 {
@@ -45,35 +45,36 @@ func ratio(a, b time.Duration) float64 {
 	return float64(a) / float64(b)
 }
 
-// Summarize returns the row of a bar. It panics without a time.
+// Summarize computes the Row for a set of latencies. It panics if times is empty.
 //
-// P50 and P99 are the smallest times that at least 50 % and 99 % of all do not exceed.
-func Summarize(b Bar, times []time.Duration, round, bound time.Duration) Row {
+// P50 and P99 are nearest-rank percentiles: the smallest latencies that at least 50 % and 99 % of the samples
+// do not exceed.
+func Summarize(b RowKey, times []time.Duration, rtt, bound time.Duration) Row {
 	t := slices.Sorted(slices.Values(times))
 	var sum time.Duration
 	for _, d := range t {
 		sum += d
 	}
 	rank := func(percent int) time.Duration { return t[(len(t)*percent+99)/100-1] }
-	return Row{Bar: b, Count: len(t), Mean: sum / time.Duration(len(t)), Min: t[0], Max: t[len(t)-1],
-		P50: rank(50), P99: rank(99), Round: round, Bound: bound}
+	return Row{RowKey: b, Count: len(t), Mean: sum / time.Duration(len(t)), Min: t[0], Max: t[len(t)-1],
+		P50: rank(50), P99: rank(99), RTT: rtt, Bound: bound}
 }
 
-// Merge returns old with the rows of fresh, which replace those of the same bar. The result is in the order
-// of the bars, so that a file does not depend on the order of writes.
+// Merge combines two sets of rows; a row in fresh replaces the row in old with the same key. The result is
+// sorted by key, so that a file does not depend on the order of updates.
 func Merge(old, fresh []Row) []Row {
 	rows := slices.Clone(fresh)
 	for _, r := range old {
-		if !slices.ContainsFunc(fresh, func(f Row) bool { return f.Bar == r.Bar }) {
+		if !slices.ContainsFunc(fresh, func(f Row) bool { return f.RowKey == r.RowKey }) {
 			rows = append(rows, r)
 		}
 	}
-	slices.SortFunc(rows, func(a, b Row) int { return a.compare(b.Bar) })
+	slices.SortFunc(rows, func(a, b Row) int { return a.compare(b.RowKey) })
 	return rows
 }
 
-// compare orders bars by what was measured, then by world and system.
-func (b Bar) compare(c Bar) int {
+// compare orders keys by topology, size, idle period and operation, and then by world and system.
+func (b RowKey) compare(c RowKey) int {
 	return cmp.Or(cmp.Compare(b.Topology, c.Topology), cmp.Compare(b.Size, c.Size),
 		cmp.Compare(b.Idle, c.Idle),
 		cmp.Compare(slices.Index(Operations, b.Operation), slices.Index(Operations, c.Operation)),

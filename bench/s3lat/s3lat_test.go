@@ -30,7 +30,7 @@ func TestBoundIsTheMeanOfDraws(t *testing.T) {
 		topo netsim.Topology
 		need int
 	}{{three, 2}, {three, 3}, {uneven, 2}, {uneven, 3}, {uneven, 4}} {
-		got, err := Bound(tt.topo, "a1", tt.need)
+		got, err := QuorumBound(tt.topo, "a1", tt.need)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,19 +73,19 @@ func TestBoundWithoutJitter(t *testing.T) {
 		t.Fatal(err)
 	}
 	for need, want := range map[int]time.Duration{1: 0, 2: 100e6, 3: 100e6} {
-		if got, err := Bound(flat, "b2", need); err != nil || got != want {
+		if got, err := QuorumBound(flat, "b2", need); err != nil || got != want {
 			t.Errorf("%d sites: %v, %v, want %v", need, got, err, want)
 		}
 	}
-	if round, err := SiteRound(flat, "b2"); err != nil || round != 100e6 {
+	if round, err := NearestZoneRTT(flat, "b2"); err != nil || round != 100e6 {
 		t.Errorf("a round trip is %v, %v", round, err)
 	}
 	for _, need := range []int{0, 4} {
-		if _, err := Bound(flat, "b2", need); err == nil {
+		if _, err := QuorumBound(flat, "b2", need); err == nil {
 			t.Errorf("%d sites of 3 have a bound", need)
 		}
 	}
-	if _, err := Bound(flat, "x", 2); !errors.Is(err, netsim.ErrName) {
+	if _, err := QuorumBound(flat, "x", 2); !errors.Is(err, netsim.ErrUnknownName) {
 		t.Errorf("an unknown node: %v", err)
 	}
 }
@@ -95,23 +95,23 @@ func TestSummary(t *testing.T) {
 	for i := 200; i > 0; i-- {
 		times = append(times, time.Duration(i)*time.Millisecond)
 	}
-	r := Summarize(Bar{}, times, 50e6, 67e6)
+	r := Summarize(RowKey{}, times, 50e6, 67e6)
 	got := []time.Duration{r.Min, r.P50, r.P99, r.Max, r.Mean}
 	if want := []time.Duration{1e6, 100e6, 198e6, 200e6, 100_500_000}; !slices.Equal(got, want) {
 		t.Errorf("min, p50, p99, max, mean: %v, want %v", got, want)
 	}
-	if r.Rounds() != 2.01 || r.OverBound() != 1.5 {
-		t.Errorf("%v rounds, %v over the bound; want 2.01, 1.5", r.Rounds(), r.OverBound())
+	if r.RoundTrips() != 2.01 || r.OverBound() != 1.5 {
+		t.Errorf("%v rounds, %v over the bound; want 2.01, 1.5", r.RoundTrips(), r.OverBound())
 	}
-	one := Summarize(Bar{}, times[:1], 0, 0)
-	if one.P50 != 200e6 || one.P99 != 200e6 || one.Rounds() != 0 || one.OverBound() != 0 {
+	one := Summarize(RowKey{}, times[:1], 0, 0)
+	if one.P50 != 200e6 || one.P99 != 200e6 || one.RoundTrips() != 0 || one.OverBound() != 0 {
 		t.Errorf("of one time: %+v", one)
 	}
 }
 
 func exampleRows() []Row {
-	quick := Bar{World: Real, System: "granary", Topology: "t", Operation: ListBuckets}
-	slow := Bar{World: Simulated, System: "raftlog, leader's site", Topology: "t", Operation: PutLastByte,
+	quick := RowKey{World: Real, System: "granary", Topology: "t", Operation: ListBuckets}
+	slow := RowKey{World: Simulated, System: "raftlog, leader's site", Topology: "t", Operation: PutLastByte,
 		Size: 1 << 20, Idle: 10 * time.Second}
 	return []Row{
 		Summarize(quick, []time.Duration{1_234_000, 2_345_000}, 100e6, 0),
@@ -119,7 +119,7 @@ func exampleRows() []Row {
 	}
 }
 
-func TestFileKeepsRows(t *testing.T) {
+func TestCSVRoundTrip(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "data.csv")
 	rows := exampleRows()
 	if err := UpdateCSV(name, rows[1:], nil); err != nil {
@@ -130,7 +130,7 @@ func TestFileKeepsRows(t *testing.T) {
 	}
 	again := exampleRows()[1]
 	again.Count = 7
-	if err := UpdateCSV(name, []Row{again}, func(b Bar) bool { return b.World == Real }); err != nil {
+	if err := UpdateCSV(name, []Row{again}, func(b RowKey) bool { return b.World == Real }); err != nil {
 		t.Fatal(err)
 	}
 	raw, err := os.ReadFile(name)
@@ -141,12 +141,12 @@ func TestFileKeepsRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again.Round = got[0].Round // comes back from the quotient
+	again.RTT = got[0].RTT // comes back from the quotient
 	if diff := cmp.Diff([]Row{again}, got); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
-	if d := (got[0].Round - 100e6).Abs(); d > 100*time.Microsecond {
-		t.Errorf("a round trip of %v came back", got[0].Round)
+	if d := (got[0].RTT - 100e6).Abs(); d > 100*time.Microsecond {
+		t.Errorf("a round trip of %v came back", got[0].RTT)
 	}
 }
 
@@ -195,19 +195,19 @@ type fake struct {
 
 var errFake = errors.New("no")
 
-func (f *fake) Do(_ context.Context, op Operation, key string, size int64) (Took, error) {
+func (f *fake) Do(_ context.Context, op Operation, key string, size int64) (Timing, error) {
 	f.log = append(f.log, string(op))
 	switch {
 	case len(f.log) == f.failAt:
-		return Took{}, errFake
+		return Timing{}, errFake
 	case op == PutObject:
 		f.keys[key] = size
 	case op == GetObject && f.keys[key] != size:
-		return Took{}, errors.New("no such object")
+		return Timing{}, errors.New("no such object")
 	case op == RemoveObject:
 		delete(f.keys, key)
 	}
-	return Took{Whole: time.Duration(len(f.log)), Part: 1}, nil
+	return Timing{Whole: time.Duration(len(f.log)), Part: 1}, nil
 }
 
 func TestMeasure(t *testing.T) {
@@ -218,7 +218,7 @@ func TestMeasure(t *testing.T) {
 		rests++
 		return nil
 	}
-	p := Plan{Count: 2, Warm: 1, Size: 9, Idle: time.Second, Operations: []Operation{GetObject}}
+	p := Plan{Count: 2, WarmUp: 1, Size: 9, Idle: time.Second, Operations: []Operation{GetObject}}
 	times, err := Measure(t.Context(), f, sleep, p)
 	if err != nil {
 		t.Fatal(err)
@@ -235,13 +235,13 @@ func TestMeasure(t *testing.T) {
 	if len(f.keys) != 0 {
 		t.Errorf("left behind: %v", f.keys)
 	}
-	rows := times.Rows(Bar{World: Real, System: "s", Topology: "t"}, p, 100, 95)
+	rows := times.Rows(RowKey{World: Real, System: "s", Topology: "t"}, p, 100, 95)
 	if len(rows) != 2 || rows[0].Operation != GetObject || rows[0].Count != 2 || rows[0].Bound != 95 {
 		t.Errorf("rows %+v", rows)
 	}
 }
 
-// A conditional replacement follows the PUTs, only where it is measured.
+// Conditional replacement runs after the PUTs, and only if the plan measures it.
 func TestMeasureReplace(t *testing.T) {
 	f := &fake{keys: map[string]int64{}}
 	p := Plan{Count: 1, Size: 9, Operations: []Operation{ReplaceObject}}
@@ -252,10 +252,10 @@ func TestMeasureReplace(t *testing.T) {
 	}
 }
 
-func TestMeasureStopsAtAFault(t *testing.T) {
+func TestMeasureStopsAtFirstError(t *testing.T) {
 	for failAt := 1; failAt <= 15; failAt++ {
 		f := &fake{keys: map[string]int64{}, failAt: failAt}
-		_, err := Measure(t.Context(), f, nil, Plan{Count: 2, Warm: 1, Size: 9, Operations: Whole})
+		_, err := Measure(t.Context(), f, nil, Plan{Count: 2, WarmUp: 1, Size: 9, Operations: WholeRequests})
 		if !errors.Is(err, errFake) || len(f.log) != failAt {
 			t.Errorf("fault at request %d: %v after %d", failAt, err, len(f.log))
 		}

@@ -23,22 +23,22 @@ import (
 	"granary/bench/report"
 )
 
-// memoryMax bounds the memory of a node beside its mapped files, in bytes.
+// memoryMax is the limit on a node's memory excluding mapped files, in bytes.
 const memoryMax = 64e6
 
-// bench is one run.
+// bench holds the cluster and results of one run.
 type bench struct {
-	c         *cluster.Cluster
-	client    *minio.Core      // of the first node
-	templates map[string][]row // by bucket
-	objects   int              // that fill has written
-	memory    int64            // the most that a node had since the last fill, beside mapped files
-	lines     [][]string       // of the table: a name, and a value for each size
+	c          *cluster.Cluster
+	client     *minio.Core              // client of the first node
+	templates  map[string][]templateRow // by bucket
+	objects    int                      // number of objects that fillNodes has written
+	peakMemory int64                    // highest memory of any node since the last fill, excluding mapped files
+	lines      [][]string               // table rows: a name, followed by one value per object count
 }
 
 // Main runs the scale subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	o := cluster.Options{Env: []string{"GOGC="}} // memory as a node manages it
+	o := cluster.Options{Env: []string{"GOGC="}} // leave garbage collection at the node's own default
 	h.GranaryFlag(&o.Binary)
 	objects := h.Flags.String("objects", "50000,500000,5000000", "numbers of objects; each has two rows")
 	parts := h.Flags.Bool("parts", true, "measure an upload of 10,000 parts at the end")
@@ -51,11 +51,11 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	o.Folder = h.Dir
 	b := &bench{}
-	if b.c, err = cluster.Three(ctx, o); err != nil {
+	if b.c, err = cluster.StartThree(ctx, o); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.c.Close()) }()
-	return b.all(ctx, sizes, *parts)
+	return b.measureAll(ctx, sizes, *parts)
 }
 
 // parseSizes reads ascending numbers of objects.
@@ -71,8 +71,8 @@ func parseSizes(text string) (sizes []int, err error) {
 	return sizes, nil
 }
 
-// all measures at each size, and prints the tables.
-func (b *bench) all(ctx context.Context, sizes []int, parts bool) (err error) {
+// measureAll measures the cluster at each object count and prints the tables.
+func (b *bench) measureAll(ctx context.Context, sizes []int, parts bool) (err error) {
 	if b.client, err = b.c.Client(0); err != nil {
 		return err
 	}
@@ -81,18 +81,18 @@ func (b *bench) all(ctx context.Context, sizes []int, parts bool) (err error) {
 	}
 	head, most := []string{"objects"}, int64(0)
 	for _, n := range sizes {
-		if err := b.fill(ctx, n); err != nil {
+		if err := b.fillNodes(ctx, n); err != nil {
 			return fmt.Errorf("fill with %d objects: %w", n, err)
 		}
-		if err := b.measure(ctx); err != nil {
+		if err := b.measureSize(ctx); err != nil {
 			return fmt.Errorf("with %d objects: %w", n, err)
 		}
-		head, most = append(head, strconv.Itoa(n)), max(most, b.memory)
+		head, most = append(head, strconv.Itoa(n)), max(most, b.peakMemory)
 	}
 	fmt.Println(report.Table(head, b.lines))
 	if parts {
 		b.lines = nil
-		if err := b.upload(ctx); err != nil {
+		if err := b.measureMultipart(ctx); err != nil {
 			return err
 		}
 		fmt.Println(report.Table([]string{"an upload of 10,000 parts", ""}, b.lines))
@@ -103,8 +103,8 @@ func (b *bench) all(ctx context.Context, sizes []int, parts bool) (err error) {
 	return nil
 }
 
-// record adds a value to a line of the table, and shows it as progress.
-func (b *bench) record(name string, value float64) {
+// recordValue appends a value to the named table row and prints it as progress.
+func (b *bench) recordValue(name string, value float64) {
 	text := report.Short(value)
 	fmt.Fprintf(os.Stderr, "%d objects: %s: %s\n", b.objects, name, text)
 	for i, line := range b.lines {

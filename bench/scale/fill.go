@@ -19,25 +19,26 @@ import (
 	"granary/prod/sched"
 )
 
-// A template is an object that came by a PUT. All other objects of its bucket are copies of its rows, under
-// other keys. So they are what a node writes, whatever the format is.
+// A template is an object written by a real PUT. All other objects in its bucket are copies of its rows under
+// different keys, so they match what a node writes regardless of the storage format.
 
 const (
 	templateContent = "sixteen bytes..."
-	// rowsPerObject counts the object's own row, and that of its content.
+	// rowsPerObject counts the object row and its content row.
 	rowsPerObject = 2
 	// batchRows is how many rows one transaction writes.
 	batchRows = 10_000
 )
 
-// row is a stored row of a template. Its local key has the object's key between before and after.
-type row struct{ before, after, value []byte }
+// templateRow is a stored row of a template object. Its local key is before, the object key and after,
+// concatenated.
+type templateRow struct{ before, after, value []byte }
 
 func templateKey(bucket string) string { return "template of " + bucket + "." }
 
 // putTemplates creates the buckets with their templates, stops the nodes, and reads the templates' rows.
 func (b *bench) putTemplates(ctx context.Context) error {
-	b.templates = map[string][]row{}
+	b.templates = map[string][]templateRow{}
 	for _, s := range allSeries {
 		b.templates[s.bucket] = nil
 	}
@@ -57,10 +58,10 @@ func (b *bench) putTemplates(ctx context.Context) error {
 
 func (b *bench) readTemplates(r kv.Reader) error {
 	for bucket := range b.templates {
-		var rows []row
+		var rows []templateRow
 		r.Ascend([]byte{rowkey.First}, nil, func(key, value []byte) bool {
 			if before, after, ok := bytes.Cut(bytes.Clone(key), []byte(templateKey(bucket))); ok {
-				rows = append(rows, row{before, after, bytes.Clone(value)})
+				rows = append(rows, templateRow{before, after, bytes.Clone(value)})
 			}
 			return true
 		})
@@ -87,8 +88,8 @@ func withStore(n *cluster.Node, f func(kv.Store) error) error {
 	return errors.Join(f(store), store.Close())
 }
 
-// fill adds objects at all nodes until there are so many.
-func (b *bench) fill(ctx context.Context, objects int) error {
+// fillNodes writes rows directly into every node's store until it holds the given number of objects.
+func (b *bench) fillNodes(ctx context.Context, objects int) error {
 	if err := b.c.Stop(ctx); err != nil {
 		return err
 	}
@@ -106,10 +107,10 @@ func (b *bench) fill(ctx context.Context, objects int) error {
 	if err != nil {
 		return err
 	}
-	b.objects, b.memory = objects, 0
-	b.record("rows of a node", float64(rowsPerObject*objects))
-	b.record("file of a node, MB", float64(file.Size())/1e6)
-	b.record("filling, s", time.Since(began).Seconds())
+	b.objects, b.peakMemory = objects, 0
+	b.recordValue("rows of a node", float64(rowsPerObject*objects))
+	b.recordValue("file of a node, MB", float64(file.Size())/1e6)
+	b.recordValue("filling, s", time.Since(began).Seconds())
 	return nil
 }
 
@@ -126,7 +127,7 @@ func (b *bench) fillStore(ctx context.Context, store kv.Store, objects int) erro
 }
 
 // copyTo writes the row for the keys [first, end) of a series.
-func (r row) copyTo(ctx context.Context, store kv.Store, s series, first, end int) (err error) {
+func (r templateRow) copyTo(ctx context.Context, store kv.Store, s series, first, end int) (err error) {
 	for from := first; from < end && err == nil; from += batchRows {
 		err = store.Update(ctx, func(w kv.Writer) error {
 			key := bytes.Clone(r.before)
@@ -140,9 +141,9 @@ func (r row) copyTo(ctx context.Context, store kv.Store, s series, first, end in
 	return err
 }
 
-// startAll starts the nodes, and waits until they have built their Merkle trees and serve.
+// startAll starts the nodes and waits until they have rebuilt their Merkle trees and are ready.
 func (b *bench) startAll(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	err := inParallel(len(b.c.Nodes), func(i int) error {
 		n := b.c.Nodes[i]

@@ -15,59 +15,59 @@ import (
 const (
 	// clients is the number of concurrent requests.
 	clients = 16
-	// missed is how many PUTs a killed node misses.
-	missed = 1000
-	// restSeconds is how long nodes are watched at rest. Each compares its rows with another's meanwhile.
-	restSeconds = 10
-	// waitMax bounds the wait for a start or a resync.
-	waitMax = time.Hour
-	// memoryEvery is the time between two looks at the memory of the nodes.
-	memoryEvery = 50 * time.Millisecond
+	// missedPuts is the number of PUTs made while a node is down.
+	missedPuts = 1000
+	// idleSeconds is how long idle nodes are observed. Anti-entropy keeps running during that time.
+	idleSeconds = 10
+	// waitTimeout is the time limit for a startup or a resync.
+	waitTimeout = time.Hour
+	// sampleInterval is the interval between samples of the nodes' memory.
+	sampleInterval = 50 * time.Millisecond
 )
 
-// load is a number of requests of one kind.
+// load is a named batch of requests of one kind.
 type load struct {
 	name    string
 	count   int
 	request func(ctx context.Context, i int) error
 }
 
-// measure adds a column to the table.
-func (b *bench) measure(ctx context.Context) error {
-	cpu, err := b.watch(func() error { time.Sleep(restSeconds * time.Second); return ctx.Err() })
+// measureSize runs all measurements at the current object count, adding a column to the table.
+func (b *bench) measureSize(ctx context.Context) error {
+	cpu, err := b.measureCPU(func() error { time.Sleep(idleSeconds * time.Second); return ctx.Err() })
 	if err != nil {
 		return err
 	}
-	b.record("a second at rest, CPU ms", report.Millis(cpu)/restSeconds)
-	b.record("memory of a node at rest, MB", float64(b.memory)/1e6)
-	err = b.send(ctx,
+	b.recordValue("a second at rest, CPU ms", report.Millis(cpu)/idleSeconds)
+	b.recordValue("memory of a node at rest, MB", float64(b.peakMemory)/1e6)
+	err = b.measureLoads(ctx,
 		load{"GET", 3000, b.getRandom},
 		load{"LIST of 1,000 keys", 200, b.listKeys},
 		load{"LIST of 1,000 folders", 100, b.listFolders},
 		load{"LIST of a folder at depth 9", 1000, b.listDeep},
 		load{"LIST of the top folders", 1000, b.listTop},
-		load{"PUT of 4 KiB", 5000, b.putRandom}) // enough for some checkpoints
+		load{"PUT of 4 KiB", 5000, b.putRandom}) // enough to trigger several checkpoints
 	if err != nil {
 		return err
 	}
 	if err := b.killAndResync(ctx); err != nil {
 		return err
 	}
-	b.record("most memory of a node, MB", float64(b.memory)/1e6)
+	b.recordValue("most memory of a node, MB", float64(b.peakMemory)/1e6)
 	return nil
 }
 
-// send records the CPU time of all nodes for a request of each load.
-func (b *bench) send(ctx context.Context, loads ...load) error {
+// measureLoads runs each load and records the CPU time of all nodes per request.
+func (b *bench) measureLoads(ctx context.Context, loads ...load) error {
 	for _, l := range loads {
-		cpu, err := b.watch(func() error {
+		cpu, err := b.measureCPU(func() error {
 			return inParallel(l.count, func(i int) error { return l.request(ctx, i) })
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
-		b.record(l.name+", CPU ms", report.Millis(cpu)/float64(l.count))
-		fmt.Fprintf(os.Stderr, "  most memory of a node so far: %d MB\n", b.memory/1e6)
+		b.recordValue(l.name+", CPU ms", report.Millis(cpu)/float64(l.count))
+		fmt.Fprintf(os.Stderr, "  most memory of a node so far: %d MB\n", b.peakMemory/1e6)
 	}
 	return nil
 }
@@ -87,44 +87,45 @@ func inParallel(count int, f func(i int) error) error {
 	return errors.Join(errs...)
 }
 
-// watch returns the CPU time of all nodes while f runs, and samples their memory.
-func (b *bench) watch(f func() error) (time.Duration, error) {
-	before, err := b.sample()
+// measureCPU returns the CPU time of all nodes while f runs, and samples their memory.
+func (b *bench) measureCPU(f func() error) (time.Duration, error) {
+	before, err := b.sampleUsage()
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	for err == nil {
 		select {
 		case failed := <-done:
-			after, err := b.sample()
+			after, err := b.sampleUsage()
 			return after - before, errors.Join(failed, err)
-		case <-time.After(memoryEvery):
-			_, err = b.sample()
+		case <-time.After(sampleInterval):
+			_, err = b.sampleUsage()
 		}
 	}
 	return 0, errors.Join(err, <-done)
 }
 
-// sample updates b.memory, and returns the CPU time of all nodes since their start.
-func (b *bench) sample() (cpu time.Duration, err error) {
+// sampleUsage updates b.memory, and returns the CPU time of all nodes since their start.
+func (b *bench) sampleUsage() (cpu time.Duration, err error) {
 	for _, n := range b.c.Nodes {
 		u, err := n.Usage()
 		if err != nil {
 			return 0, err
 		}
-		cpu, b.memory = cpu+u.CPU, max(b.memory, u.Anon)
+		cpu, b.peakMemory = cpu+u.CPU, max(b.peakMemory, u.Anon)
 	}
 	return cpu, nil
 }
 
-// killAndResync kills a node that has writes in its log, writes without it, and starts it again.
+// killAndResync kills a node that has entries in its write-ahead log, writes objects while it is down, and
+// measures its restart and resync.
 func (b *bench) killAndResync(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	late := b.c.Nodes[2]
 	if err := late.Kill(ctx); err != nil {
 		return err
 	}
-	if err := inParallel(missed, func(i int) error { return b.putRandom(ctx, i) }); err != nil {
+	if err := inParallel(missedPuts, func(i int) error { return b.putRandom(ctx, i) }); err != nil {
 		return err
 	}
 	before, err := b.c.RowsCopiedTo(ctx, late)
@@ -139,17 +140,17 @@ func (b *bench) killAndResync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.record("start after a kill, ms", report.Millis(took))
-	b.record("start after a kill, CPU ms", report.Millis(used.CPU))
-	cpu, err := b.watch(func() error {
+	b.recordValue("start after a kill, ms", report.Millis(took))
+	b.recordValue("start after a kill, CPU ms", report.Millis(used.CPU))
+	cpu, err := b.measureCPU(func() error {
 		return cluster.Poll(ctx, time.Second, func() error {
 			now, err := b.c.RowsCopiedTo(ctx, late)
-			if err == nil && now-before < missed {
-				err = fmt.Errorf("resync of %d of %d objects", now-before, missed)
+			if err == nil && now-before < missedPuts {
+				err = fmt.Errorf("resync of %d of %d objects", now-before, missedPuts)
 			}
 			return err
 		})
 	})
-	b.record("resync of a missed PUT, CPU ms", report.Millis(cpu)/missed)
+	b.recordValue("resync of a missed PUT, CPU ms", report.Millis(cpu)/missedPuts)
 	return err
 }

@@ -14,8 +14,8 @@ import (
 	"granary/core/store/object"
 )
 
-// page is the number of entries of a full page of a listing.
-const page = object.PageMax
+// pageSize is the number of entries of a full page of a listing.
+const pageSize = object.PageMax
 
 func (b *bench) put(ctx context.Context, bucket, key string, data []byte) error {
 	_, err := b.client.PutObject(ctx, bucket, key, bytes.NewReader(data), int64(len(data)), "", "",
@@ -23,7 +23,8 @@ func (b *bench) put(ctx context.Context, bucket, key string, data []byte) error 
 	return err
 }
 
-// putRandom puts a new object beside a random one. So in a large store no two share a page.
+// putRandom writes a new object next to a random existing key, so that in a large store no two writes touch
+// the same database page.
 func (b *bench) putRandom(ctx context.Context, _ int) error {
 	bucket, key := randomObject(b.objects)
 	return b.put(ctx, bucket, fmt.Sprintf("%s.%x", key, rand.Uint32()), make([]byte, 4<<10))
@@ -44,23 +45,25 @@ func (b *bench) getRandom(ctx context.Context, _ int) error {
 }
 
 func (b *bench) listKeys(context.Context, int) error {
-	return b.list("wide/", wide.key(rand.IntN(b.objects/wide.oneIn-page)), "", page, 0)
+	return b.checkListing("wide/", wideSeries.key(rand.IntN(b.objects/wideSeries.oneIn-pageSize)), "", pageSize, 0)
 }
 
 func (b *bench) listFolders(context.Context, int) error {
-	return b.list("wide/", wide.key(rand.IntN(b.objects/wide.oneIn-10*page)), "/", 0, page)
+	return b.checkListing("wide/", wideSeries.key(rand.IntN(b.objects/wideSeries.oneIn-10*pageSize)), "/", 0, pageSize)
 }
 
 func (b *bench) listDeep(context.Context, int) error {
-	return b.list(path.Dir(deep.key(rand.IntN(b.objects/deep.oneIn)))+"/", "", "/", 10, 0)
+	return b.checkListing(path.Dir(deepSeries.key(rand.IntN(b.objects/deepSeries.oneIn)))+"/", "", "/", 10, 0)
 }
 
-// listTop lists the template, and two folders that have half of all objects.
-func (b *bench) listTop(context.Context, int) error { return b.list("", "", "/", 1, 2) }
+// listTop lists the top level of the large bucket: the template and two folders that contain half of all
+// objects.
+func (b *bench) listTop(context.Context, int) error { return b.checkListing("", "", "/", 1, 2) }
 
-// list asks for a page of the large bucket. It must have so many folders, and at least so many keys.
-func (b *bench) list(prefix, after, delimiter string, keys, folders int) error {
-	got, err := b.client.ListObjectsV2(largeBucket, prefix, after, "", delimiter, page)
+// checkListing lists one page of the large bucket, and checks that it has exactly the given number of folders
+// and at least the given number of keys.
+func (b *bench) checkListing(prefix, after, delimiter string, keys, folders int) error {
+	got, err := b.client.ListObjectsV2(largeBucket, prefix, after, "", delimiter, pageSize)
 	if err == nil && (len(got.Contents) < keys || len(got.CommonPrefixes) != folders) {
 		err = fmt.Errorf("%q after %q has %d keys and %d folders, want %d and %d", prefix, after,
 			len(got.Contents), len(got.CommonPrefixes), keys, folders)
@@ -68,9 +71,10 @@ func (b *bench) list(prefix, after, delimiter string, keys, folders int) error {
 	return err
 }
 
-// upload measures a multipart upload with as many parts as S3 allows. They are tiny, so it ends by an abort:
-// a completion needs 50 GB. BenchmarkTebibyte of core/store/object has one.
-func (b *bench) upload(ctx context.Context) error {
+// measureMultipart measures a multipart upload with the maximum number of parts that S3 allows. The parts are
+// tiny, so the upload is aborted; completing it would require 50 GB. BenchmarkTebibyte in core/store/object
+// measures a completion.
+func (b *bench) measureMultipart(ctx context.Context) error {
 	const key, parts = "upload", object.PartMax
 	id, err := b.client.NewMultipartUpload(ctx, largeBucket, key, minio.PutObjectOptions{})
 	if err != nil {
@@ -86,17 +90,17 @@ func (b *bench) upload(ctx context.Context) error {
 			}}
 	}
 	listParts := func(last int) load {
-		return load{fmt.Sprintf("ListParts %d to %d", last-page+1, last), 30,
+		return load{fmt.Sprintf("ListParts %d to %d", last-pageSize+1, last), 30,
 			func(ctx context.Context, _ int) error {
-				got, err := b.client.ListObjectParts(ctx, largeBucket, key, id, last-page, page)
-				if err == nil && len(got.ObjectParts) != page {
-					err = fmt.Errorf("%d parts, want %d", len(got.ObjectParts), page)
+				got, err := b.client.ListObjectParts(ctx, largeBucket, key, id, last-pageSize, pageSize)
+				if err == nil && len(got.ObjectParts) != pageSize {
+					err = fmt.Errorf("%d parts, want %d", len(got.ObjectParts), pageSize)
 				}
 				return err
 			}}
 	}
-	err = b.send(ctx, putParts(1, page), listParts(page), putParts(page+1, parts-page),
-		putParts(parts-page+1, parts), listParts(parts))
+	err = b.measureLoads(ctx, putParts(1, pageSize), listParts(pageSize), putParts(pageSize+1, parts-pageSize),
+		putParts(parts-pageSize+1, parts), listParts(parts))
 	if err != nil {
 		return err
 	}

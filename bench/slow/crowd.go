@@ -18,10 +18,10 @@ import (
 	"granary/bench/content"
 )
 
-// Kind is what slow clients do.
+// Kind is the traffic pattern of slow clients.
 type Kind string
 
-// The kinds.
+// The kinds of slow client.
 const (
 	Idle      Kind = "idle connections"
 	Downloads Kind = "downloads"
@@ -31,12 +31,13 @@ const (
 const (
 	// Bucket holds the objects of all clients. It must exist.
 	Bucket = "demo"
-	// objectSize is the size of what slow clients transfer, in bytes: more than any of them completes.
+	// objectSize is the size in bytes of the objects that slow clients transfer. It is large enough that no
+	// transfer completes.
 	objectSize = 64 << 20
-	// steps is how many times a second a slow client sends or receives.
-	steps = 4
-	// Sockets of clients have a small receive buffer, and segments as on Ethernet. With the large segments of
-	// loopback the kernel uses megabytes for each connection.
+	// stepsPerSecond is how many times a second a slow client sends or receives.
+	stepsPerSecond = 4
+	// Client sockets use a small receive buffer and Ethernet-sized segments. With loopback's large segments,
+	// the kernel would use megabytes per connection.
 	windowBytes, segmentBytes = 64 << 10, 1448
 )
 
@@ -47,9 +48,10 @@ type Crowd struct {
 	stop  context.CancelFunc
 }
 
-// Gather connects n clients of a kind to the first node of a cluster. Each transfers rate bytes a second;
-// with 0 it stalls after the head of its request. The Crowd belongs to one goroutine, which closes it.
-func Gather(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int) (*Crowd, error) {
+// StartCrowd connects n slow clients of one kind to the first node of a cluster. Each transfers rate bytes
+// per second, or stalls after its request headers if rate is 0. The Crowd is not safe for concurrent use, and
+// the caller must close it.
+func StartCrowd(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int) (*Crowd, error) {
 	client, err := c.Client(0)
 	if err != nil {
 		return nil, err
@@ -64,7 +66,7 @@ func Gather(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int) (*C
 	ctx, stop := context.WithCancel(ctx)
 	crowd := &Crowd{stop: stop}
 	for i := range n {
-		if err := crowd.add(ctx, client, kind, i, rate); err != nil {
+		if err := crowd.addClient(ctx, client, kind, i, rate); err != nil {
 			crowd.Close()
 			return nil, fmt.Errorf("slow client %d of %d: %w", i+1, n, err)
 		}
@@ -72,8 +74,9 @@ func Gather(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int) (*C
 	return crowd, nil
 }
 
-// narrow gives a socket the limits of a distant client, before it connects.
-func narrow(_, _ string, socket syscall.RawConn) error {
+// limitSocket is a net.Dialer Control function that gives a socket the buffer and segment size of a remote
+// client.
+func limitSocket(_, _ string, socket syscall.RawConn) error {
 	var errs [2]error
 	err := socket.Control(func(fd uintptr) {
 		errs[0] = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, windowBytes)
@@ -82,14 +85,14 @@ func narrow(_, _ string, socket syscall.RawConn) error {
 	return errors.Join(err, errs[0], errs[1])
 }
 
-func (c *Crowd) add(ctx context.Context, client *minio.Core, kind Kind, i, rate int) error {
-	dialer := net.Dialer{Control: narrow}
+func (c *Crowd) addClient(ctx context.Context, client *minio.Core, kind Kind, i, rate int) error {
+	dialer := net.Dialer{Control: limitSocket}
 	conn, err := dialer.DialContext(ctx, "tcp", client.EndpointURL().Host)
 	if err != nil {
 		return err
 	}
 	c.conns = append(c.conns, conn)
-	if kind == Idle { // the request is refused, and the connection kept for the next one
+	if kind == Idle { // the request is rejected, but the connection stays open
 		_, err := fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n\r\n", client.EndpointURL().Host)
 		return err
 	}
@@ -108,14 +111,14 @@ func (c *Crowd) add(ctx context.Context, client *minio.Core, kind Kind, i, rate 
 		u.RequestURI(), u.Host, length); err != nil || rate == 0 {
 		return err
 	}
-	c.group.Go(func() { dawdle(ctx, conn, kind, i, rate/steps) })
+	c.group.Go(func() { trickle(ctx, conn, kind, i, rate/stepsPerSecond) })
 	return nil
 }
 
-// dawdle transfers so many bytes in each step, until the connection or ctx ends.
-func dawdle(ctx context.Context, conn net.Conn, kind Kind, i, bytes int) {
+// trickle transfers the given number of bytes in each step, until the connection or ctx ends.
+func trickle(ctx context.Context, conn net.Conn, kind Kind, i, bytes int) {
 	own := content.Content{ID: uint64(i + 2), Size: objectSize}.Reader()
-	every := time.NewTicker(time.Second / steps)
+	every := time.NewTicker(time.Second / stepsPerSecond)
 	defer every.Stop()
 	for {
 		select {

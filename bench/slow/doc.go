@@ -1,2 +1,2 @@
-// Package slow connects many slow clients to a node, and measures what they cost the fast ones.
+// Package slow connects many slow clients to a node and measures their effect on fast clients.
 package slow

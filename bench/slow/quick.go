@@ -14,36 +14,37 @@ import (
 	"granary/bench/content"
 )
 
-// quickSize is the size of the objects of fast clients, in bytes.
-const quickSize = 1 << 20
+// fastObjectSize is the size of the objects of fast clients, in bytes.
+const fastObjectSize = 1 << 20
 
-// Times are the durations of the requests of one method that succeeded, and the errors of the others.
+// Times holds the latencies of the successful requests of one method, and the errors of the failed requests.
 type Times struct {
-	Took   []time.Duration // in ascending order
-	Failed []error
+	Latencies []time.Duration // in ascending order
+	Failed    []error
 }
 
-// At returns a percentile: 0.99 is the 99th.
-func (t *Times) At(share float64) time.Duration {
-	if len(t.Took) == 0 {
+// Quantile returns the latency at the given quantile, for example 0.99 for p99, or 0 if there are no samples.
+func (t *Times) Quantile(share float64) time.Duration {
+	if len(t.Latencies) == 0 {
 		return 0
 	}
-	return t.Took[min(len(t.Took)-1, int(share*float64(len(t.Took))))]
+	return t.Latencies[min(len(t.Latencies)-1, int(share*float64(len(t.Latencies))))]
 }
 
-func (t *Times) add(f func() error) {
+func (t *Times) timeRequest(f func() error) {
 	began := time.Now()
 	if err := f(); err != nil {
 		t.Failed = append(t.Failed, err)
 	} else {
-		t.Took = append(t.Took, time.Since(began))
+		t.Latencies = append(t.Latencies, time.Since(began))
 	}
 }
 
-// Quick lets clients put objects of 1 MiB and read them again until the time is over. Each begins every so
-// often; 0: at once. first is the number of the first content: no two runs on a store may share one.
-func Quick(ctx context.Context, c *cluster.Cluster, clients int, span, every time.Duration,
-	first uint64) (puts, gets Times, err error) {
+// RunFastClients runs clients that repeatedly write a 1 MiB object and read it back, for the duration span.
+// Each client starts an iteration every interval, or without pause if interval is 0. firstID is the first
+// content ID; runs on the same cluster must use disjoint IDs.
+func RunFastClients(ctx context.Context, c *cluster.Cluster, clients int, span, interval time.Duration,
+	firstID uint64) (puts, gets Times, err error) {
 	var lock sync.Mutex
 	var group sync.WaitGroup
 	end := time.Now().Add(span)
@@ -54,28 +55,28 @@ func Quick(ctx context.Context, c *cluster.Cluster, clients int, span, every tim
 		}
 		group.Go(func() {
 			var put, get Times
-			next := time.Now().Add(every * time.Duration(i) / time.Duration(clients))
-			for n := first + uint64(i); time.Now().Before(end) && ctx.Err() == nil; n += uint64(clients) {
+			next := time.Now().Add(interval * time.Duration(i) / time.Duration(clients))
+			for n := firstID + uint64(i); time.Now().Before(end) && ctx.Err() == nil; n += uint64(clients) {
 				time.Sleep(time.Until(next))
-				next = next.Add(every)
+				next = next.Add(interval)
 				key := fmt.Sprint("quick/", i)
-				put.add(func() error { return upload(ctx, client, key, n) })
-				get.add(func() error { return download(ctx, client, key, n) })
+				put.timeRequest(func() error { return upload(ctx, client, key, n) })
+				get.timeRequest(func() error { return download(ctx, client, key, n) })
 			}
 			lock.Lock()
 			defer lock.Unlock()
-			puts.Took, puts.Failed = append(puts.Took, put.Took...), append(puts.Failed, put.Failed...)
-			gets.Took, gets.Failed = append(gets.Took, get.Took...), append(gets.Failed, get.Failed...)
+			puts.Latencies, puts.Failed = append(puts.Latencies, put.Latencies...), append(puts.Failed, put.Failed...)
+			gets.Latencies, gets.Failed = append(gets.Latencies, get.Latencies...), append(gets.Failed, get.Failed...)
 		})
 	}
 	group.Wait()
-	slices.Sort(puts.Took)
-	slices.Sort(gets.Took)
+	slices.Sort(puts.Latencies)
+	slices.Sort(gets.Latencies)
 	return puts, gets, ctx.Err()
 }
 
 func upload(ctx context.Context, client *minio.Core, key string, id uint64) error {
-	c := content.Content{ID: id, Size: quickSize}
+	c := content.Content{ID: id, Size: fastObjectSize}
 	_, err := client.PutObject(ctx, Bucket, key, c.Reader(), c.Size, "", "", minio.PutObjectOptions{})
 	return err
 }
@@ -87,7 +88,7 @@ func download(ctx context.Context, client *minio.Core, key string, id uint64) er
 	}
 	defer body.Close()
 	got, err := content.Read(body)
-	if err == nil && (got.ID != id || got.Size != quickSize) {
+	if err == nil && (got.ID != id || got.Size != fastObjectSize) {
 		err = fmt.Errorf("%s is content %d, want %d", key, got.ID, id)
 	}
 	_, _ = io.Copy(io.Discard, body)

@@ -7,26 +7,30 @@ import (
 	"granary/core/rt"
 )
 
-// Assign returns the layout that follows prev. Every partition is on Replicas distinct nodes in at least
-// MinZones zones and MinRegions regions. Its partition size is the greatest that the capacities allow, and it
-// moves the fewest replicas from prev for that size. If a size within Tolerance moves fewer, that size is
-// used. A nil prev makes version 1.
+// Assign computes the layout version that follows prev, or version 1 if prev is nil. It places every
+// partition on Replicas distinct nodes in at least MinZones zones and MinRegions regions. The partition size
+// is the largest that the capacities allow, and for that size as few replicas as possible move from their
+// nodes in prev. If a smaller size within Tolerance moves fewer replicas, that size is used instead.
 //
-// If only Partitions has changed, doubled once or more, every partition is split in place and nothing moves;
-// the next change uses the finer table. If nothing has changed, the table stays, if it is valid.
+// If the only change is that Partitions was doubled one or more times, every partition is split in place and
+// no data moves; the next change takes advantage of the finer table. If there is no change at all, a valid
+// table is kept. If Partitions changed together with something else, the partitions of prev are split first;
+// when partitions are merged, the first of them determines the previous placement.
 //
-// Shape: roles in any order, each node once; capacities in bytes. If Partitions and something else has
-// changed, the partitions of prev are split, or the first of those that are joined is followed. Determinism:
-// a pure function of its arguments, the order of roles and tags aside; ties break by NodeID.
-// Errors: ErrParams with every fault, ErrTooFewNodes, ErrTooFewZones, ErrCapacity; prev is untouched.
-// Cost: O(ρP log N) for a first table; later a few passes over O(P·Z + ρP + N) arcs, 5 ms and 5 MB at 1000
-// nodes × 1024 partitions; each new replica some microseconds for dispersion.
+// Shape: roles may be in any order, with each node listed once; capacities are in bytes.
+// Determinism: a pure function of its arguments, independent of the order of roles and tags; ties break by
+// NodeID.
+// Errors: ErrParams (listing every invalid value), ErrTooFewNodes, ErrTooFewZones, ErrCapacity. prev is never
+// modified.
+// Cost: for P partitions, ρ replicas, N nodes and Z zones, O(ρP log N) for a first table. Later tables take a
+// few passes over O(P·Z + ρP + N) arcs: 5 ms and 5 MB at 1000 nodes × 1024 partitions. Dispersion adds a few
+// microseconds per new replica.
 // Source: DESIGN.md.
 func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	if err := params.Validate(); err != nil {
 		return nil, fmt.Errorf("layout: %w", err)
 	}
-	roles, err := normalRoles(roles)
+	roles, err := normalizeRoles(roles)
 	if err != nil {
 		return nil, fmt.Errorf("layout: %w", err)
 	}
@@ -35,9 +39,9 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 		return nil, err
 	}
 	if doublings, ok := onlyDoubled(prev, roles, params); ok && prev.Validate() == nil {
-		return split(prev, roles, doublings), nil
+		return splitPartitions(prev, roles, doublings), nil
 	}
-	best := c.optimum()
+	best := c.optimalSize()
 	if best == 0 {
 		return nil, fmt.Errorf("layout: %d storing nodes cannot hold %d replicas of %d one-byte partitions"+
 			" in %d zones: %w; capacities are in bytes: check their units",
@@ -48,29 +52,29 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	var rows [][]int
 	switch {
 	case prev == nil && c.minRegions == 1:
-		rows = c.deal(c.targets(best))
+		rows = c.dealRows(c.targetLoads(best))
 	case prev == nil:
-		rows = c.reassign(previous, best)
+		rows = c.reassignRows(previous, best)
 	default:
 		v.Number, v.Parent = prev.Number+1, prev.Hash()
-		previous = c.previous(prev, roles)
-		rows = c.reassign(previous, best)
-		if least := tolerated(best, params.Tolerance); least < best {
-			if smaller := c.reassign(previous, least); newIn(smaller, previous) < newIn(rows, previous) {
+		previous = c.previousRows(prev, roles)
+		rows = c.reassignRows(previous, best)
+		if least := minToleratedSize(best, params.Tolerance); least < best {
+			if smaller := c.reassignRows(previous, least); countMoves(smaller, previous) < countMoves(rows, previous) {
 				rows = smaller
 			}
 		}
 	}
-	c.disperse(rows, previous)
-	v.Table, v.Size = c.table(rows)
+	c.disperseReplicas(rows, previous)
+	v.Table, v.Size = c.buildTable(rows)
 	if err := v.Validate(); err != nil {
 		rt.Break("layout: assigned version %d: %v", v.Number, err)
 	}
 	return v, nil
 }
 
-// onlyDoubled reports whether roles and params differ from prev's only by doubled partitions, and how often
-// they were doubled; 0 is possible. Tags do not count.
+// onlyDoubled reports whether roles and params equal those of prev except for a doubled partition count, and
+// returns the number of doublings, which may be 0. Tags are ignored.
 func onlyDoubled(prev *Version, roles []Role, params Params) (doublings int, ok bool) {
 	if prev == nil || params.Partitions < prev.Params.Partitions {
 		return 0, false
@@ -83,9 +87,9 @@ func onlyDoubled(prev *Version, roles []Role, params Params) (doublings int, ok 
 	return doublings, same && params == prev.Params && prev.Size>>doublings > 0
 }
 
-// split returns the version that follows prev with its partitions doubled so often. Each half stays where the
-// whole was.
-func split(prev *Version, roles []Role, doublings int) *Version {
+// splitPartitions returns the successor of prev with the partition count doubled the given number of times.
+// Both halves of a partition stay on its nodes.
+func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 	v := &Version{Number: prev.Number + 1, Parent: prev.Hash(), Params: prev.Params, Roles: roles,
 		Size: prev.Size >> doublings, Algorithm: Algorithm, Split: prev.Split + uint8(doublings)}
 	v.Params.Partitions <<= doublings
@@ -100,8 +104,9 @@ func split(prev *Version, roles []Role, doublings int) *Version {
 	return v
 }
 
-// previous returns, for each partition, the storing nodes that hold its data in prev, ascending.
-func (c *cluster) previous(prev *Version, roles []Role) [][]int {
+// previousRows returns, for each partition, the sorted indices of the storage nodes that hold its data in
+// prev.
+func (c *cluster) previousRows(prev *Version, roles []Role) [][]int {
 	rows := make([][]int, c.partitions)
 	for p := range rows {
 		for _, node := range previousNodes(prev, p, c.partitions) {
@@ -116,8 +121,8 @@ func (c *cluster) previous(prev *Version, roles []Role) [][]int {
 	return rows
 }
 
-// newIn counts the replicas that are not in the previous rows.
-func newIn(rows, previous [][]int) int {
+// countMoves returns the number of replicas in rows that are not in previous.
+func countMoves(rows, previous [][]int) int {
 	n := 0
 	for p, row := range rows {
 		for _, v := range row {
@@ -129,8 +134,9 @@ func newIn(rows, previous [][]int) int {
 	return n
 }
 
-// table turns rows of storing nodes into a table of role indices, and returns its size.
-func (c *cluster) table(rows [][]int) (Table, uint64) {
+// buildTable converts rows of storage node indices into a Table of role indices, and returns it with its
+// partition size.
+func (c *cluster) buildTable(rows [][]int) (Table, uint64) {
 	table := make(Table, 0, c.partitions*c.replicas)
 	loads := make([]int, len(c.capacity))
 	for p, row := range rows {
@@ -142,5 +148,5 @@ func (c *cluster) table(rows [][]int) (Table, uint64) {
 			table = append(table, c.index[v])
 		}
 	}
-	return table, c.sizeOf(loads)
+	return table, c.sizeForLoads(loads)
 }

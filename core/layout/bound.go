@@ -9,49 +9,56 @@ import (
 	"granary/core/rt"
 )
 
-// Optimum returns s*, the greatest partition size in bytes of any table of these roles. Assign reaches it
-// without a tolerance. It is zero if the capacities do not hold one byte per partition.
+// Optimum returns s*, the largest partition size in bytes that any table can achieve with these roles. Assign
+// achieves it when the tolerance is zero. The result is zero if the capacities cannot hold one byte per
+// partition.
 //
-// Errors: those of Assign, except ErrCapacity. Cost: 60 passes over the nodes.
+// Errors: as for Assign, except ErrCapacity.
+// Cost: 60 passes over the nodes.
 func Optimum(roles []Role, params Params) (uint64, error) {
-	c, _, err := open(roles, params)
+	c, _, err := validatedCluster(roles, params)
 	if err != nil {
 		return 0, err
 	}
-	return c.optimum(), nil
+	return c.optimalSize(), nil
 }
 
-// Bound is the fractional optimum of a cluster: the limit for tables of ever more partitions, and its cause.
-// It is exact. Source: DESIGN.md, Theorem 2.
+// Bound is the exact upper bound on a cluster's usable capacity, which tables approach as the number of
+// partitions grows. It also identifies the failure domains that limit the capacity.
+//
+// Source: DESIGN.md, Theorem 2.
 type Bound struct {
-	// Usable is S*, in bytes, replicas not counted. No table holds more.
+	// Usable is S*, the upper bound on usable capacity in bytes, not counting replication. No table holds
+	// more.
 	Usable *big.Rat
-	// Levels has the nodes first, then the zones, then the regions if MinRegions > 1.
+	// Levels holds the bound of each failure level: nodes, zones, and regions if MinRegions > 1.
 	Levels []LevelBound
 
-	limit share       // Usable
-	nodes []rt.NodeID // the storing nodes, ascending
+	limit fraction    // Usable as an exact fraction
+	nodes []rt.NodeID // storage nodes, sorted
 }
 
-// LevelBound is the limit that one failure level sets. The k greatest of its domains hold every partition.
-// The others together must hold Spread − k more replicas of each.
+// LevelBound is the bound on usable capacity imposed by one failure level (nodes, zones or regions). If the k
+// largest domains of the level hold every partition, the remaining domains together must hold Spread − k more
+// replicas of each.
 type LevelBound struct {
 	Name   string   // "node", "zone", "region"
-	Spread int      // the least number of domains for each partition
-	Usable *big.Rat // the least over k; S* if Tight
-	Tight  bool     // this level limits the cluster
+	Spread int      // minimum number of distinct domains per partition
+	Usable *big.Rat // minimum over all k; equals S* if Tight
+	Tight  bool     // whether this level limits the cluster's capacity
 
-	limit   share    // Usable
-	domains []amount // capacity of each domain
-	of      []int    // the domain of each storing node
-	full    int      // domains with more than Usable
-	even    int      // domains with exactly Usable
+	limit          fraction  // Usable as an exact fraction
+	domains        []uint128 // capacity of each domain
+	domainOf       []int     // domain index of each storage node
+	surplusDomains int       // number of domains with capacity above Usable
+	exactDomains   int       // number of domains with capacity equal to Usable
 }
 
-// Price is the worth of one byte of a node's capacity, in usable bytes: 1/Price, or nothing if it is zero.
+// Price is the marginal value of a node's capacity. One byte of capacity is worth 1/Price usable bytes; a
+// Price of zero means that it has no value.
 type Price int
 
-// Rat returns the price as a number.
+// Rat returns the usable bytes per byte of capacity: 1/p, or 0 if p is zero.
 func (p Price) Rat() *big.Rat {
 	if p == 0 {
 		return new(big.Rat)
@@ -59,11 +66,12 @@ func (p Price) Rat() *big.Rat {
 	return big.NewRat(1, int64(p))
 }
 
-// NewBound returns the bound of a cluster. It does not depend on the tolerance or the number of partitions.
+// NewBound computes the capacity bound of a cluster. The bound depends on neither the tolerance nor the
+// number of partitions.
 //
-// Errors: those of Assign, except ErrCapacity.
+// Errors: as for Assign, except ErrCapacity.
 func NewBound(roles []Role, params Params) (*Bound, error) {
-	c, roles, err := open(roles, params)
+	c, roles, err := validatedCluster(roles, params)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +79,7 @@ func NewBound(roles []Role, params Params) (*Bound, error) {
 	for _, i := range c.index {
 		b.nodes = append(b.nodes, roles[i].Node)
 	}
-	for _, l := range c.bounds() {
+	for _, l := range c.levelBounds() {
 		l.solve()
 		b.Levels = append(b.Levels, l)
 	}
@@ -84,55 +92,56 @@ func NewBound(roles []Role, params Params) (*Bound, error) {
 	return b, nil
 }
 
-// bounds returns the failure levels of the cluster, including that of the nodes, unsolved.
-func (c *cluster) bounds() []LevelBound {
+// levelBounds returns an unsolved LevelBound for each failure level, starting with the node level.
+func (c *cluster) levelBounds() []LevelBound {
 	node := LevelBound{Name: "node", Spread: c.replicas}
 	for v, capacity := range c.capacity {
-		node.of = append(node.of, v)
-		node.domains = append(node.domains, amount{lo: capacity})
+		node.domainOf = append(node.domainOf, v)
+		node.domains = append(node.domains, uint128{lo: capacity})
 	}
 	all := []LevelBound{node}
 	for i, l := range c.levels {
-		bound := LevelBound{Name: []string{"zone", "region"}[i], Spread: l.least, of: l.of,
-			domains: make([]amount, l.count)}
+		bound := LevelBound{Name: []string{"zone", "region"}[i], Spread: l.minDomains, domainOf: l.domainOf,
+			domains: make([]uint128, l.count)}
 		for v, capacity := range c.capacity {
-			d := &bound.domains[l.of[v]]
-			*d = d.plus(amount{lo: capacity})
+			d := &bound.domains[l.domainOf[v]]
+			*d = d.plus(uint128{lo: capacity})
 		}
 		all = append(all, bound)
 	}
 	return all
 }
 
-// solve finds the least of T_k/(Spread−k), where T_k is the capacity of all but the k greatest domains.
+// solve computes the level's bound: the minimum of T_k/(Spread−k), where T_k is the capacity of all but the k
+// largest domains.
 func (l *LevelBound) solve() {
-	var rest amount
+	var rest uint128
 	for _, d := range l.domains {
 		rest = rest.plus(d)
 	}
-	l.limit = share{rest, uint64(l.Spread)}
-	for k, d := range greatest(l.domains, l.Spread-1) {
+	l.limit = fraction{rest, uint64(l.Spread)}
+	for k, d := range largestAmounts(l.domains, l.Spread-1) {
 		rest = rest.minus(d)
-		if term := (share{rest, uint64(l.Spread - k - 1)}); term.compare(l.limit) < 0 {
+		if term := (fraction{rest, uint64(l.Spread - k - 1)}); term.compare(l.limit) < 0 {
 			l.limit = term
 		}
 	}
 	l.Usable = l.limit.rat()
 	for _, d := range l.domains {
-		switch order := (share{d, 1}).compare(l.limit); {
+		switch order := (fraction{d, 1}).compare(l.limit); {
 		case order > 0:
-			l.full++
+			l.surplusDomains++
 		case order == 0:
-			l.even++
+			l.exactDomains++
 		}
 	}
 }
 
-// greatest returns the n greatest amounts, or all if there are fewer, in descending order.
-func greatest(all []amount, n int) []amount {
-	top := make([]amount, 0, n+1)
+// largestAmounts returns the n largest values in descending order, or all values if there are fewer.
+func largestAmounts(all []uint128, n int) []uint128 {
+	top := make([]uint128, 0, n+1)
 	for _, d := range all {
-		i, _ := slices.BinarySearchFunc(top, d, func(a, b amount) int { return b.compare(a) })
+		i, _ := slices.BinarySearchFunc(top, d, func(a, b uint128) int { return b.compare(a) })
 		if i < n {
 			top = slices.Insert(top, i, d)
 			top = top[:min(n, len(top))]
@@ -141,14 +150,15 @@ func greatest(all []amount, n int) []amount {
 	return top
 }
 
-// Full reports whether the domain of a storing node has more than S*. Such a domain can hold every partition,
-// and its capacity beyond S* is of no use. The other domains of a tight level limit the cluster.
-func (b *Bound) Full(l *LevelBound, node rt.NodeID) bool {
-	return (share{l.domains[l.of[b.find(node)]], 1}).compare(b.limit) > 0
+// HasSurplus reports whether the domain of a storage node at level l has more capacity than S*. Such a domain
+// can hold every partition, and its capacity beyond S* is unusable. At a tight level, the domains without a
+// surplus limit the cluster.
+func (b *Bound) HasSurplus(l *LevelBound, node rt.NodeID) bool {
+	return (fraction{l.domains[l.domainOf[b.nodeIndex(node)]], 1}).compare(b.limit) > 0
 }
 
-// find returns the index of a storing node.
-func (b *Bound) find(node rt.NodeID) int {
+// nodeIndex returns the index of a storage node. It panics if the node is unknown.
+func (b *Bound) nodeIndex(node rt.NodeID) int {
 	v, ok := slices.BinarySearchFunc(b.nodes, node, rt.NodeID.Compare)
 	if !ok {
 		rt.Break("layout: a bound of %d nodes is asked for node %s", len(b.nodes), node.Short())
@@ -156,13 +166,13 @@ func (b *Bound) find(node rt.NodeID) int {
 	return v
 }
 
-// Gain returns how much S* grows with the capacity of a storing node. It is nothing where several domains
-// must grow together.
+// Gain returns the rate at which S* grows when capacity is added to a storage node. It is zero if several
+// domains must grow together.
 func (b *Bound) Gain(node rt.NodeID) Price {
-	v, least := b.find(node), Price(1)
+	v, least := b.nodeIndex(node), Price(1)
 	for i := range b.Levels {
 		if l := &b.Levels[i]; l.Tight {
-			gain, _ := l.prices(v)
+			gain, _ := l.marginalPrices(v)
 			if gain == 0 {
 				return 0
 			}
@@ -172,12 +182,12 @@ func (b *Bound) Gain(node rt.NodeID) Price {
 	return least
 }
 
-// Loss returns how much S* falls with the capacity of a storing node.
+// Loss returns the rate at which S* falls when capacity is removed from a storage node.
 func (b *Bound) Loss(node rt.NodeID) Price {
-	v, most := b.find(node), Price(0)
+	v, most := b.nodeIndex(node), Price(0)
 	for i := range b.Levels {
 		if l := &b.Levels[i]; l.Tight {
-			if _, loss := l.prices(v); loss > 0 && (most == 0 || loss < most) {
+			if _, loss := l.marginalPrices(v); loss > 0 && (most == 0 || loss < most) {
 				most = loss
 			}
 		}
@@ -185,37 +195,37 @@ func (b *Bound) Loss(node rt.NodeID) Price {
 	return most
 }
 
-// prices returns how much one byte more in node v adds at this level, and how much one byte less takes. A set
-// K of at most Spread−1 domains attains the limit if it has every full domain, and of the others only even
-// ones. Its price is 1/(Spread−|K|) for the nodes outside it.
-func (l *LevelBound) prices(v int) (gain, loss Price) {
+// marginalPrices returns the effect on this level's bound of adding and of removing one byte on node v. A set
+// K of at most Spread−1 domains attains the bound if it contains every domain with a surplus, and otherwise
+// only domains with capacity equal to the bound. Its price is 1/(Spread−|K|) for the nodes outside K.
+func (l *LevelBound) marginalPrices(v int) (gain, loss Price) {
 	most := l.Spread - 1
-	switch (share{l.domains[l.of[v]], 1}).compare(l.limit) {
+	switch (fraction{l.domains[l.domainOf[v]], 1}).compare(l.limit) {
 	case -1:
-		return Price(l.Spread - l.full), Price(l.Spread - min(most, l.full+l.even))
+		return Price(l.Spread - l.surplusDomains), Price(l.Spread - min(most, l.surplusDomains+l.exactDomains))
 	case 0:
-		loss = Price(l.Spread - min(most, l.full+l.even-1))
-		if l.full < most {
+		loss = Price(l.Spread - min(most, l.surplusDomains+l.exactDomains-1))
+		if l.surplusDomains < most {
 			return 0, loss
 		}
-		return Price(l.Spread - l.full), loss
+		return Price(l.Spread - l.surplusDomains), loss
 	}
 	return 0, 0
 }
 
-// Until returns how many bytes a storing node can gain before Gain falls. It is nil if Gain is nothing
-// already, or never falls.
-func (b *Bound) Until(node rt.NodeID) *big.Rat {
+// Headroom returns how many bytes can be added to a storage node before its Gain falls. It returns nil if
+// Gain is already zero or never falls.
+func (b *Bound) Headroom(node rt.NodeID) *big.Rat {
 	gain := b.Gain(node)
 	if gain == 0 {
 		return nil
 	}
-	v := b.find(node)
+	v := b.nodeIndex(node)
 	slope := gain.Rat()
 	var until *big.Rat
 	for i := range b.Levels {
-		for _, line := range b.Levels[i].lines(v) {
-			// Both reach the same value where S* + slope·x = at + line.slope·x.
+		for _, line := range b.Levels[i].linearBounds(v) {
+			// The two bounds intersect where S* + slope·x = at + line.slope·x.
 			if fall := new(big.Rat).Sub(slope, line.slope); fall.Sign() > 0 {
 				x := new(big.Rat).Sub(line.at, b.Usable)
 				if x.Quo(x, fall); until == nil || x.Cmp(until) < 0 {
@@ -227,25 +237,25 @@ func (b *Bound) Until(node rt.NodeID) *big.Rat {
 	return until
 }
 
-// line is a bound on S* as a node grows by x bytes: at + slope·x.
-type line struct{ at, slope *big.Rat }
+// linearBound is an upper bound on S* as a node grows by x bytes: at + slope·x.
+type linearBound struct{ at, slope *big.Rat }
 
-// lines returns the least bounds of every set size k at this level while node v grows: of the sets without
-// its domain, and of those with it.
-func (l *LevelBound) lines(v int) []line {
-	d := l.of[v]
+// linearBounds returns this level's tightest bounds on S* as node v grows. For each set size k there are two:
+// one for the sets of domains that exclude v's domain, and one for the sets that include it.
+func (l *LevelBound) linearBounds(v int) []linearBound {
+	d := l.domainOf[v]
 	others := slices.Delete(slices.Clone(l.domains), d, d+1)
-	var rest amount
+	var rest uint128
 	for _, o := range others {
 		rest = rest.plus(o)
 	}
-	top := greatest(others, l.Spread-1)
-	var lines []line
+	top := largestAmounts(others, l.Spread-1)
+	var lines []linearBound
 	for k := range l.Spread {
-		lines = append(lines, line{share{rest.plus(l.domains[d]), uint64(l.Spread - k)}.rat(),
+		lines = append(lines, linearBound{fraction{rest.plus(l.domains[d]), uint64(l.Spread - k)}.rat(),
 			big.NewRat(1, int64(l.Spread-k))})
 		if k+1 < l.Spread {
-			lines = append(lines, line{share{rest, uint64(l.Spread - k - 1)}.rat(), new(big.Rat)})
+			lines = append(lines, linearBound{fraction{rest, uint64(l.Spread - k - 1)}.rat(), new(big.Rat)})
 		}
 		if k == len(top) {
 			break
@@ -255,26 +265,26 @@ func (l *LevelBound) lines(v int) []line {
 	return lines
 }
 
-// amount is the sum of many capacities, in bytes: that of NodesMax nodes needs 76 bits.
-type amount struct{ hi, lo uint64 }
+// uint128 is a sum of capacities in bytes. The sum over NodesMax nodes needs 76 bits.
+type uint128 struct{ hi, lo uint64 }
 
-func (a amount) plus(b amount) amount {
+func (a uint128) plus(b uint128) uint128 {
 	lo, carry := bits.Add64(a.lo, b.lo, 0)
-	return amount{a.hi + b.hi + carry, lo}
+	return uint128{a.hi + b.hi + carry, lo}
 }
 
-func (a amount) minus(b amount) amount {
+func (a uint128) minus(b uint128) uint128 {
 	lo, borrow := bits.Sub64(a.lo, b.lo, 0)
-	return amount{a.hi - b.hi - borrow, lo}
+	return uint128{a.hi - b.hi - borrow, lo}
 }
 
-// times multiplies by a number below 2^40.
-func (a amount) times(n uint64) amount {
+// times returns a·n. n must be below 2^40.
+func (a uint128) times(n uint64) uint128 {
 	hi, lo := bits.Mul64(a.lo, n)
-	return amount{a.hi*n + hi, lo}
+	return uint128{a.hi*n + hi, lo}
 }
 
-func (a amount) compare(b amount) int {
+func (a uint128) compare(b uint128) int {
 	switch {
 	case a == b:
 		return 0
@@ -284,26 +294,28 @@ func (a amount) compare(b amount) int {
 	return 1
 }
 
-// share is an amount divided by a small number.
-type share struct {
-	all amount
-	of  uint64 // at least 1, at most ReplicasMax
+// fraction is a sum of capacities divided by a small integer.
+type fraction struct {
+	numerator   uint128
+	denominator uint64 // at least 1, at most ReplicasMax
 }
 
-func (s share) compare(o share) int { return s.all.times(o.of).compare(o.all.times(s.of)) }
-
-func (s share) rat() *big.Rat {
-	n := new(big.Int).SetUint64(s.all.hi)
-	n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(s.all.lo))
-	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(s.of))
+func (s fraction) compare(o fraction) int {
+	return s.numerator.times(o.denominator).compare(o.numerator.times(s.denominator))
 }
 
-// open validates the arguments of Assign, and returns the roles in order.
-func open(roles []Role, params Params) (*cluster, []Role, error) {
+func (s fraction) rat() *big.Rat {
+	n := new(big.Int).SetUint64(s.numerator.hi)
+	n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(s.numerator.lo))
+	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(s.denominator))
+}
+
+// validatedCluster validates the arguments of Assign and returns the cluster and the sorted roles.
+func validatedCluster(roles []Role, params Params) (*cluster, []Role, error) {
 	if err := params.Validate(); err != nil {
 		return nil, nil, fmt.Errorf("layout: %w", err)
 	}
-	roles, err := normalRoles(roles)
+	roles, err := normalizeRoles(roles)
 	if err != nil {
 		return nil, nil, fmt.Errorf("layout: %w", err)
 	}

@@ -80,9 +80,9 @@ func spreadOf(b *Bound) (spread []int) {
 	return spread
 }
 
-// TestTheorem2 compares the bound with an enumeration, and with the integer optimum. That is never above the
-// bound, and below it only by what rounding explains.
-func TestTheorem2(t *testing.T) {
+// TestBoundMatchesEnumeration compares the bound of Theorem 2 with a brute-force enumeration and with the
+// integer optimum, which never exceeds the bound and falls below it only through rounding.
+func TestBoundMatchesEnumeration(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genBounded().Draw(t, "cluster")
 		b, err := NewBound(c.Roles, c.Params)
@@ -143,8 +143,8 @@ func integralFloor(roles []Role, spread []int, partitions int64) *big.Rat {
 	return least
 }
 
-// TestPrices compares prices with the differences that they predict. Capacities are multiples of so many
-// bytes that prices do not change within one.
+// TestPrices compares marginal prices with the capacity changes they predict. Capacities are multiples of a
+// large unit, so that prices are constant within one byte.
 func TestPrices(t *testing.T) {
 	const coarse = 1 << 20
 	rapid.Check(t, func(t *rapid.T) {
@@ -170,7 +170,7 @@ func TestPrices(t *testing.T) {
 		if loss.Neg(loss).Cmp(b.Loss(node).Rat()) != 0 {
 			t.Fatalf("a byte less takes %v, the price is %v", loss, b.Loss(node).Rat())
 		}
-		until := b.Until(node)
+		until := b.Headroom(node)
 		if until == nil {
 			return
 		}
@@ -196,8 +196,9 @@ func resized(roles []Role, node [32]byte, delta int64) []Role {
 	return out
 }
 
-// TestBoundTalk: neptune limits the well-known cluster, by one byte for each of its own.
-func TestBoundTalk(t *testing.T) {
+// TestBoundOfReferenceCluster checks that zone neptune limits the reference cluster, and that each byte added
+// there adds one usable byte.
+func TestBoundOfReferenceCluster(t *testing.T) {
 	b, err := NewBound(talk(), DefaultParams())
 	if err != nil {
 		t.Fatal(err)
@@ -217,11 +218,11 @@ func TestBoundTalk(t *testing.T) {
 		if gain, loss := b.Gain(r.Node), b.Loss(r.Node); gain != limits || loss != limits {
 			t.Errorf("node %d: prices %d and %d, want %d", i+1, gain, loss, limits)
 		}
-		if full := b.Full(zone, r.Node); full != (limits == 0) {
+		if full := b.HasSurplus(zone, r.Node); full != (limits == 0) {
 			t.Errorf("node %d: its zone is full: %v", i+1, full)
 		}
 	}
-	if until := b.Until(node(5)); until == nil || until.Cmp(big.NewRat(5*terabyte, 1)) != 0 {
+	if until := b.Headroom(node(5)); until == nil || until.Cmp(big.NewRat(5*terabyte, 1)) != 0 {
 		t.Errorf("the price of node 5 holds for %v more, want 5 TB, until jupiter limits too", until)
 	}
 	two := DefaultParams()
@@ -231,8 +232,8 @@ func TestBoundTalk(t *testing.T) {
 	}
 }
 
-// TestBoundGreatest: sums of the greatest capacities need more than 64 bits.
-func TestBoundGreatest(t *testing.T) {
+// TestBoundExceeds64Bits checks the bound when the sum of the capacities needs more than 64 bits.
+func TestBoundExceeds64Bits(t *testing.T) {
 	var roles []Role
 	for i := range 300 {
 		roles = append(roles, role(i, fmt.Sprintf("z%d", i%3), CapacityMax))

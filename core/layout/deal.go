@@ -8,17 +8,18 @@ import (
 	"granary/core/rt"
 )
 
-// targets returns a load for each storing node, ρP in all, such that some table of partitions of size bytes
-// has these loads. Where there is a choice, loads are proportional to capacity. A node counts with at most
-// P·size, since it can hold each partition once.
-func (c *cluster) targets(size uint64) []int {
+// targetLoads returns the number of partitions for each storage node, ρP in total, such that a table with
+// these loads exists for the given partition size. Where the constraints leave a choice, loads are
+// proportional to capacity. A node's capacity is capped at P·size, since it holds each partition at most
+// once.
+func (c *cluster) targetLoads(size uint64) []int {
 	loads := make([]int, len(c.capacity))
 	inDomain := make([][]int, len(c.levels))
-	repeats := make([]int, len(c.levels)) // tokens that domains may have beyond P each
+	repeats := make([]int, len(c.levels)) // per level: replicas that domains may still take beyond P each
 	for i, l := range c.levels {
-		inDomain[i], repeats[i] = make([]int, l.count), (c.replicas-l.least)*c.partitions
+		inDomain[i], repeats[i] = make([]int, l.count), (c.replicas-l.minDomains)*c.partitions
 	}
-	queue := shareQueue{loads: loads, weight: make([]uint64, len(c.capacity))}
+	queue := loadQueue{loads: loads, weight: make([]uint64, len(c.capacity))}
 	for v, capacity := range c.capacity {
 		queue.weight[v] = min(capacity, saturatingMul(uint64(c.partitions), size))
 		queue.nodes = append(queue.nodes, v)
@@ -29,19 +30,19 @@ func (c *cluster) targets(size uint64) []int {
 			rt.Break("layout: size %d is feasible, yet %d replicas have no node", size, left)
 		}
 		v := queue.nodes[0]
-		full := loads[v] == c.slots(v, size)
+		full := loads[v] == c.maxPartitions(v, size)
 		for i, l := range c.levels {
-			full = full || inDomain[i][l.of[v]] >= c.partitions && repeats[i] == 0
+			full = full || inDomain[i][l.domainOf[v]] >= c.partitions && repeats[i] == 0
 		}
 		if full {
-			heap.Pop(&queue) // for good
+			heap.Pop(&queue) // the node takes no further partitions
 			continue
 		}
 		for i, l := range c.levels {
-			if inDomain[i][l.of[v]] >= c.partitions {
+			if inDomain[i][l.domainOf[v]] >= c.partitions {
 				repeats[i]--
 			}
-			inDomain[i][l.of[v]]++
+			inDomain[i][l.domainOf[v]]++
 		}
 		loads[v]++
 		left--
@@ -58,23 +59,24 @@ func saturatingMul(a, b uint64) uint64 {
 	return lo
 }
 
-// shareQueue orders nodes by (load+1)/weight, then by index. The first one gets the next partition.
-type shareQueue struct {
+// loadQueue is a heap of nodes ordered by (load+1)/weight, then by index. The first node receives the next
+// partition.
+type loadQueue struct {
 	nodes  []int
 	loads  []int
 	weight []uint64
 }
 
-func (q *shareQueue) Len() int      { return len(q.nodes) }
-func (q *shareQueue) Swap(i, j int) { q.nodes[i], q.nodes[j] = q.nodes[j], q.nodes[i] }
-func (q *shareQueue) Push(x any)    { q.nodes = append(q.nodes, x.(int)) }
-func (q *shareQueue) Pop() any {
+func (q *loadQueue) Len() int      { return len(q.nodes) }
+func (q *loadQueue) Swap(i, j int) { q.nodes[i], q.nodes[j] = q.nodes[j], q.nodes[i] }
+func (q *loadQueue) Push(x any)    { q.nodes = append(q.nodes, x.(int)) }
+func (q *loadQueue) Pop() any {
 	last := q.nodes[len(q.nodes)-1]
 	q.nodes = q.nodes[:len(q.nodes)-1]
 	return last
 }
 
-func (q *shareQueue) Less(i, j int) bool {
+func (q *loadQueue) Less(i, j int) bool {
 	a, b := q.nodes[i], q.nodes[j]
 	ahi, alo := bits.Mul64(uint64(q.loads[a]+1), q.weight[b])
 	bhi, blo := bits.Mul64(uint64(q.loads[b]+1), q.weight[a])
@@ -87,9 +89,10 @@ func (q *shareQueue) Less(i, j int) bool {
 	return a < b
 }
 
-// deal returns a table with the given loads, by the rule of Theorem 1: list the tokens zone by zone, zones
-// with at least P tokens first, and give token j to partition j mod P. It ignores regions.
-func (c *cluster) deal(loads []int) [][]int {
+// dealRows builds rows with the given loads using the construction of Theorem 1. It lists one token per
+// replica, zone by zone, starting with the zones that have at least P tokens, and assigns token j to
+// partition j mod P. It ignores regions.
+func (c *cluster) dealRows(loads []int) [][]int {
 	rows := make([][]int, c.partitions)
 	next := 0
 	for _, big := range []bool{true, false} {

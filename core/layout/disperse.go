@@ -2,50 +2,51 @@ package layout
 
 import "slices"
 
-// Budgets of the dispersion search, in swaps that are tried.
+// Limits on the number of swaps that the dispersion search tries.
 const (
 	trialsPerSlot = 40
 	trialsMax     = 2_000_000
 )
 
-// disperse swaps replicas between partitions until any two nodes share about as many partitions as their
-// loads suggest. Then all nodes help to copy the data of a lost one. Loads and the number of new replicas do
-// not change. DESIGN.md has the function that it minimises. Determinism: the seed depends only on the sizes
-// of the arguments.
-// Cost: trialsPerSlot for each new replica, at most trialsMax, each O(ρ).
-func (c *cluster) disperse(rows, previous [][]int) {
+// disperseReplicas swaps replicas between partitions until each pair of nodes shares roughly the number of
+// partitions expected from their loads, so that all nodes contribute to rebuilding a lost node. It changes
+// neither the loads nor the number of new replicas. DESIGN.md defines the objective function.
+//
+// Determinism: the seed depends only on the sizes of the arguments.
+// Cost: trialsPerSlot trials per new replica, at most trialsMax, each O(ρ).
+func (c *cluster) disperseReplicas(rows, previous [][]int) {
 	d := newDispersion(c, rows, previous)
-	if len(d.fresh) == 0 {
+	if len(d.newReplicas) == 0 {
 		return
 	}
-	for range min(trialsMax, trialsPerSlot*len(d.fresh)) {
-		d.try()
+	for range min(trialsMax, trialsPerSlot*len(d.newReplicas)) {
+		d.trySwap()
 	}
 }
 
-// dispersion is a table during the search.
+// dispersion is the state of the dispersion search: the table being modified and its indexes.
 type dispersion struct {
 	*cluster
-	rows     [][]int
-	previous [][]int
-	holds    [][]int          // by node: its partitions
-	shared   map[uint32]int64 // by pairOf: the number of partitions that both nodes hold
-	fresh    []slot           // the new replicas
-	random   splitmix
-	steps    int // replicas that levelling has examined
+	rows         [][]int
+	previous     [][]int
+	partitionsOf [][]int          // partitions held, indexed by node
+	shared       map[uint32]int64 // number of partitions shared by two nodes, keyed by pairOf
+	newReplicas  []replicaSlot    // replicas that are not in the previous table
+	random       splitmix
+	steps        int // replicas examined so far by balanceLoads
 }
 
-// slot is a replica: node's entry in the row of partition.
-type slot struct{ partition, node int }
+// replicaSlot identifies one replica: a node's entry in the row of a partition.
+type replicaSlot struct{ partition, node int }
 
 func newDispersion(c *cluster, rows, previous [][]int) *dispersion {
-	d := &dispersion{cluster: c, rows: rows, previous: previous, holds: make([][]int, len(c.capacity)),
+	d := &dispersion{cluster: c, rows: rows, previous: previous, partitionsOf: make([][]int, len(c.capacity)),
 		shared: make(map[uint32]int64)}
 	for p, row := range rows {
 		for i, v := range row {
-			d.holds[v] = append(d.holds[v], p)
-			if !d.had(p, v) {
-				d.fresh = append(d.fresh, slot{p, v})
+			d.partitionsOf[v] = append(d.partitionsOf[v], p)
+			if !d.heldBefore(p, v) {
+				d.newReplicas = append(d.newReplicas, replicaSlot{p, v})
 			}
 			for _, w := range row[:i] {
 				d.shared[pairOf(v, w)]++
@@ -57,97 +58,102 @@ func newDispersion(c *cluster, rows, previous [][]int) *dispersion {
 
 func pairOf(v, w int) uint32 { return uint32(min(v, w))<<16 | uint32(max(v, w)) }
 
-func (d *dispersion) had(p, v int) bool { return slices.Contains(d.previous[p], v) }
+func (d *dispersion) heldBefore(p, v int) bool { return slices.Contains(d.previous[p], v) }
 
-// try draws a swap of a new replica with another one. It makes the swap if that improves the dispersion and
-// does not add new replicas.
-func (d *dispersion) try() {
-	i := d.random.below(len(d.fresh))
-	a := d.fresh[i]
-	b, j := d.partner(a)
-	if j == i || !d.allowed(a, b) || d.countNew(slot{a.partition, b.node}, slot{b.partition, a.node}) >
-		d.countNew(a, b) || d.gain(a, b) <= 0 {
+// trySwap picks a random swap that involves a new replica, and applies it if it improves dispersion without
+// increasing the number of new replicas.
+func (d *dispersion) trySwap() {
+	i := d.random.intN(len(d.newReplicas))
+	a := d.newReplicas[i]
+	b, j := d.pickSwapPartner(a)
+	if j == i || !d.canSwap(a, b) || d.countNew(replicaSlot{a.partition, b.node}, replicaSlot{b.partition, a.node}) >
+		d.countNew(a, b) || d.swapGain(a, b) <= 0 {
 		return
 	}
 	d.swap(a, b)
-	d.fresh[i] = slot{b.partition, a.node}
+	d.newReplicas[i] = replicaSlot{b.partition, a.node}
 	if j != none {
-		d.fresh[j] = slot{a.partition, b.node}
+		d.newReplicas[j] = replicaSlot{a.partition, b.node}
 	}
 }
 
-// partner draws a replica to swap with a. It is another new replica, whose index in fresh it returns. Or it
-// is one that a former owner of a's partition keeps elsewhere, and could give up instead; then the index is
-// none.
-func (d *dispersion) partner(a slot) (slot, int) {
-	if before := d.previous[a.partition]; len(before) > 0 && d.random.below(2) == 0 {
-		v := before[d.random.below(len(before))]
-		if held := d.holds[v]; len(held) > 0 {
-			b := slot{held[d.random.below(len(held))], v}
-			if d.had(b.partition, v) {
+// pickSwapPartner picks a random replica to swap with a. The partner is either another new replica, returned
+// with its index in newReplicas, or a replica that a former owner of a's partition has kept and could give up
+// instead, returned with the index none.
+func (d *dispersion) pickSwapPartner(a replicaSlot) (replicaSlot, int) {
+	if before := d.previous[a.partition]; len(before) > 0 && d.random.intN(2) == 0 {
+		v := before[d.random.intN(len(before))]
+		if held := d.partitionsOf[v]; len(held) > 0 {
+			b := replicaSlot{held[d.random.intN(len(held))], v}
+			if d.heldBefore(b.partition, v) {
 				return b, none
 			}
 		}
 	}
-	j := d.random.below(len(d.fresh))
-	return d.fresh[j], j
+	j := d.random.intN(len(d.newReplicas))
+	return d.newReplicas[j], j
 }
 
-// allowed reports whether both rows still have distinct nodes in enough zones after a and b are swapped.
-func (d *dispersion) allowed(a, b slot) bool {
+// canSwap reports whether both rows would still have distinct nodes in enough zones after swapping a and b.
+func (d *dispersion) canSwap(a, b replicaSlot) bool {
 	if a.node == b.node || slices.Contains(d.rows[a.partition], b.node) ||
 		slices.Contains(d.rows[b.partition], a.node) {
 		return false
 	}
 	return d.zone[a.node] == d.zone[b.node] ||
-		d.spread(d.rows[a.partition], a.node, b.node) && d.spread(d.rows[b.partition], b.node, a.node)
+		d.keepsSpread(d.rows[a.partition], a.node, b.node) && d.keepsSpread(d.rows[b.partition], b.node, a.node)
 }
 
-// countNew returns how many of two replicas are new.
-func (d *dispersion) countNew(a, b slot) int {
+// countNew returns how many of the replicas a and b are absent from the previous table.
+func (d *dispersion) countNew(a, b replicaSlot) int {
 	n := 0
-	for _, s := range []slot{a, b} {
-		if !d.had(s.partition, s.node) {
+	for _, s := range []replicaSlot{a, b} {
+		if !d.heldBefore(s.partition, s.node) {
 			n++
 		}
 	}
 	return n
 }
 
-// gain returns by how much a swap of a and b lowers the sum of shared² ÷ (product of loads) over pairs of
-// nodes. Its unit is 2⁻⁴⁰. A node that is in both rows does not count, since its terms stay.
-func (d *dispersion) gain(a, b slot) int64 {
+// swapGain returns how much swapping a and b lowers the dispersion objective, the sum over node pairs of
+// shared² ÷ (product of loads), in units of 2⁻⁴⁰. Nodes present in both rows are skipped because their terms
+// do not change.
+func (d *dispersion) swapGain(a, b replicaSlot) int64 {
 	gain := int64(0)
 	rowA, rowB := d.rows[a.partition], d.rows[b.partition]
 	for _, w := range rowA {
 		if w != a.node && !slices.Contains(rowB, w) {
-			gain += d.less(a.node, w) - d.more(b.node, w)
+			gain += d.unshareGain(a.node, w) - d.shareCost(b.node, w)
 		}
 	}
 	for _, w := range rowB {
 		if w != b.node && !slices.Contains(rowA, w) {
-			gain += d.less(b.node, w) - d.more(a.node, w)
+			gain += d.unshareGain(b.node, w) - d.shareCost(a.node, w)
 		}
 	}
 	return gain
 }
 
-// less returns how much the sum falls when v and w share one partition less; more, how much it grows when
-// they share one more.
-func (d *dispersion) less(v, w int) int64 { return (2*d.shared[pairOf(v, w)] - 1) * d.weight(v, w) }
-func (d *dispersion) more(v, w int) int64 { return (2*d.shared[pairOf(v, w)] + 1) * d.weight(v, w) }
-
-func (d *dispersion) weight(v, w int) int64 {
-	return 1 << 40 / (int64(max(1, len(d.holds[v]))) * int64(max(1, len(d.holds[w]))))
+// unshareGain returns how much the dispersion objective falls if v and w share one partition fewer. shareCost
+// returns how much it rises if they share one more.
+func (d *dispersion) unshareGain(v, w int) int64 {
+	return (2*d.shared[pairOf(v, w)] - 1) * d.pairWeight(v, w)
+}
+func (d *dispersion) shareCost(v, w int) int64 {
+	return (2*d.shared[pairOf(v, w)] + 1) * d.pairWeight(v, w)
 }
 
-func (d *dispersion) swap(a, b slot) {
-	d.replace(a, b.node)
-	d.replace(b, a.node)
+func (d *dispersion) pairWeight(v, w int) int64 {
+	return 1 << 40 / (int64(max(1, len(d.partitionsOf[v]))) * int64(max(1, len(d.partitionsOf[w]))))
 }
 
-// replace puts another node in a slot.
-func (d *dispersion) replace(s slot, node int) {
+func (d *dispersion) swap(a, b replicaSlot) {
+	d.replaceNode(a, b.node)
+	d.replaceNode(b, a.node)
+}
+
+// replaceNode moves the replica s to another node and updates the indexes.
+func (d *dispersion) replaceNode(s replicaSlot, node int) {
 	row := d.rows[s.partition]
 	at := slices.Index(row, s.node)
 	for i, w := range row {
@@ -157,25 +163,25 @@ func (d *dispersion) replace(s slot, node int) {
 		}
 	}
 	row[at] = node
-	held := d.holds[s.node]
+	held := d.partitionsOf[s.node]
 	i := slices.Index(held, s.partition)
 	held[i] = held[len(held)-1]
-	d.holds[s.node] = held[:len(held)-1]
-	d.holds[node] = append(d.holds[node], s.partition)
+	d.partitionsOf[s.node] = held[:len(held)-1]
+	d.partitionsOf[node] = append(d.partitionsOf[node], s.partition)
 }
 
-// spread reports whether a row is in enough zones and regions after in replaces out.
-func (c *cluster) spread(row []int, out, in int) bool {
+// keepsSpread reports whether a row still spans enough zones and regions after node in replaces node out.
+func (c *cluster) keepsSpread(row []int, out, in int) bool {
 	for _, l := range c.levels {
-		domains := 1 // that of in
+		domains := 1 // the domain of the incoming node
 		for i, v := range row {
-			if v != out && l.of[v] != l.of[in] && !slices.ContainsFunc(row[:i], func(w int) bool {
-				return w != out && l.of[w] == l.of[v]
+			if v != out && l.domainOf[v] != l.domainOf[in] && !slices.ContainsFunc(row[:i], func(w int) bool {
+				return w != out && l.domainOf[w] == l.domainOf[v]
 			}) {
 				domains++
 			}
 		}
-		if domains < l.least {
+		if domains < l.minDomains {
 			return false
 		}
 	}

@@ -49,7 +49,7 @@ func overlap(v *Version) (worst, partners int) {
 	return worst, partners
 }
 
-// TestDispersion: fresh tables are well dispersed, and stay so through 30 changes of least movement.
+// TestDispersion checks that new tables are well dispersed and remain so after 30 minimum-movement changes.
 func TestDispersion(t *testing.T) {
 	if worst, partners := overlap(assign(t, talk(), DefaultParams(), nil)); worst > 105 || partners < 100 {
 		t.Errorf("talk: worst pair %d %% of the expected, partners %d %%", worst, partners)
@@ -83,21 +83,21 @@ func TestDispersion(t *testing.T) {
 	}
 }
 
-// TestGain compares the gain of every swap with the sum that it lowers, counted again.
-func TestGain(t *testing.T) {
+// TestSwapGain compares the computed gain of every swap with a recomputation of the objective.
+func TestSwapGain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := genCluster().Draw(t, "cluster")
 		c, err := newCluster(in.Roles, in.Params)
-		if err != nil || c.optimum() == 0 {
+		if err != nil || c.optimalSize() == 0 {
 			return
 		}
-		rows, nothing := c.deal(c.targets(c.optimum())), make([][]int, c.partitions)
+		rows, nothing := c.dealRows(c.targetLoads(c.optimalSize())), make([][]int, c.partitions)
 		d := newDispersion(c, rows, nothing)
-		a, b := d.fresh[d.random.below(len(d.fresh))], d.fresh[d.random.below(len(d.fresh))]
-		if !d.allowed(a, b) {
+		a, b := d.newReplicas[d.random.intN(len(d.newReplicas))], d.newReplicas[d.random.intN(len(d.newReplicas))]
+		if !d.canSwap(a, b) {
 			return
 		}
-		before, gain := d.sum(), d.gain(a, b)
+		before, gain := d.sum(), d.swapGain(a, b)
 		d.swap(a, b)
 		if again := newDispersion(c, d.rows, nothing); again.sum() != before-gain || d.sum() != again.sum() {
 			t.Fatalf("sum %d, gain %d, then %d; counted again %d", before, gain, d.sum(), again.sum())
@@ -108,10 +108,10 @@ func TestGain(t *testing.T) {
 // sum is what swaps lower.
 func (d *dispersion) sum() int64 {
 	sum := int64(0)
-	for v := range d.holds {
+	for v := range d.partitionsOf {
 		for w := range v {
 			if n := d.shared[pairOf(v, w)]; n > 0 {
-				sum += n * n * d.weight(v, w)
+				sum += n * n * d.pairWeight(v, w)
 			}
 		}
 	}

@@ -1,22 +1,32 @@
-// Package layout says where data lives: which nodes store each partition, and how that table is computed and
-// checked.
+// Package layout computes and validates data placement: the table that assigns each partition of the key
+// space to storage nodes.
 //
-// The hash of a row's partition key begins with a 16-bit Prefix, whose first bits are its Partition. A
-// Version maps every partition to n distinct nodes in at least α zones. Assign computes it once, from the
-// operators' Roles and Params. The cluster's voters choose it, its Hash identifies it, and it never changes.
-// During a migration two versions are live, and writes need a quorum of each.
+// A row's partition key is hashed. The first 16 bits of the hash are its [Prefix], and the leading bits of
+// the prefix select its [Partition]. A layout [Version] maps every partition to a fixed number of distinct
+// nodes (replicas), spread over a minimum number of zones. A zone is a failure domain, such as a building or
+// a rack.
 //
-// What the package promises:
+// Operators give each node a [Role] (its zone and capacity) and choose cluster-wide [Params]. Their edits
+// collect in [Staged] until [Assign] computes the next version from them. The cluster then agrees on that
+// version by consensus; it is immutable and identified by its [Hash]. While data migrates, the old and the
+// new version are both live, and a write needs a quorum in each. [QuorumSet] describes these quorums, and
+// [TransferRounds] orders the data transfers.
 //
-//  1. Size: without a tolerance, no valid table has larger partitions (Theorem 1 of DESIGN.md). Two
-//     inequalities decide that, so every node can check a table that it is given: Validate.
-//  2. Validity: the replicas of a partition are on distinct nodes in at least α zones, and no node gets
-//     more than it can hold.
-//  3. Movement: no table of that partition size moves fewer replicas away from the previous one. If every
-//     node can still hold its replicas, at the new size, and the zones still suffice, nothing moves.
-//  4. Determinism: Assign is a pure function of its arguments, the order of roles aside. It uses integers
-//     only, and ties break by NodeID. Algorithm numbers the function, so that a node can tell a newer
-//     function from a fault.
-//  5. Dispersion: within these limits, nodes share partitions with as many others as possible, as evenly as
-//     a bounded search finds.
+// The package guarantees:
+//
+//  1. Size: with zero tolerance, no valid table has larger partitions, and therefore more usable capacity
+//     (Theorem 1 of DESIGN.md). Optimality follows from two inequalities, so any node can check a table that
+//     it receives with [Version.Validate].
+//  2. Validity: the replicas of a partition are on distinct nodes in at least MinZones zones, and no node is
+//     assigned more than its capacity.
+//  3. Movement: no table with the same partition size moves fewer replicas from the previous table. If every
+//     node can still hold its replicas at the new size, and the zone constraint still holds, no data moves.
+//  4. Determinism: Assign is a pure function of its arguments, independent of the order of roles. It uses
+//     only integer arithmetic and breaks ties by NodeID. Each version records the [Algorithm] that produced
+//     it, so a node can distinguish a newer algorithm from a bug.
+//  5. Dispersion: within these constraints, each node shares partitions with as many other nodes as possible,
+//     and as evenly as a bounded search can achieve, which speeds up rebuilding a lost node.
+//
+// The documentation uses P for the number of partitions, ρ or n for the number of replicas, α for the minimum
+// number of zones, N for the number of nodes and Z for the number of zones.
 package layout

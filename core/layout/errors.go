@@ -2,16 +2,16 @@ package layout
 
 import "errors"
 
-// Kinds of errors, for errors.Is. The texts around them have the numbers and the remedy.
+// Sentinel errors for use with errors.Is. The errors that wrap them add the values involved and a remedy.
 var (
-	// ErrParams means that a role or parameter is out of its range.
+	// ErrParams indicates that a role or parameter is out of range.
 	ErrParams = errors.New("invalid layout parameter")
-	// ErrTooFewNodes means that there are fewer storing nodes than replicas.
+	// ErrTooFewNodes indicates that there are fewer storage nodes than replicas.
 	ErrTooFewNodes = errors.New("too few storing nodes")
-	// ErrTooFewZones means that fewer zones have storing nodes than each partition needs.
+	// ErrTooFewZones indicates that fewer zones have storage nodes than each partition requires.
 	ErrTooFewZones = errors.New("too few zones with storing nodes")
-	// ErrCapacity means that the capacities do not hold even one byte per partition.
+	// ErrCapacity indicates that the capacities cannot hold even one byte per partition.
 	ErrCapacity = errors.New("too little capacity")
-	// ErrInvalid means that a version breaks a rule of every version. It must not be used.
+	// ErrInvalid indicates that a layout version violates an invariant and must not be used.
 	ErrInvalid = errors.New("invalid layout version")
 )

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestNoFloats: floats differ between machines, so nothing that decides a table may know them.
+// TestNoFloats checks that the placement code uses no floating-point arithmetic, which can differ between
+// machines.
 func TestNoFloats(t *testing.T) {
 	entries, err := os.ReadDir(".")
 	if err != nil {
@@ -61,7 +62,7 @@ func floatIn(n ast.Node) string {
 	return ""
 }
 
-// TestFloatsAreFound: the test above can fail.
+// TestFloatsAreFound checks that the detector used by TestNoFloats finds floating-point code.
 func TestFloatsAreFound(t *testing.T) {
 	for _, text := range []string{"float64(1)", "1.5", "r.Float64()", "math.Sqrt(4)", "big.NewFloat(x)"} {
 		expr, err := parser.ParseExpr(text)

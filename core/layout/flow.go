@@ -1,50 +1,50 @@
 package layout
 
-// network is a flow network whose arcs cost 0 or 1 for each unit.
+// flowNetwork is a minimum-cost flow solver for networks whose arcs cost 0 or 1 per unit.
 //
-// Arcs come in pairs: arc 2i as it was added, and its reverse, arc 2i+1, on which flow is taken back.
-// Capacities are residual. The method is primal-dual. Each phase finds the least costs from the source with
-// Dial's buckets, and then augments along arcs of reduced cost zero with Dinic's blocking flows. The order of
-// arcs decides between solutions of equal cost.
+// Arcs are stored in pairs: arc 2i as it was added, and its reverse, arc 2i+1, which cancels flow. Capacities
+// are residual. The method is primal-dual: each phase computes shortest distances from the source with Dial's
+// buckets, and then augments along arcs of zero reduced cost with Dinic's blocking flows. The order of the
+// arcs breaks ties between solutions of equal cost.
+//
 // Source: Ahuja, Magnanti and Orlin, "Network Flows" (1993).
-type network struct {
-	head []int32 // by arc: the vertex it leads to
-	left []int32 // by arc: residual capacity
-	cost []int8  // by arc: 0 or 1, its negative on the reverse
-	tail []int32 // by pair: where the arc starts, until arcs are listed
+type flowNetwork struct {
+	head     []int32 // per arc: target vertex
+	residual []int32 // per arc: residual capacity
+	cost     []int8  // per arc: 0 or 1, negated on the reverse arc
+	tail     []int32 // per arc pair: start vertex; released by buildAdjacency
 
-	first []int32 // by vertex: its arcs are out[first[v]:first[v+1]]
+	first []int32 // the arcs leaving vertex v are out[first[v]:first[v+1]]
 	out   []int32
 
-	potential []int32 // by vertex: the least cost from the source, up to that of the sink
-	distance  []int32 // by vertex: in the current phase
-	depth     []int32 // by vertex: steps from the source in the current blocking flow
-	next      []int32 // by vertex: the arc in out to try next
+	potential []int32 // per vertex: minimum cost from the source, capped at the sink's
+	distance  []int32 // per vertex: distance from the source in the current phase
+	depth     []int32 // per vertex: level in the current blocking flow
+	next      []int32 // per vertex: index in out of the next arc to try
 	buckets   [][]int32
 	queue     []int32
 }
 
-// none stands for no vertex, arc or index.
+// none is the sentinel for a missing vertex, arc or index.
 const none = -1
 
-// arc adds an arc and returns its number. Add all arcs before the first search.
-func (n *network) arc(from, to, capacity int, cost int8) int32 {
+// addArc adds an arc and returns its index. All arcs must be added before the first search.
+func (n *flowNetwork) addArc(from, to, capacity int, cost int8) int32 {
 	number := int32(len(n.head))
 	n.head = append(n.head, int32(to), int32(from))
-	n.left = append(n.left, int32(capacity), 0)
+	n.residual = append(n.residual, int32(capacity), 0)
 	n.cost = append(n.cost, cost, -cost)
 	n.tail = append(n.tail, int32(from))
 	return number
 }
 
-// flow returns the flow on an arc that was added.
-func (n *network) flow(arc int32) int { return int(n.left[arc+1]) }
+// flowOn returns the flow on an arc returned by addArc.
+func (n *flowNetwork) flowOn(arc int32) int { return int(n.residual[arc+1]) }
 
-// list sorts the arcs by the vertices that they leave, and within a vertex in the order in which they were
-// added.
-func (n *network) list(vertices int) {
+// buildAdjacency groups the arcs by start vertex, keeping insertion order within each vertex.
+func (n *flowNetwork) buildAdjacency(vertices int) {
 	n.first = make([]int32, vertices+2)
-	start := n.first[1:] // counts become starts, and starts become ends, which are the next vertex's starts
+	start := n.first[1:] // counting sort: holds counts, then start offsets, then end offsets
 	for pair, from := range n.tail {
 		start[from+1]++
 		start[n.head[2*pair]+1]++
@@ -54,8 +54,8 @@ func (n *network) list(vertices int) {
 	}
 	n.out = make([]int32, len(n.head))
 	for pair, from := range n.tail {
-		n.place(start, from, int32(2*pair))
-		n.place(start, n.head[2*pair], int32(2*pair+1))
+		n.placeArc(start, from, int32(2*pair))
+		n.placeArc(start, n.head[2*pair], int32(2*pair+1))
 	}
 	n.first, n.tail = n.first[:vertices+1], nil
 	n.potential = make([]int32, vertices)
@@ -64,35 +64,36 @@ func (n *network) list(vertices int) {
 	n.next = make([]int32, vertices)
 }
 
-func (n *network) place(start []int32, v, arc int32) {
+func (n *flowNetwork) placeArc(start []int32, v, arc int32) {
 	n.out[start[v]] = arc
 	start[v]++
 }
 
-// solve sends the greatest flow from source to sink, at the least cost, and returns its amount.
-// Cost: a few passes over the arcs for each phase; there are seldom more than three.
-func (n *network) solve(source, sink int32) int {
+// solve computes a minimum-cost maximum flow from source to sink and returns its value.
+//
+// Cost: a few passes over the arcs per phase; there are rarely more than three phases.
+func (n *flowNetwork) solve(source, sink int32) int {
 	total := 0
-	for n.measure(source, sink) {
+	for n.updatePotentials(source, sink) {
 		total += n.augment(source, sink)
 	}
 	return total
 }
 
-// measure adds to the potentials the distances from source by reduced cost, up to the distance of the sink.
-// It reports whether the sink can be reached.
-func (n *network) measure(source, sink int32) bool {
+// updatePotentials adds to each vertex's potential its reduced-cost distance from source, capped at the
+// sink's distance. It reports whether the sink is reachable.
+func (n *flowNetwork) updatePotentials(source, sink int32) bool {
 	const far = 1 << 30
 	for v := range n.distance {
 		n.distance[v] = far
 	}
 	n.distance[source] = 0
-	n.bucket(0, source)
+	n.addToBucket(0, source)
 	for d := int32(0); int(d) < len(n.buckets); d++ {
-		for i := 0; i < len(n.buckets[d]); i++ { // grows: arcs may cost nothing
+		for i := 0; i < len(n.buckets[d]); i++ { // zero-cost arcs extend the bucket during the loop
 			v := n.buckets[d][i]
 			if n.distance[v] == d && d < n.distance[sink] {
-				n.relax(v, d)
+				n.relaxArcs(v, d)
 			}
 		}
 		n.buckets[d] = n.buckets[d][:0]
@@ -107,43 +108,45 @@ func (n *network) measure(source, sink int32) bool {
 	return true
 }
 
-func (n *network) relax(v, distance int32) {
+func (n *flowNetwork) relaxArcs(v, distance int32) {
 	for _, arc := range n.out[n.first[v]:n.first[v+1]] {
-		if n.left[arc] == 0 {
+		if n.residual[arc] == 0 {
 			continue
 		}
 		w := n.head[arc]
-		if d := distance + n.reduced(v, arc); d < n.distance[w] {
+		if d := distance + n.reducedCost(v, arc); d < n.distance[w] {
 			n.distance[w] = d
-			n.bucket(d, w)
+			n.addToBucket(d, w)
 		}
 	}
 }
 
-func (n *network) bucket(distance, v int32) {
+func (n *flowNetwork) addToBucket(distance, v int32) {
 	for int(distance) >= len(n.buckets) {
 		n.buckets = append(n.buckets, nil)
 	}
 	n.buckets[distance] = append(n.buckets[distance], v)
 }
 
-// reduced returns the reduced cost of an arc that leaves v. It is never negative while the arc has capacity.
-func (n *network) reduced(v, arc int32) int32 {
+// reducedCost returns the reduced cost of an arc leaving v. It is never negative while the arc has residual
+// capacity.
+func (n *flowNetwork) reducedCost(v, arc int32) int32 {
 	return int32(n.cost[arc]) + n.potential[v] - n.potential[n.head[arc]]
 }
 
-// augment sends the greatest flow along arcs of reduced cost zero, and returns its amount.
-func (n *network) augment(source, sink int32) int {
+// augment sends a maximum flow along arcs of zero reduced cost and returns its value.
+func (n *flowNetwork) augment(source, sink int32) int {
 	total := 0
-	for n.layers(source, sink) {
+	for n.buildLevelGraph(source, sink) {
 		copy(n.next, n.first)
-		total += int(n.push(source, sink, 1<<30))
+		total += int(n.pushFlow(source, sink, 1<<30))
 	}
 	return total
 }
 
-// layers counts the steps from source along arcs of reduced cost zero, and reports whether they lead to sink.
-func (n *network) layers(source, sink int32) bool {
+// buildLevelGraph computes each vertex's depth from source over arcs of zero reduced cost, and reports
+// whether sink is reachable.
+func (n *flowNetwork) buildLevelGraph(source, sink int32) bool {
 	for v := range n.depth {
 		n.depth[v] = none
 	}
@@ -153,7 +156,7 @@ func (n *network) layers(source, sink int32) bool {
 		v := n.queue[i]
 		for _, arc := range n.out[n.first[v]:n.first[v+1]] {
 			w := n.head[arc]
-			if n.left[arc] > 0 && n.depth[w] == none && n.reduced(v, arc) == 0 {
+			if n.residual[arc] > 0 && n.depth[w] == none && n.reducedCost(v, arc) == 0 {
 				n.depth[w] = n.depth[v] + 1
 				n.queue = append(n.queue, w)
 			}
@@ -162,22 +165,22 @@ func (n *network) layers(source, sink int32) bool {
 	return n.depth[sink] != none
 }
 
-// push sends up to most from v to sink along the layers, and returns the amount.
-func (n *network) push(v, sink, most int32) int32 {
+// pushFlow sends up to limit units from v to sink through the level graph and returns the amount sent.
+func (n *flowNetwork) pushFlow(v, sink, limit int32) int32 {
 	if v == sink {
-		return most
+		return limit
 	}
 	sent := int32(0)
 	for ; n.next[v] < n.first[v+1]; n.next[v]++ {
 		arc := n.out[n.next[v]]
 		w := n.head[arc]
-		if n.left[arc] == 0 || n.depth[w] != n.depth[v]+1 || n.reduced(v, arc) != 0 {
+		if n.residual[arc] == 0 || n.depth[w] != n.depth[v]+1 || n.reducedCost(v, arc) != 0 {
 			continue
 		}
-		got := n.push(w, sink, min(most-sent, n.left[arc]))
-		n.left[arc] -= got
-		n.left[arc^1] += got
-		if sent += got; sent == most {
+		got := n.pushFlow(w, sink, min(limit-sent, n.residual[arc]))
+		n.residual[arc] -= got
+		n.residual[arc^1] += got
+		if sent += got; sent == limit {
 			return sent
 		}
 	}

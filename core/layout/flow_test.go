@@ -48,12 +48,13 @@ func (n *slowNetwork) solve(vertices, source, sink int) (flow, cost int) {
 	}
 }
 
-// TestNetwork compares flow and cost with those of the twin, and checks that flow is conserved.
-func TestNetwork(t *testing.T) {
+// TestFlowMatchesReference compares flow and cost with a naive reference solver, and checks flow
+// conservation.
+func TestFlowMatchesReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		vertices := rapid.IntRange(2, 8).Draw(t, "vertices")
 		vertex := rapid.IntRange(0, vertices-1)
-		fast, slow := &network{}, &slowNetwork{}
+		fast, slow := &flowNetwork{}, &slowNetwork{}
 		var arcs []slowArc
 		for range rapid.IntRange(0, 24).Draw(t, "arcs") {
 			a := slowArc{vertex.Draw(t, "from"), vertex.Draw(t, "to"),
@@ -62,14 +63,14 @@ func TestNetwork(t *testing.T) {
 				continue
 			}
 			arcs = append(arcs, a)
-			fast.arc(a.from, a.to, a.left, int8(a.cost))
+			fast.addArc(a.from, a.to, a.left, int8(a.cost))
 			slow.arc(a.from, a.to, a.left, a.cost)
 		}
-		fast.list(vertices)
+		fast.buildAdjacency(vertices)
 		got := fast.solve(0, 1)
 		cost, balance := 0, make([]int, vertices)
 		for i, a := range arcs {
-			f := fast.flow(int32(2 * i))
+			f := fast.flowOn(int32(2 * i))
 			if f < 0 || f > a.left {
 				t.Fatalf("arc %v carries %d", a, f)
 			}
@@ -96,7 +97,7 @@ func leastMoves(c *cluster, previous [][]int, size uint64) int {
 	atPartition := func(p int) int { return 2 + nodes + p*(3+len(c.regions)+len(c.zones)) }
 	f := &slowNetwork{}
 	for v := range nodes {
-		f.arc(2+v, sink, c.slots(v, size), 0)
+		f.arc(2+v, sink, c.maxPartitions(v, size), 0)
 	}
 	for p, row := range previous {
 		at := atPartition(p)
@@ -126,14 +127,14 @@ func leastMoves(c *cluster, previous [][]int, size uint64) int {
 	return cost
 }
 
-// TestLeastMoves: from any previous table, at any feasible size, as few replicas move as in the graph without
-// hubs.
-func TestLeastMoves(t *testing.T) {
+// TestMovesAreMinimal checks that, for any previous table and feasible size, the hub graph moves as few
+// replicas as the full graph without hubs.
+func TestMovesAreMinimal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := genCluster().Draw(t, "cluster")
 		in.Params.Partitions = min(in.Params.Partitions, 8)
 		c, err := newCluster(in.Roles, in.Params)
-		if err != nil || c.optimum() == 0 {
+		if err != nil || c.optimalSize() == 0 {
 			return
 		}
 		previous := make([][]int, c.partitions)
@@ -141,8 +142,8 @@ func TestLeastMoves(t *testing.T) {
 			previous[p] = rapid.SliceOfNDistinct(rapid.IntRange(0, len(c.capacity)-1), 0, c.replicas,
 				rapid.ID).Draw(t, "row")
 		}
-		size := rapid.Uint64Range(1, c.optimum()).Draw(t, "size")
-		moves := newIn(c.reassign(previous, size), previous)
+		size := rapid.Uint64Range(1, c.optimalSize()).Draw(t, "size")
+		moves := countMoves(c.reassignRows(previous, size), previous)
 		if want := leastMoves(c, previous, size); moves != want {
 			t.Fatalf("%d moves from %v at size %d, want %d", moves, previous, size, want)
 		}

@@ -6,44 +6,46 @@ import (
 	"granary/core/rt"
 )
 
-// reassign returns a table of partitions of size bytes. It keeps as many of the previous replicas as any
-// table can, with loads as close to the targets as that allows. DESIGN.md has the method.
-func (c *cluster) reassign(previous [][]int, size uint64) [][]int {
-	targets := c.targets(size)
+// reassignRows returns rows for the given partition size that keep as many previous replicas as possible.
+// Among such tables, it picks one whose loads are closest to the target loads. DESIGN.md describes the
+// method.
+func (c *cluster) reassignRows(previous [][]int, size uint64) [][]int {
+	targets := c.targetLoads(size)
 	explicit := make([]bool, len(c.zones))
 	for {
 		g := newHubGraph(c, previous, size, targets, explicit)
 		g.solve()
-		if rows := g.deal(explicit); rows != nil {
+		if rows := g.extractRows(explicit); rows != nil {
 			return rows
 		}
 	}
 }
 
-// hubGraph is the choice of a table as a flow of ρP units, one for each replica:
+// hubGraph models the choice of a table as a flow of ρP units, one per replica:
 //
 //	source ─α→ spread(p) ─1─┐                    ┌─1─→ v ─target→ sink
 //	source ─ρ−α→ free(p) ─ρ−α→ pair(p, z) ──────┤ (previous owners, cost 0)
 //	                              └──→ hub(z) ──→ v ─rest→ overflow → sink
 //	                             (new replicas, cost 1)
 //
-// The hub of a zone forgets which partition a new replica is for. So a zone has an arc for each partition and
-// one for each node, instead of one for each pair of them. Where a partition has no previous owner in a zone,
-// pair and hub are one. A zone that is explicit has arcs from pairs to all its nodes, and no hub.
+// New replicas pass through their zone's hub, which does not track the partition they belong to. A zone
+// therefore needs one arc per partition and one per node, instead of one per (partition, node) pair. If a
+// partition has no previous owner in a zone, the pair vertex is the hub itself. An explicit zone has no hub;
+// its pair vertices have arcs to all of its nodes.
 type hubGraph struct {
 	*cluster
-	network
+	flowNetwork
 	previous [][]int
-	held     []unit  // arcs from partitions to nodes
-	fresh    []unit  // arcs from partitions to hubs
-	quota    []int32 // by node: the arc from its hub; none if its zone is explicit
+	nodeArcs []replicaArc // arcs from partitions to nodes
+	hubArcs  []replicaArc // arcs from partitions to hubs
+	quota    []int32      // per node: the arc from its hub, or none if its zone is explicit
 	vertices int
 }
 
-// unit is an arc that stands for replicas of a partition in a domain: a node, or a zone.
-type unit struct{ partition, place, arc int32 }
+// replicaArc is an arc that carries replicas of a partition to a domain, which is a node or a zone.
+type replicaArc struct{ partition, domain, arc int32 }
 
-// The vertices of every graph. Those of nodes and then of hubs follow.
+// The fixed vertices of a hubGraph. Node vertices come next, followed by hub vertices.
 const (
 	source = iota
 	sink
@@ -59,87 +61,87 @@ func newHubGraph(c *cluster, previous [][]int, size uint64, targets []int, expli
 		g.addPartition(p, explicit)
 	}
 	for v := range nodes {
-		slots, at := c.slots(v, size), g.node(v)
+		slots, at := c.maxPartitions(v, size), g.nodeVertex(v)
 		g.quota[v] = none
 		if !explicit[c.zone[v]] {
-			g.quota[v] = g.arc(g.hub(c.zone[v]), at, slots, 0)
+			g.quota[v] = g.addArc(g.hubVertex(c.zone[v]), at, slots, 0)
 		}
-		g.arc(at, sink, min(slots, targets[v]), 0)
-		g.arc(at, overflow, max(0, slots-targets[v]), 0)
+		g.addArc(at, sink, min(slots, targets[v]), 0)
+		g.addArc(at, overflow, max(0, slots-targets[v]), 0)
 	}
-	g.arc(overflow, sink, c.replicas*c.partitions, 0)
-	g.list(g.vertices)
+	g.addArc(overflow, sink, c.replicas*c.partitions, 0)
+	g.buildAdjacency(g.vertices)
 	return g
 }
 
-func (g *hubGraph) node(v int) int { return fixedVertices + v }
-func (g *hubGraph) hub(z int) int  { return fixedVertices + len(g.capacity) + z }
+func (g *hubGraph) nodeVertex(v int) int { return fixedVertices + v }
+func (g *hubGraph) hubVertex(z int) int  { return fixedVertices + len(g.capacity) + z }
 
-func (g *hubGraph) vertex() int {
+func (g *hubGraph) addVertex() int {
 	g.vertices++
 	return g.vertices - 1
 }
 
-// addPartition adds the arcs of one partition, those to previous owners first.
+// addPartition adds the arcs of partition p, starting with the arcs to its previous owners.
 func (g *hubGraph) addPartition(p int, explicit []bool) {
-	spreads := g.spreads()
+	spreads := g.addSpreadVertices()
 	more, free := g.replicas-g.minZones, none
 	if more > 0 {
-		free = g.vertex()
-		g.arc(source, free, more, 0)
+		free = g.addVertex()
+		g.addArc(source, free, more, 0)
 	}
 	for z, members := range g.zones {
 		spread := spreads[z]
-		to, most, cost := g.hub(z), 1+more, int8(1)
+		to, most, cost := g.hubVertex(z), 1+more, int8(1)
 		owners := g.ownersIn(p, z)
 		if len(owners) > 0 || explicit[z] {
-			to, cost = g.vertex(), 0
+			to, cost = g.addVertex(), 0
 		}
-		arcs := []int32{g.arc(spread, to, 1, cost)}
+		arcs := []int32{g.addArc(spread, to, 1, cost)}
 		if more > 0 {
-			arcs = append(arcs, g.arc(free, to, more, cost))
+			arcs = append(arcs, g.addArc(free, to, more, cost))
 		}
 		for _, v := range owners {
-			g.held = append(g.held, unit{int32(p), int32(v), g.arc(to, g.node(v), 1, 0)})
+			g.nodeArcs = append(g.nodeArcs, replicaArc{int32(p), int32(v), g.addArc(to, g.nodeVertex(v), 1, 0)})
 		}
 		switch {
 		case explicit[z]:
 			for _, v := range members {
 				if !slices.Contains(owners, v) {
-					g.held = append(g.held, unit{int32(p), int32(v), g.arc(to, g.node(v), 1, 1)})
+					g.nodeArcs = append(g.nodeArcs, replicaArc{int32(p), int32(v), g.addArc(to, g.nodeVertex(v), 1, 1)})
 				}
 			}
 			continue
 		case len(owners) > 0:
-			arcs = []int32{g.arc(to, g.hub(z), most, 1)}
+			arcs = []int32{g.addArc(to, g.hubVertex(z), most, 1)}
 		}
 		for _, arc := range arcs {
-			g.fresh = append(g.fresh, unit{int32(p), int32(z), arc})
+			g.hubArcs = append(g.hubArcs, replicaArc{int32(p), int32(z), arc})
 		}
 	}
 }
 
-// spreads returns, by zone, the vertex from which a partition sends one unit to the zone. With MinRegions > 1
-// there is one such vertex for each region: MinRegions units come to different regions, and the other units
-// that need different zones come to any region.
-func (g *hubGraph) spreads() []int {
+// addSpreadVertices adds the vertices that enforce a partition's zone spread, and returns for each zone the
+// vertex that sends it one unit. With MinRegions > 1 there is one such vertex per region: MinRegions units
+// must reach distinct regions, and the remaining units that need distinct zones may reach any region.
+func (g *hubGraph) addSpreadVertices() []int {
 	vertices := make([]int, len(g.zones))
 	if g.minRegions == 1 {
-		spread := g.vertex()
-		g.arc(source, spread, g.minZones, 0)
+		spread := g.addVertex()
+		g.addArc(source, spread, g.minZones, 0)
 		for z := range vertices {
 			vertices[z] = spread
 		}
 		return vertices
 	}
-	regional, more := g.vertex(), g.minZones-g.minRegions
-	g.arc(source, regional, g.minRegions, 0)
-	zonal := g.vertex()
-	g.arc(source, zonal, more, 0)
+	regional, more := g.addVertex(), g.minZones-g.minRegions
+	g.addArc(source, regional, g.minRegions, 0)
+	zonal := g.addVertex()
+	g.addArc(source, zonal, more, 0)
 	for _, zones := range g.regions {
-		spread := g.vertex()
-		g.arc(regional, spread, 1, 0)
-		g.arc(zonal, spread, more, 0)
+		spread := g.addVertex()
+		g.addArc(regional, spread, 1, 0)
+		g.addArc(zonal, spread, more, 0)
 		for _, z := range zones {
 			vertices[z] = spread
 		}
@@ -158,44 +160,45 @@ func (g *hubGraph) ownersIn(p, z int) []int {
 	return in
 }
 
-// solve finds the fewest new replicas. Among these solutions it finds one with the least load above the
-// targets, by taking back flow from overflow along arcs of reduced cost zero.
+// solve minimizes the number of new replicas. Among the optimal solutions it then minimizes the load above
+// the targets, by pushing flow back from overflow along arcs of zero reduced cost.
 func (g *hubGraph) solve() {
-	if got, want := g.network.solve(source, sink), g.replicas*g.partitions; got != want {
+	if got, want := g.flowNetwork.solve(source, sink), g.replicas*g.partitions; got != want {
 		rt.Break("layout: the size is feasible, yet %d of %d replicas have a node", got, want)
 	}
-	last := len(g.head) - 2 // overflow to sink
-	g.left[last], g.left[last+1] = 0, 0
+	last := len(g.head) - 2 // the arc from overflow to sink
+	g.residual[last], g.residual[last+1] = 0, 0
 	g.augment(overflow, sink)
 }
 
-// deal returns the rows of the flow. It gives the replicas that passed a hub to the nodes of its zone, as
-// many to each as the flow says. If distinct nodes are impossible in a zone, it returns nil and marks the
-// zone explicit. A zone that can be dealt is optimal, since its hub is a relaxation.
-func (g *hubGraph) deal(explicit []bool) [][]int {
+// extractRows converts the flow into rows. Replicas that passed through a hub are distributed over the zone's
+// nodes according to the flow on each node's arc. If a zone cannot give each partition distinct nodes,
+// extractRows marks the zone explicit and returns nil. A successful distribution is optimal, because the hub
+// is a relaxation.
+func (g *hubGraph) extractRows(explicit []bool) [][]int {
 	rows := make([][]int, g.partitions)
-	for _, u := range g.held {
-		if g.flow(u.arc) > 0 {
-			rows[u.partition] = append(rows[u.partition], int(u.place))
+	for _, u := range g.nodeArcs {
+		if g.flowOn(u.arc) > 0 {
+			rows[u.partition] = append(rows[u.partition], int(u.domain))
 		}
 	}
 	wanted := make([][]int, len(g.zones))
-	for _, u := range g.fresh {
-		for range g.flow(u.arc) {
-			wanted[u.place] = append(wanted[u.place], int(u.partition))
+	for _, u := range g.hubArcs {
+		for range g.flowOn(u.arc) {
+			wanted[u.domain] = append(wanted[u.domain], int(u.partition))
 		}
 	}
-	d := dealer{rows: rows, quota: make([]int, len(g.quota)), given: make([][]int, len(g.quota))}
+	d := zoneDealer{rows: rows, quota: make([]int, len(g.quota)), assigned: make([][]int, len(g.quota))}
 	for v, arc := range g.quota {
 		if arc != none {
-			d.quota[v] = g.flow(arc)
+			d.quota[v] = g.flowOn(arc)
 		}
 	}
 	complete := true
 	for z, partitions := range wanted {
 		seed := splitmix(z)
 		seed.shuffle(partitions)
-		if d.members = g.zones[z]; !d.deal(partitions) {
+		if d.members = g.zones[z]; !d.dealReplicas(partitions) {
 			explicit[z], complete = true, false
 		}
 	}
@@ -205,28 +208,29 @@ func (g *hubGraph) deal(explicit []bool) [][]int {
 	return rows
 }
 
-// dealer gives the new replicas of a zone to its nodes.
-type dealer struct {
-	rows    [][]int
-	members []int   // of the zone
-	quota   []int   // by node: how many replicas it still gets
-	given   [][]int // by node: its new partitions
+// zoneDealer distributes a zone's new replicas over the zone's nodes.
+type zoneDealer struct {
+	rows     [][]int
+	members  []int   // the zone's nodes
+	quota    []int   // per node: number of replicas still to receive
+	assigned [][]int // per node: newly assigned partitions
 }
 
-// deal gives one replica to each of the partitions, which may repeat, and reports whether that was possible.
-func (d *dealer) deal(partitions []int) bool {
+// dealReplicas assigns one replica for each entry of partitions, which may contain duplicates, and reports
+// whether it succeeded.
+func (d *zoneDealer) dealReplicas(partitions []int) bool {
 	for _, p := range partitions {
-		if v := d.roomiest(p); v != none {
-			d.give(p, v)
-		} else if !d.exchange(p) {
+		if v := d.nodeWithMostQuota(p); v != none {
+			d.assignReplica(p, v)
+		} else if !d.assignByExchange(p) {
 			return false
 		}
 	}
 	return true
 }
 
-// roomiest returns the node with the greatest quota left that can take p, or none.
-func (d *dealer) roomiest(p int) int {
+// nodeWithMostQuota returns the node with the largest remaining quota that does not yet hold p, or none.
+func (d *zoneDealer) nodeWithMostQuota(p int) int {
 	best, most := none, 0
 	for _, v := range d.members {
 		if d.quota[v] > most && !slices.Contains(d.rows[p], v) {
@@ -236,15 +240,15 @@ func (d *dealer) roomiest(p int) int {
 	return best
 }
 
-func (d *dealer) give(p, v int) {
+func (d *zoneDealer) assignReplica(p, v int) {
 	d.rows[p] = append(d.rows[p], v)
-	d.given[v] = append(d.given[v], p)
+	d.assigned[v] = append(d.assigned[v], p)
 	d.quota[v]--
 }
 
-// exchange finds a node for p by a shortest chain of partitions that each change their node. It searches
-// breadth first, over nodes whose quota is used up.
-func (d *dealer) exchange(p int) bool {
+// assignByExchange makes room for p through a shortest chain of partitions that each move to another node. It
+// searches breadth-first over the nodes whose quota is exhausted.
+func (d *zoneDealer) assignByExchange(p int) bool {
 	type hop struct{ partition, leaves int }
 	from := make(map[int]hop)
 	var queue []int
@@ -263,7 +267,7 @@ func (d *dealer) exchange(p int) bool {
 	}
 	end := reach(p, none)
 	for i := 0; i < len(queue) && end == none; i++ {
-		for _, q := range d.given[queue[i]] {
+		for _, q := range d.assigned[queue[i]] {
 			if end = reach(q, queue[i]); end != none {
 				break
 			}
@@ -274,10 +278,10 @@ func (d *dealer) exchange(p int) bool {
 	}
 	for v := end; v != none; {
 		h := from[v]
-		d.give(h.partition, v)
+		d.assignReplica(h.partition, v)
 		if h.leaves != none {
-			d.rows[h.partition] = remove(d.rows[h.partition], h.leaves)
-			d.given[h.leaves] = remove(d.given[h.leaves], h.partition)
+			d.rows[h.partition] = removeValue(d.rows[h.partition], h.leaves)
+			d.assigned[h.leaves] = removeValue(d.assigned[h.leaves], h.partition)
 			d.quota[h.leaves]++
 		}
 		v = h.leaves
@@ -285,7 +289,7 @@ func (d *dealer) exchange(p int) bool {
 	return true
 }
 
-// remove removes x from list, in place.
-func remove(list []int, x int) []int {
+// removeValue removes x from list in place.
+func removeValue(list []int, x int) []int {
 	return slices.DeleteFunc(list, func(y int) bool { return x == y })
 }

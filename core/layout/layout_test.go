@@ -67,8 +67,8 @@ func genCluster() *rapid.Generator[Version] {
 	})
 }
 
-// TestTalk checks the sizes and movements measured for the well-known example.
-func TestTalk(t *testing.T) {
+// TestReferenceCluster checks the partition sizes and move counts measured for the reference cluster.
+func TestReferenceCluster(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	if got := first.Usable() / 1e9; got != 14883 {
 		t.Errorf("usable %d GB, want 14883", got)
@@ -110,7 +110,7 @@ func TestTalk(t *testing.T) {
 	}
 }
 
-// TestDoubling: doubled partitions stay in place, and the next change uses them.
+// TestDoubling checks that doubled partitions stay in place and that the next change uses the finer table.
 func TestDoubling(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	params := DefaultParams()
@@ -150,7 +150,8 @@ func TestDoubling(t *testing.T) {
 	}
 }
 
-// TestPartitionSplit: doubling the partitions moves only what the capacities require.
+// TestPartitionSplit checks that doubling the partitions moves only the replicas that the capacities force to
+// move.
 func TestPartitionSplit(t *testing.T) {
 	roles := []Role{role(1, "a", 100<<30), role(2, "b", 100<<30), role(3, "c", 100<<30)}
 	params := DefaultParams()
@@ -166,8 +167,9 @@ func TestPartitionSplit(t *testing.T) {
 	}
 }
 
-// TestSpread: in a plain cluster of six nodes at three sites every pair of sites' nodes share partitions.
-func TestSpread(t *testing.T) {
+// TestNodesSharePartitionsAcrossZones checks that, with six nodes in three zones, any two nodes in different
+// zones share partitions.
+func TestNodesSharePartitionsAcrossZones(t *testing.T) {
 	var roles []Role
 	for i := range 6 {
 		roles = append(roles, role(i, fmt.Sprintf("z%d", i/2), terabyte))
@@ -192,7 +194,7 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestAssignErrors(t *testing.T) {
 	params := func(n, zones, partitions int) Params {
 		return Params{Replicas: n, MinZones: zones, Partitions: partitions}
 	}
@@ -234,7 +236,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestShuffledInput: the order in which roles and tags are given does not matter.
+// TestShuffledInput checks that the result does not depend on the order of roles and tags.
 func TestShuffledInput(t *testing.T) {
 	roles := talk()
 	for i := range roles {
@@ -258,7 +260,7 @@ func TestShuffledInput(t *testing.T) {
 	}
 }
 
-// TestGoldenHash pins the tables: all nodes of a cluster must compute these, on every machine.
+// TestGoldenHash pins the hashes of computed tables, which must be identical on every machine.
 func TestGoldenHash(t *testing.T) {
 	var out strings.Builder
 	line := func(name string, v *Version) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestRegions: with three replicas in two regions, the small region limits the usable capacity. Impossible
-// regions are refused.
+// TestRegions checks that, with three replicas in two regions, the smaller region limits the usable capacity,
+// and that unsatisfiable region constraints are rejected.
 func TestRegions(t *testing.T) {
 	roles := []Role{
 		role(1, "eu/paris", 10*terabyte), role(2, "eu/lyon", 10*terabyte), role(3, "eu/lille", 10*terabyte),
@@ -49,7 +49,8 @@ func TestRegions(t *testing.T) {
 	}
 }
 
-// TestPairsAreBounded: a layout that would take minutes and gigabytes is refused, with the remedy.
+// TestPairsAreBounded checks that a layout that would take minutes and gigabytes to compute is rejected with
+// a remedy.
 func TestPairsAreBounded(t *testing.T) {
 	var roles []Role
 	for i := range 65 {

@@ -6,11 +6,11 @@ import (
 	"granary/core/rt"
 )
 
-// namedPrefix is how many bytes of a name begin its id.
+// namedPrefix is the number of leading bytes of a planned node's ID that are copied from its name.
 const namedPrefix = 16
 
-// NamedNode returns an id for a planned node, which has a name and no key. The id begins with the name, so
-// that ties between planned nodes break by name. The rest comes from the name's BLAKE3 hash.
+// NamedNode returns an ID for a planned node, which has a name but no key yet. The ID begins with the name,
+// so ties between planned nodes break by name. The remaining bytes come from the name's BLAKE3 hash.
 func NamedNode(name string) rt.NodeID {
 	id := rt.NodeID(blake3.Sum256(append([]byte("granary node of this name\x00"), name...)))
 	var begin [namedPrefix]byte

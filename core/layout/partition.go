@@ -9,8 +9,8 @@ import (
 
 const prefixBits = 16
 
-// Prefix is the first 16 bits of the BLAKE3 hash of a partition key. The local keys of replicated rows begin
-// with it, whatever the number of partitions.
+// Prefix is the first 16 bits of the BLAKE3 hash of a partition key. The local storage key of every
+// replicated row begins with it, regardless of the number of partitions.
 type Prefix uint16
 
 // PrefixOf returns the prefix of a partition key.
@@ -19,16 +19,17 @@ func PrefixOf(partitionKey []byte) Prefix {
 	return Prefix(binary.BigEndian.Uint16(sum[:]))
 }
 
-// Partition is one of the P parts of the hash space: the first log2(P) bits of a Prefix. Doubling P splits
-// partition p into 2p and 2p+1.
+// Partition is one of the P equal ranges of the hash space, identified by the first log2(P) bits of a Prefix.
+// Doubling P splits partition p into 2p and 2p+1.
 type Partition uint32
 
-// PartitionOf returns the partition of x among partitions, a power of two up to PartitionsMax.
+// PartitionOf returns the partition that contains prefix x. The partition count must be a power of two no
+// larger than PartitionsMax.
 func PartitionOf(x Prefix, partitions int) Partition {
 	return Partition(x >> (prefixBits - log2(partitions)))
 }
 
-// Range returns the first and the last prefix of p among partitions.
+// Range returns the first and last prefix of p, given the total number of partitions.
 func (p Partition) Range(partitions int) (first, last Prefix) {
 	shift := prefixBits - log2(partitions)
 	return Prefix(p << shift), Prefix((p+1)<<shift - 1)

@@ -2,8 +2,9 @@ package layout
 
 import "math/bits"
 
-// splitmix is a generator whose numbers are the same on every machine. The value is its seed and then its
-// state.
+// splitmix is a pseudorandom number generator that yields the same sequence on every machine. Its value is
+// the state, initially the seed.
+//
 // Source: Steele, Lea and Flood, "Fast splittable pseudorandom number generators" (2014).
 type splitmix uint64
 
@@ -15,16 +16,16 @@ func (s *splitmix) next() uint64 {
 	return x ^ x>>31
 }
 
-// below returns a number from 0 to n−1.
-func (s *splitmix) below(n int) int {
+// intN returns a pseudorandom number in [0, n).
+func (s *splitmix) intN(n int) int {
 	hi, _ := bits.Mul64(s.next(), uint64(n))
 	return int(hi)
 }
 
-// shuffle permutes list (Fisher and Yates).
+// shuffle permutes list with the Fisher-Yates algorithm.
 func (s *splitmix) shuffle(list []int) {
 	for i := len(list) - 1; i > 0; i-- {
-		j := s.below(i + 1)
+		j := s.intN(i + 1)
 		list[i], list[j] = list[j], list[i]
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRebalance: within its budget, a rebalance never makes loads less even, and can be repeated with the
-// same result.
+// TestRebalance checks that a rebalance respects its budget, never makes loads less even, and is
+// deterministic.
 func TestRebalance(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
@@ -52,7 +52,7 @@ func unlevel(t *rapid.T, v *Version) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	targets, n := c.targets(c.optimum()), 0
+	targets, n := c.targetLoads(c.optimalSize()), 0
 	for i, load := range v.Loads() {
 		if at := slices.Index(c.index, uint16(i)); at >= 0 {
 			n += max(0, load-targets[at])
@@ -61,7 +61,8 @@ func unlevel(t *rapid.T, v *Version) int {
 	return n
 }
 
-// TestRebalanceGains: a node that was added without need gets its part, and a striped table is dispersed.
+// TestRebalanceGains checks that a rebalance gives a surplus node its share of partitions and disperses a
+// striped table.
 func TestRebalanceGains(t *testing.T) {
 	idle := append(talk(), role(8, "atuin", 10*terabyte))
 	v := assign(t, idle, DefaultParams(), assign(t, talk(), DefaultParams(), nil))
@@ -86,7 +87,7 @@ func TestRebalanceGains(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	striped.Table, striped.Size = c.table(c.deal(c.targets(c.optimum())))
+	striped.Table, striped.Size = c.buildTable(c.dealRows(c.targetLoads(c.optimalSize())))
 	before, _ := overlap(striped)
 	worst := before
 	for _, budget := range []int{20, 100, 400} {
@@ -114,7 +115,8 @@ func TestRebalanceRefuses(t *testing.T) {
 	}
 }
 
-// TestVerify: a repeated version is equal, and a valid version of another function is reported.
+// TestVerify checks that a recomputed version matches, and that a valid version with a different table is
+// reported.
 func TestVerify(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	second := assign(t, append(talk(), role(8, "mars", 10*terabyte)), DefaultParams(), first)

@@ -7,70 +7,72 @@ import (
 	"granary/core/rt"
 )
 
-// Move is one replica that a migration copies.
+// Move describes one replica that a layout migration copies.
 type Move struct {
 	Partition Partition
-	To        rt.NodeID // the receiver
-	From      rt.NodeID // the sender; zero if every holder is down
-	Drop      rt.NodeID // the node that it replaces; zero if none
+	To        rt.NodeID // receiving node
+	From      rt.NodeID // sending node; zero if all previous holders are down
+	Drop      rt.NodeID // node that To replaces; zero if none
 }
 
-// TransferRounds orders the moves from prev to next. The moves of one round run at the same time, and the
-// next round starts when they are done. In a round, no node receives or sends more than perNode replicas, and
-// no partition gets more than its writes can do without. After each round every partition is on distinct
-// nodes, in as many zones and regions as before or as at the end, whichever are fewer. Nodes that are down
-// send nothing.
+// TransferRounds schedules the moves from prev to next in rounds. The moves of a round run concurrently, and
+// the next round starts when they finish. Within a round, no node sends or receives more than perNode
+// replicas, and no partition changes more replicas than its write quorum can spare. After each round, every
+// partition is on distinct nodes and spans at least as many zones and regions as in prev or in next,
+// whichever is fewer. Nodes listed in down are never senders.
 //
-// Determinism: a pure function of its arguments. Cost: O(moves · rounds) in the worst case; use a larger
-// perNode for tens of thousands of moves.
+// Determinism: a pure function of its arguments.
+// Cost: O(moves · rounds) in the worst case; use a larger perNode for tens of thousands of moves.
 // Source: DESIGN.md, "Transfer rounds".
 func TransferRounds(prev, next *Version, perNode int, down []rt.NodeID) [][]Move {
 	s := newSchedule(prev, next, perNode, down)
 	var rounds [][]Move
-	for s.left > 0 {
-		round := s.round()
+	for s.remaining > 0 {
+		round := s.nextRound()
 		if len(round) == 0 {
-			rt.Break("layout: %d moves are left, and none can be made", s.left)
+			rt.Break("layout: %d moves are left, and none can be made", s.remaining)
 		}
 		rounds = append(rounds, round)
 	}
 	return rounds
 }
 
-// schedule has the moves that are left.
-type schedule struct {
-	prev, next *Version
-	perNode    int
-	atOnce     int // replicas of one partition in one round
-	down       map[rt.NodeID]bool
+// transferSchedule is the state of TransferRounds: the moves still to be scheduled and the load on each
+// sender.
+type transferSchedule struct {
+	prev, next   *Version
+	perNode      int
+	perPartition int // maximum moves of one partition per round
+	down         map[rt.NodeID]bool
 
 	receivers []*receiver
-	order     [][]Move          // by partition: its moves, in an order that keeps enough zones
-	done      []int             // by partition: how many of them are made
-	sent      map[rt.NodeID]int // replicas in all rounds so far
-	left      int
+	order     [][]Move          // per partition: its moves, in an order that preserves zone spread
+	done      []int             // per partition: number of moves already scheduled
+	sent      map[rt.NodeID]int // replicas sent by each node in all rounds so far
+	remaining int
 
-	sending map[rt.NodeID]int // in the current round
+	sending map[rt.NodeID]int // replicas sent by each node in the current round
 }
 
-// receiver is a node that gets replicas. queue has the partitions of which it still gets one, ascending.
+// receiver is a node that receives replicas. queue lists the partitions it has yet to receive, in ascending
+// order.
 type receiver struct {
 	node  rt.NodeID
 	queue []Partition
 }
 
-func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *schedule {
-	s := &schedule{prev: prev, next: next, perNode: max(1, perNode), down: map[rt.NodeID]bool{},
-		atOnce: max(1, next.Params.Replicas-next.Params.WriteQuorum()), sent: map[rt.NodeID]int{},
+func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSchedule {
+	s := &transferSchedule{prev: prev, next: next, perNode: max(1, perNode), down: map[rt.NodeID]bool{},
+		perPartition: max(1, next.Params.Replicas-next.Params.WriteQuorum()), sent: map[rt.NodeID]int{},
 		done: make([]int, next.Params.Partitions)}
 	for _, node := range down {
 		s.down[node] = true
 	}
 	queues := map[rt.NodeID][]Partition{}
 	for p := range Partition(next.Params.Partitions) {
-		moves := s.replacements(p)
+		moves := s.orderedMoves(p)
 		s.order = append(s.order, moves)
-		s.left += len(moves)
+		s.remaining += len(moves)
 		for _, m := range moves {
 			queues[m.To] = append(queues[m.To], p)
 		}
@@ -83,8 +85,8 @@ func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *schedule {
 	return s
 }
 
-// round returns the moves of the next round. The busiest receivers come first.
-func (s *schedule) round() []Move {
+// nextRound returns the moves of the next round, serving the receivers with the longest queues first.
+func (s *transferSchedule) nextRound() []Move {
 	var round []Move
 	s.sending = map[rt.NodeID]int{}
 	inRound := map[Partition]int{}
@@ -95,11 +97,11 @@ func (s *schedule) round() []Move {
 		got := 0
 		r.queue = slices.DeleteFunc(r.queue, func(p Partition) bool {
 			ready := s.done[p] + inRound[p]
-			if got == s.perNode || inRound[p] == s.atOnce || s.order[p][ready].To != r.node {
+			if got == s.perNode || inRound[p] == s.perPartition || s.order[p][ready].To != r.node {
 				return false
 			}
 			m := s.order[p][ready]
-			if !s.source(&m) {
+			if !s.chooseSender(&m) {
 				return false
 			}
 			round = append(round, m)
@@ -111,13 +113,13 @@ func (s *schedule) round() []Move {
 	for _, m := range round {
 		s.done[m.Partition]++
 	}
-	s.left -= len(round)
+	s.remaining -= len(round)
 	return round
 }
 
-// source sets the sender of m: the former holder that has sent the least, of those that can send in this
-// round. It reports false if m must wait for one.
-func (s *schedule) source(m *Move) bool {
+// chooseSender sets m.From to the previous holder that has sent the fewest replicas and can still send in
+// this round. It returns false if m must wait for a later round.
+func (s *transferSchedule) chooseSender(m *Move) bool {
 	possible := false
 	for _, node := range previousNodes(s.prev, int(m.Partition), s.next.Params.Partitions) {
 		if s.down[node] {
@@ -136,59 +138,59 @@ func (s *schedule) source(m *Move) bool {
 	return true
 }
 
-// replacements returns the moves of one partition, ordered and paired so that it keeps enough zones and
-// regions after each. Such an order always exists: sets of ρ nodes in at least so many zones and regions are
-// the bases of a matroid.
-func (s *schedule) replacements(p Partition) []Move {
+// orderedMoves returns the moves of one partition, paired and ordered so that the partition spans enough
+// zones and regions after each move. Such an order always exists, because the sets of ρ nodes with that
+// spread are the bases of a matroid.
+func (s *transferSchedule) orderedMoves(p Partition) []Move {
 	row := slices.Clone(previousNodes(s.prev, int(p), s.next.Params.Partitions))
 	final := s.next.Replicas(p)
-	coming := slices.DeleteFunc(slices.Clone(final), func(n rt.NodeID) bool {
+	incoming := slices.DeleteFunc(slices.Clone(final), func(n rt.NodeID) bool {
 		return slices.Contains(row, n)
 	})
 	var moves []Move
-	for len(coming) > 0 {
-		m := s.replacement(row, coming, final)
+	for len(incoming) > 0 {
+		m := s.nextMove(row, incoming, final)
 		m.Partition = p
 		moves = append(moves, m)
-		coming = slices.DeleteFunc(coming, func(n rt.NodeID) bool { return n == m.To })
+		incoming = slices.DeleteFunc(incoming, func(n rt.NodeID) bool { return n == m.To })
 		row = append(slices.DeleteFunc(row, func(n rt.NodeID) bool { return n == m.Drop }), m.To)
 	}
 	return moves
 }
 
-// replacement returns a move that adds one of the coming nodes. If row has enough nodes, the move drops one
-// that is not in final.
-func (s *schedule) replacement(row, coming, final []rt.NodeID) Move {
+// nextMove returns a move that adds one of the incoming nodes to row. If row is already full, the move also
+// drops a node that is not in final.
+func (s *transferSchedule) nextMove(row, incoming, final []rt.NodeID) Move {
 	if len(row) < len(final) {
-		return Move{To: coming[0]}
+		return Move{To: incoming[0]}
 	}
-	zones, regions := s.spread(row, rt.NodeID{})
-	finalZones, finalRegions := s.spread(final, rt.NodeID{})
+	zones, regions := s.countDomains(row, rt.NodeID{})
+	finalZones, finalRegions := s.countDomains(final, rt.NodeID{})
 	zones, regions = min(zones, finalZones), min(regions, finalRegions)
-	for _, to := range coming {
+	for _, to := range incoming {
 		for _, drop := range row {
 			if slices.Contains(final, drop) {
 				continue
 			}
-			if z, r := s.spread(append(slices.Clip(row), to), drop); z >= zones && r >= regions {
+			if z, r := s.countDomains(append(slices.Clip(row), to), drop); z >= zones && r >= regions {
 				return Move{To: to, Drop: drop}
 			}
 		}
 	}
-	// only if next has fewer replicas than prev; surplus nodes are dropped at the end
-	return Move{To: coming[0]}
+	// Reached only if next has fewer replicas than prev. The surplus nodes are dropped at the end.
+	return Move{To: incoming[0]}
 }
 
-// spread counts the zones and regions of a row without one node. A node without a role in next counts where
-// it was in prev.
-func (s *schedule) spread(row []rt.NodeID, without rt.NodeID) (zones, regions int) {
+// countDomains counts the zones and regions of row, ignoring the node without. A node that has no role in
+// next is counted in the zone it had in prev.
+func (s *transferSchedule) countDomains(row []rt.NodeID, without rt.NodeID) (zones, regions int) {
 	var roles []Role
 	for _, node := range row {
 		role, ok := s.next.Role(node)
 		if !ok {
 			role, _ = s.prev.Role(node)
 		}
-		role.Capacity = 1 // domainNames counts storing nodes only
+		role.Capacity = 1 // domainNames counts only storage nodes
 		if node != without {
 			roles = append(roles, role)
 		}

@@ -9,8 +9,8 @@ import (
 	"granary/core/rt"
 )
 
-// TestTransferRounds replays the transfer rounds of random changes, of all parameters and kinds of nodes, and
-// checks the promises of each round.
+// TestTransferRounds replays the transfer rounds of random changes, covering all parameters and kinds of
+// nodes, and checks the guarantees after each round.
 func TestTransferRounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
@@ -100,7 +100,8 @@ func replay(t *rapid.T, prev, next *Version, perNode int, down []rt.NodeID) {
 	}
 }
 
-// TestRoundCount: the changes of the well-known example take as few rounds as the busiest receiver allows.
+// TestRoundCount checks that changes to the reference cluster take the minimum number of rounds that the
+// busiest receiver allows.
 func TestRoundCount(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	zone := append(talk(), role(8, "mars", 5*terabyte), role(9, "mars", 5*terabyte))
@@ -129,8 +130,8 @@ func TestRoundCount(t *testing.T) {
 	}
 }
 
-// TestMigrationSteps: the step of a partition is that of its last replica. Steps do not decrease from one
-// round to the next, and there are at most LastStep.
+// TestMigrationSteps checks that a partition's step is the step of its last replica, that steps never
+// decrease between rounds, and that none exceeds LastStep.
 func TestMigrationSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")

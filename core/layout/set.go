@@ -7,38 +7,39 @@ import (
 	"granary/core/rt"
 )
 
-// Set is the nodes of one version that answer for a partition, or for the global tables, with their quorums.
+// QuorumSet is the set of nodes responsible for a partition, or for the global tables, in one layout version,
+// together with its quorum sizes.
 //
-// Without Zones a quorum is a number of nodes: Write or Read of them. With Zones it is a number of zones,
-// each with enough of its own nodes. Every write quorum intersects every other one, and every read quorum;
-// core/cluster/paxos's DESIGN.md has the proof.
-type Set struct {
+// If Zones is nil, a quorum is Write (or Read) nodes. Otherwise quorums are hierarchical: a quorum is Write
+// (or Read) zones, each represented by a quorum of its own nodes. Every write quorum intersects every other
+// write quorum and every read quorum; core/cluster/paxos/DESIGN.md has the proof.
+type QuorumSet struct {
 	Version uint64
-	Nodes   []rt.NodeID // ascending
-	Write   int         // W, in nodes, or in zones if there are Zones
-	Read    int         // R, likewise
-	Zones   []Zone      // by name, a partition of Nodes; nil: nodes are counted
+	Nodes   []rt.NodeID  // sorted
+	Write   int          // write quorum W, in nodes, or in zones if Zones is set
+	Read    int          // read quorum R, in the same unit
+	Zones   []ZoneQuorum // Nodes grouped by zone, sorted by name; nil if quorums count nodes
 }
 
-// Zone is the nodes of a Set in one zone. A write quorum includes the zone if it has Write of its nodes, a
-// read quorum if it has Read.
-type Zone struct {
+// ZoneQuorum is the part of a QuorumSet that lies in one zone. The zone counts toward a write quorum when
+// Write of its nodes respond, and toward a read quorum when Read of them do.
+type ZoneQuorum struct {
 	Name  ZoneName
-	Nodes []rt.NodeID // ascending
+	Nodes []rt.NodeID // sorted
 	Write int
 	Read  int
 }
 
-// zonesMin is the least number of zones that are counted. With two zones, the loss of either leaves no
-// majority of zones, so nodes are counted.
+// zonesMin is the minimum number of zones for hierarchical quorums. With two zones, losing either would leave
+// no majority of zones, so quorums count nodes instead.
 const zonesMin = 3
 
-// Voters returns the set of nodes that decide by majority. With three zones or more that is a majority of the
-// zones, each with a majority of its nodes; else it is a majority of the nodes. So the voters can decide
-// after the loss of any one zone of three or more, however many nodes it had.
+// Voters returns a QuorumSet with majority quorums over the given nodes. With three or more zones, a quorum
+// is a majority of the zones, each with a majority of its nodes; otherwise it is a majority of the nodes.
+// With three or more zones, the voters therefore survive the loss of any one zone, however many nodes it has.
 //
 // Source: Kumar, "Hierarchical Quorum Consensus" (1991).
-func Voters(version uint64, roles []Role) Set {
+func Voters(version uint64, roles []Role) QuorumSet {
 	var nodes []rt.NodeID
 	var names []ZoneName
 	zones := map[ZoneName][]rt.NodeID{}
@@ -53,50 +54,53 @@ func Voters(version uint64, roles []Role) Set {
 		return s
 	}
 	slices.Sort(names)
-	s.Write, s.Read = majority(len(names))
+	s.Write, s.Read = majorityQuorums(len(names))
 	for _, name := range names {
-		w, r := majority(len(zones[name]))
-		s.Zones = append(s.Zones, Zone{name, zones[name], w, r})
+		w, r := majorityQuorums(len(zones[name]))
+		s.Zones = append(s.Zones, ZoneQuorum{name, zones[name], w, r})
 	}
 	return s
 }
 
-// Majority returns a set whose quorums are majorities of the nodes, in whatever zones.
-func Majority(version uint64, nodes []rt.NodeID) Set {
-	w, r := majority(len(nodes))
-	return Set{Version: version, Nodes: nodes, Write: w, Read: r}
+// Majority returns a QuorumSet whose quorums are majorities of the nodes, regardless of zones.
+func Majority(version uint64, nodes []rt.NodeID) QuorumSet {
+	w, r := majorityQuorums(len(nodes))
+	return QuorumSet{Version: version, Nodes: nodes, Write: w, Read: r}
 }
 
-// majority returns the least write quorum of n that intersects every other one, and the least read quorum
-// that intersects all of them.
-func majority(n int) (write, read int) { return n/2 + 1, n + 1 - (n/2 + 1) }
+// majorityQuorums returns the smallest write quorum of n members such that any two intersect, and the
+// smallest read quorum that intersects every write quorum.
+func majorityQuorums(n int) (write, read int) { return n/2 + 1, n + 1 - (n/2 + 1) }
 
-// Voters returns the set of a version's storage nodes, which decide for the whole cluster.
-func (v *Version) Voters() Set {
+// Voters returns the QuorumSet of the version's storage nodes, which makes cluster-wide decisions.
+func (v *Version) Voters() QuorumSet {
 	gateway := func(r Role) bool { return !r.Stores() }
 	return Voters(v.Number, slices.DeleteFunc(slices.Clone(v.Roles), gateway))
 }
 
-// Writes reports whether the nodes for which has is true include a write quorum.
-func (s Set) Writes(has func(rt.NodeID) bool) bool {
+// HasWriteQuorum reports whether the nodes that satisfy has include a write quorum.
+func (s QuorumSet) HasWriteQuorum(has func(rt.NodeID) bool) bool {
 	if s.Zones == nil {
-		return Count(s.Nodes, has) >= s.Write
+		return CountNodes(s.Nodes, has) >= s.Write
 	}
-	held := 0
+	zonesMet := 0
 	for _, z := range s.Zones {
-		if Count(z.Nodes, has) >= z.Write {
-			held++
+		if CountNodes(z.Nodes, has) >= z.Write {
+			zonesMet++
 		}
 	}
-	return held >= s.Write
+	return zonesMet >= s.Write
 }
 
-// Reads reports whether the nodes for which has is true include a read quorum: one that intersects every
+// HasReadQuorum reports whether the nodes that satisfy has include a read quorum, which intersects every
 // write quorum.
-func (s Set) Reads(has func(rt.NodeID) bool) bool { return s.Reading().Writes(has) }
+func (s QuorumSet) HasReadQuorum(has func(rt.NodeID) bool) bool {
+	return s.ForReads().HasWriteQuorum(has)
+}
 
-// Reading returns s with its read quorums in the place of write quorums, to count answers to a read.
-func (s Set) Reading() Set {
+// ForReads returns a copy of s whose write quorums are the read quorums of s, so that code that counts write
+// acknowledgements can also count read responses.
+func (s QuorumSet) ForReads() QuorumSet {
 	s.Write = s.Read
 	s.Zones = slices.Clone(s.Zones)
 	for i := range s.Zones {
@@ -105,11 +109,11 @@ func (s Set) Reading() Set {
 	return s
 }
 
-// Lacking names the zones in which a write quorum misses nodes, with numbers. It returns none if nodes are
-// counted.
-func (s Set) Lacking(has func(rt.NodeID) bool) (zones []string) {
+// ZonesBelowQuorum describes, for error messages, each zone in which the nodes that satisfy has fall short of
+// a write quorum. It returns nil if quorums count nodes instead of zones.
+func (s QuorumSet) ZonesBelowQuorum(has func(rt.NodeID) bool) (zones []string) {
 	for _, z := range s.Zones {
-		if n := Count(z.Nodes, has); n < z.Write {
+		if n := CountNodes(z.Nodes, has); n < z.Write {
 			zones = append(zones, fmt.Sprintf("zone %s (%d of %d nodes, %d needed)", z.Name, n, len(z.Nodes),
 				z.Write))
 		}
@@ -117,8 +121,8 @@ func (s Set) Lacking(has func(rt.NodeID) bool) (zones []string) {
 	return zones
 }
 
-// Count returns the number of nodes for which has is true.
-func Count(nodes []rt.NodeID, has func(rt.NodeID) bool) (n int) {
+// CountNodes returns the number of nodes that satisfy has.
+func CountNodes(nodes []rt.NodeID, has func(rt.NodeID) bool) (n int) {
 	for _, id := range nodes {
 		if has(id) {
 			n++
@@ -127,22 +131,23 @@ func Count(nodes []rt.NodeID, has func(rt.NodeID) bool) (n int) {
 	return n
 }
 
-// Without returns s after some nodes are lost for good. A quorum needs as many nodes as before, or all that
-// are left if those are fewer. A zone with fewer nodes than a read needs does not know its own votes. So it
-// has no vote any more, unless all zones are like that. Every quorum of the result intersects every quorum of
-// s, unless the result is no read quorum of s. If no node would be left, s stays as it is.
-func (s Set) Without(gone func(rt.NodeID) bool) Set {
-	left := slices.DeleteFunc(slices.Clone(s.Nodes), gone)
-	if len(left) == 0 || len(left) == len(s.Nodes) {
+// Without returns s with permanently lost nodes removed. A quorum needs as many nodes as before, or all
+// remaining nodes if there are fewer. A zone left with less than a read quorum cannot recall its own votes,
+// so it loses its vote, unless that is true of every zone. Every quorum of the result intersects every quorum
+// of s, provided that the remaining nodes form a read quorum of s. If no node would remain, s is returned
+// unchanged.
+func (s QuorumSet) Without(lost func(rt.NodeID) bool) QuorumSet {
+	remaining := slices.DeleteFunc(slices.Clone(s.Nodes), lost)
+	if len(remaining) == 0 || len(remaining) == len(s.Nodes) {
 		return s
 	}
 	if s.Zones == nil {
-		s.Nodes, s.Write, s.Read = left, min(s.Write, len(left)), min(s.Read, len(left))
+		s.Nodes, s.Write, s.Read = remaining, min(s.Write, len(remaining)), min(s.Read, len(remaining))
 		return s
 	}
-	var complete, nonEmpty []Zone
+	var complete, nonEmpty []ZoneQuorum
 	for _, z := range s.Zones {
-		z.Nodes = slices.DeleteFunc(slices.Clone(z.Nodes), gone)
+		z.Nodes = slices.DeleteFunc(slices.Clone(z.Nodes), lost)
 		n := len(z.Nodes)
 		if n >= z.Read {
 			complete = append(complete, z)

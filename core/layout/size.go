@@ -9,32 +9,33 @@ import (
 	"granary/core/rt"
 )
 
-// cluster is the algorithm's view of roles and parameters: the storing nodes, ascending by NodeID, and their
-// zones and regions, ascending by name, all indexed from zero.
+// cluster is the placement algorithm's view of the roles and parameters. Storage nodes are sorted by NodeID,
+// zones and regions by name, and all are referred to by zero-based index.
 type cluster struct {
 	partitions int // P
 	replicas   int // ρ
-	minZones   int // α, resolved
-	minRegions int // 1 if unlimited
+	minZones   int // α, with the default resolved
+	minRegions int // 1 if unconstrained
 
-	capacity []uint64 // of each storing node, bytes
-	zone     []int    // of each storing node
-	region   []int    // of each storing node
-	index    []uint16 // of each storing node, in the roles
-	zones    [][]int  // the storing nodes of each zone, ascending
-	regions  [][]int  // the zones of each region, ascending
-	levels   []level  // the zones, and the regions if minRegions > 1
+	capacity []uint64       // per storage node, in bytes
+	zone     []int          // per storage node
+	region   []int          // per storage node
+	index    []uint16       // per storage node: its index in the roles
+	zones    [][]int        // storage nodes of each zone, sorted
+	regions  [][]int        // zones of each region, sorted
+	levels   []failureLevel // the zone level, and the region level if minRegions > 1
 }
 
-// level is a kind of failure domain, such as zones: the least number of domains for a partition, their
-// number, and the domain of each storing node. Nodes are a level too, with the replicas as the least. They
-// are treated apart, since a partition may repeat other domains but no node.
-type level struct {
-	least, count int
-	of           []int
+// failureLevel is one kind of failure domain, such as zones. It records the minimum number of domains per
+// partition, the number of domains, and the domain of each storage node. Nodes form a level too, with the
+// replica count as the minimum, but are handled separately because a partition may repeat a zone or region
+// but never a node.
+type failureLevel struct {
+	minDomains, count int
+	domainOf          []int
 }
 
-// newCluster needs sorted roles and valid parameters.
+// newCluster indexes the storage nodes, zones and regions. The roles must be sorted and the parameters valid.
 //
 // Errors: ErrTooFewNodes, ErrTooFewZones.
 func newCluster(roles []Role, params Params) (*cluster, error) {
@@ -75,9 +76,9 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 		return nil, fmt.Errorf("layout: %d partitions in %d zones: want at most %d, one times the other: %w;"+
 			" use fewer partitions, or larger zones", c.partitions, len(names), PairsMax, ErrParams)
 	}
-	c.levels = []level{{c.minZones, len(c.zones), c.zone}}
+	c.levels = []failureLevel{{c.minZones, len(c.zones), c.zone}}
 	if c.minRegions > 1 {
-		c.levels = append(c.levels, level{c.minRegions, len(c.regions), c.region})
+		c.levels = append(c.levels, failureLevel{c.minRegions, len(c.regions), c.region})
 	}
 	if len(names) < c.minZones {
 		return nil, fmt.Errorf("layout: %d zones with storing nodes %.200q, %d needed: %w;"+
@@ -86,7 +87,7 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 	return c, nil
 }
 
-// domainNames returns the names of the zones with storing nodes, and of their regions, ascending.
+// domainNames returns the sorted names of the zones and regions that contain storage nodes.
 func domainNames(roles []Role) (zones []ZoneName, regions []string) {
 	zones, regions = make([]ZoneName, 0, len(roles)), make([]string, 0, len(roles))
 	for _, r := range roles {
@@ -100,46 +101,48 @@ func domainNames(roles []Role) (zones []ZoneName, regions []string) {
 	return slices.Compact(zones), slices.Compact(regions)
 }
 
-// slots returns how many partitions of size bytes node v can hold.
-func (c *cluster) slots(v int, size uint64) int {
+// maxPartitions returns how many partitions of the given size node v can hold.
+func (c *cluster) maxPartitions(v int, size uint64) int {
 	return int(min(uint64(c.partitions), c.capacity[v]/size))
 }
 
-// feasible reports, by Theorem 1, whether some table has partitions of size bytes. Size zero is always
-// feasible.
-func (c *cluster) feasible(size uint64) bool {
+// isFeasible reports whether a valid table exists for the given partition size, using Theorem 1. Size zero is
+// always feasible.
+func (c *cluster) isFeasible(size uint64) bool {
 	if size == 0 {
 		return true
 	}
 	all := 0
 	for v := range c.capacity {
-		all += c.slots(v, size)
+		all += c.maxPartitions(v, size)
 	}
 	if all < c.replicas*c.partitions {
 		return false
 	}
 	for _, l := range c.levels {
 		inDomain, pairs := make([]int, l.count), 0
-		for v, domain := range l.of {
-			inDomain[domain] += c.slots(v, size)
+		for v, domain := range l.domainOf {
+			inDomain[domain] += c.maxPartitions(v, size)
 		}
 		for _, slots := range inDomain {
 			pairs += min(c.partitions, slots)
 		}
-		if pairs < l.least*c.partitions {
+		if pairs < l.minDomains*c.partitions {
 			return false
 		}
 	}
 	return true
 }
 
-// optimum returns s*, the greatest feasible size in bytes; zero if not one byte per partition fits.
+// optimalSize returns s*, the largest feasible partition size in bytes, or zero if not even one byte per
+// partition fits.
+//
 // Cost: 60 passes over the nodes.
-func (c *cluster) optimum() uint64 {
+func (c *cluster) optimalSize() uint64 {
 	low, high := uint64(0), uint64(CapacityMax) // low is feasible, high+1 is not
 	for low < high {
 		middle := low + (high-low+1)/2
-		if c.feasible(middle) {
+		if c.isFeasible(middle) {
 			low = middle
 		} else {
 			high = middle - 1
@@ -148,15 +151,16 @@ func (c *cluster) optimum() uint64 {
 	return low
 }
 
-// tolerated returns the least size that Tolerance allows if best is the optimum.
-func tolerated(best uint64, tolerance int) uint64 {
+// minToleratedSize returns the smallest partition size that the tolerance allows, given the optimal size
+// best.
+func minToleratedSize(best uint64, tolerance int) uint64 {
 	hi, lo := bits.Mul64(best, uint64(tolerance))
 	loss, _ := bits.Div64(hi, lo, 10000)
 	return max(best-loss, 1)
 }
 
-// sizeOf returns the greatest partition size at which each storing node can hold its load.
-func (c *cluster) sizeOf(loads []int) uint64 {
+// sizeForLoads returns the largest partition size at which every storage node can hold its load.
+func (c *cluster) sizeForLoads(loads []int) uint64 {
 	size := uint64(math.MaxUint64)
 	for v, load := range loads {
 		if load > 0 {

@@ -9,27 +9,28 @@ import (
 	"granary/core/rt"
 )
 
-// Staged is what the operators want: the last staged role of each node, and the last staged parameters. Nodes
-// gossip and join it. It is never cleared. Once a version has the same roles, nothing is pending; if an apply
-// is lost, its changes stay pending. Zero changes nothing.
+// Staged holds the layout changes that operators have requested: the most recently staged role of each node
+// and the most recently staged parameters. It is a CRDT that nodes gossip and merge, and it is never cleared.
+// A change stops being pending once the current version contains it, so the changes of a lost apply remain
+// pending. The zero value stages no changes.
 type Staged struct {
-	Roles  crdt.Map[rt.NodeID, crdt.LWW[Wish]] `cbor:"1,keyasint,omitzero"`
-	Params crdt.LWW[Params]                    `cbor:"2,keyasint,omitzero"`
+	Roles  crdt.Map[rt.NodeID, crdt.LWW[StagedRole]] `cbor:"1,keyasint,omitzero"`
+	Params crdt.LWW[Params]                          `cbor:"2,keyasint,omitzero"`
 }
 
-// Wish is the staged role of one node.
-type Wish struct {
-	// Remove means that the node gets no role. The other fields are zero then.
+// StagedRole is the requested role of one node, or a request to remove it.
+type StagedRole struct {
+	// Remove requests that the node be removed from the layout. The other fields must then be zero.
 	Remove   bool     `cbor:"1,keyasint,omitempty"`
 	Zone     ZoneName `cbor:"2,keyasint,omitempty"`
 	Capacity uint64   `cbor:"3,keyasint,omitempty"`
 	Tags     []string `cbor:"4,keyasint,omitempty"`
 }
 
-// Validate reports every fault of the wish for a node.
+// Validate checks the staged role of node and reports all problems at once.
 //
 // Errors: ErrParams.
-func (w Wish) Validate(node rt.NodeID) error {
+func (w StagedRole) Validate(node rt.NodeID) error {
 	switch {
 	case !w.Remove:
 		return Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags}.Validate()
@@ -39,34 +40,34 @@ func (w Wish) Validate(node rt.NodeID) error {
 	return nil
 }
 
-// Join implements crdt.Lattice: for each role and the parameters, the later stamp wins.
+// Join implements crdt.Lattice. For each node's role, and for the parameters, the later timestamp wins.
 func (s Staged) Join(o Staged) Staged {
 	return Staged{Roles: s.Roles.Join(o.Roles), Params: s.Params.Join(o.Params)}
 }
 
-// WithRole stages a role. The caller validates it first, and takes stamp from its clock.
+// WithRole returns s with the role r staged. The caller must validate r and take stamp from its clock.
 func (s Staged) WithRole(stamp hlc.Stamp, r Role) Staged {
-	s.Roles = s.Roles.With(r.Node, crdt.LWW[Wish]{Stamp: stamp, Value: Wish{
+	s.Roles = s.Roles.With(r.Node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{
 		Zone: r.Zone, Capacity: r.Capacity, Tags: slices.Sorted(slices.Values(r.Tags)),
 	}})
 	return s
 }
 
-// WithoutRole stages the removal of a node.
+// WithoutRole returns s with the removal of node staged.
 func (s Staged) WithoutRole(stamp hlc.Stamp, node rt.NodeID) Staged {
-	s.Roles = s.Roles.With(node, crdt.LWW[Wish]{Stamp: stamp, Value: Wish{Remove: true}})
+	s.Roles = s.Roles.With(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{Remove: true}})
 	return s
 }
 
-// WithParams stages parameters. The caller validates them first.
+// WithParams returns s with the parameters p staged. The caller must validate p.
 func (s Staged) WithParams(stamp hlc.Stamp, p Params) Staged {
 	s.Params = s.Params.Join(crdt.LWW[Params]{Stamp: stamp, Value: p})
 	return s
 }
 
-// Wanted returns the roles, ascending by node, and parameters of current after the staged changes. A nil
-// current has no roles and DefaultParams.
-func (s Staged) Wanted(current *Version) ([]Role, Params) {
+// Desired returns the roles, sorted by node, and the parameters that result from applying the staged changes
+// to current. A nil current has no roles and DefaultParams.
+func (s Staged) Desired(current *Version) ([]Role, Params) {
 	params := DefaultParams()
 	var roles []Role
 	if current != nil {
@@ -80,8 +81,8 @@ func (s Staged) Wanted(current *Version) ([]Role, Params) {
 	if s.Params.Stamp > 0 {
 		params = s.Params.Value
 	}
-	for node, wish := range s.Roles.All() {
-		if w := wish.Value; !w.Remove {
+	for node, staged := range s.Roles.All() {
+		if w := staged.Value; !w.Remove {
 			roles = append(roles, Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags})
 		}
 	}
@@ -89,33 +90,34 @@ func (s Staged) Wanted(current *Version) ([]Role, Params) {
 	return roles, params
 }
 
-// Next returns the version that follows current, nil for none, with the staged changes.
+// Next computes the version that results from applying the staged changes to current, which is nil before the
+// first layout.
 //
-// Errors: those of Assign.
+// Errors: as for Assign.
 func (s Staged) Next(current *Version) (*Version, error) {
-	roles, params := s.Wanted(current)
+	roles, params := s.Desired(current)
 	return Assign(roles, params, current)
 }
 
-// Change is one difference between two lists of roles.
+// Change is the difference in one node's role between two lists of roles.
 type Change struct {
 	Node rt.NodeID `cbor:"1,keyasint"`
-	From *Role     `cbor:"2,keyasint,omitempty"` // nil for no role
-	To   *Role     `cbor:"3,keyasint,omitempty"` // nil for no role
+	From *Role     `cbor:"2,keyasint,omitempty"` // nil if the node has no role
+	To   *Role     `cbor:"3,keyasint,omitempty"` // nil if the node has no role
 }
 
-// Pending returns the staged changes to the roles of current, nil for none, ascending by node, and whether
-// the parameters change.
+// Pending returns the staged role changes that current does not yet contain, sorted by node, and reports
+// whether the parameters would change. current is nil before the first layout.
 func (s Staged) Pending(current *Version) (roles []Change, params bool) {
-	wanted, wantedParams := s.Wanted(current)
+	wanted, wantedParams := s.Desired(current)
 	if current == nil {
 		return Changes(nil, wanted), true
 	}
 	return Changes(current.Roles, wanted), wantedParams != current.Params
 }
 
-// Changes returns the differences between two lists of roles. All three lists ascend by node. The changes
-// point into the arguments.
+// Changes returns the differences between two lists of roles. Both lists must be sorted by node, as is the
+// result. The returned changes point into the arguments.
 func Changes(from, to []Role) (list []Change) {
 	for len(from) > 0 || len(to) > 0 {
 		switch order := compareHeads(from, to); {
@@ -133,7 +135,8 @@ func Changes(from, to []Role) (list []Change) {
 	return list
 }
 
-// compareHeads compares the first nodes of two lists, not both empty; an empty list is last.
+// compareHeads compares the first nodes of two role lists, at least one of which must be non-empty. An empty
+// list sorts last.
 func compareHeads(a, b []Role) int {
 	switch {
 	case len(a) == 0:

@@ -35,9 +35,9 @@ func genStaged() *rapid.Generator[Staged] {
 
 func TestStagedLaws(t *testing.T) { crdttest.Laws(t, genStaged()) }
 
-// TestStagedStory: two operators stage changes separately. Both are in the next version, and a later change
-// replaces an earlier one.
-func TestStagedStory(t *testing.T) {
+// TestConcurrentStagingMerges checks that changes staged separately by two operators both reach the next
+// version, and that a later change replaces an earlier one.
+func TestConcurrentStagingMerges(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	ann := Staged{}.WithRole(10, role(8, "mars", 5*terabyte)).WithoutRole(11, node(7))
 	twoZones := Params{Replicas: 3, MinZones: 2, Partitions: 256}

@@ -3,27 +3,27 @@ package layout
 import "granary/core/rt"
 
 const (
-	// TransfersPerNode is how many transfers a node takes part in at once, each way, by default.
+	// TransfersPerNode is the default limit on a node's concurrent partition transfers in each direction.
 	TransfersPerNode = 4
-	// ScheduledMax is the most moves that are ordered one by one.
+	// ScheduledMax is the largest number of moves that are scheduled individually into transfer rounds.
 	ScheduledMax = 20_000
 )
 
-// A migration goes step by step. GlobalStep is the step of the global tables, and the steps of partitions
-// follow, up to LastStep. 0 is no step.
+// A layout migration proceeds in numbered steps. GlobalStep migrates the global tables, and the following
+// steps, up to LastStep, migrate partitions. Zero means no step.
 const (
 	GlobalStep = 1
 	LastStep   = 65
 )
 
-// MigrationSteps returns, by partition of next, the migration step in which its last replica is copied. Steps
-// follow the order of TransferRounds for TransfersPerNode with no node down; if there are many rounds,
-// several share a step. Partitions that do not move are in the first step. If more than ScheduledMax replicas
-// move, all partitions are.
+// MigrationSteps returns, for each partition of next, the migration step in which its last replica is copied.
+// Steps follow the order of TransferRounds with TransfersPerNode and no node down; if there are many rounds,
+// several share a step. Partitions that do not move belong to the first partition step, as do all partitions
+// if more than ScheduledMax replicas move.
 //
-// Nodes tell each other of steps, so the result for two versions must never change.
+// Nodes exchange step numbers, so the result for a given pair of versions must never change between releases.
 //
-// Determinism, cost: those of TransferRounds.
+// Determinism and cost: as for TransferRounds.
 func MigrationSteps(prev, next *Version) []int {
 	steps := make([]int, next.Params.Partitions)
 	var rounds [][]Move
@@ -43,17 +43,17 @@ func MigrationSteps(prev, next *Version) []int {
 	return steps
 }
 
-// Transfer says in which round a replica is copied, and from which node.
+// Transfer is the round in which a node copies a replica, and the node it copies from.
 type Transfer struct {
-	Round int       // from 0
-	From  rt.NodeID // zero if it does not matter
+	Round int       // zero-based
+	From  rt.NodeID // zero if any source will do
 }
 
-// Transfers returns the transfers of the replicas that a node gets, from TransferRounds for TransfersPerNode
-// with no node down. If more than ScheduledMax replicas move it is empty, and each node copies its partitions
-// in order.
+// Transfers returns the transfer of each replica that node to receives, as scheduled by TransferRounds with
+// TransfersPerNode and no node down. If more than ScheduledMax replicas move, the result is empty and each
+// node copies its partitions in ascending order.
 //
-// Determinism, cost: those of TransferRounds.
+// Determinism and cost: as for TransferRounds.
 func Transfers(prev, next *Version, to rt.NodeID) map[Partition]Transfer {
 	transfers := map[Partition]Transfer{}
 	if next.Moves(prev) > ScheduledMax {

@@ -99,9 +99,9 @@ func tableExists(roles []Role, params Params, size uint64) bool {
 	return f.max(source, sink) == params.Replicas*partitions
 }
 
-// TestTheorem1 compares size and refusals with the flow, in both directions: a table of this size exists, one
-// with one byte more does not, and a refused table does not exist.
-func TestTheorem1(t *testing.T) {
+// TestOptimalSizeMatchesFlow checks Theorem 1 against a flow computation: a table of the computed size
+// exists, none exists with one byte more, and none exists for a rejected cluster.
+func TestOptimalSizeMatchesFlow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
 		c.Params.Partitions = min(c.Params.Partitions, 8)
@@ -123,8 +123,8 @@ func TestTheorem1(t *testing.T) {
 	})
 }
 
-// TestTransitions changes a cluster in many random ways. Assign validates each table itself. Here the size is
-// compared with that of a first table, and movement with its bounds.
+// TestTransitions applies many random changes to a cluster. Assign validates each table; the test also
+// compares the size with that of a first table and checks the bounds on movement.
 func TestTransitions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
@@ -150,7 +150,7 @@ func TestTransitions(t *testing.T) {
 				prev = next
 				continue
 			}
-			if least := tolerated(fresh.Size, c.Params.Tolerance); next.Size < least ||
+			if least := minToleratedSize(fresh.Size, c.Params.Tolerance); next.Size < least ||
 				next.Size > fresh.Size {
 				t.Fatalf("size %d, want %d to %d", next.Size, least, fresh.Size)
 			}
@@ -172,7 +172,7 @@ func TestTransitions(t *testing.T) {
 
 // leastMovesOf is the fewest moves from prev to a table of the tolerated size; best is the optimum.
 func leastMovesOf(t *rapid.T, c Version, prev *Version, best uint64) int {
-	roles, err := normalRoles(c.Roles)
+	roles, err := normalizeRoles(c.Roles)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func leastMovesOf(t *rapid.T, c Version, prev *Version, best uint64) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return leastMoves(cl, cl.previous(prev, roles), tolerated(best, c.Params.Tolerance))
+	return leastMoves(cl, cl.previousRows(prev, roles), minToleratedSize(best, c.Params.Tolerance))
 }
 
 // changeCluster changes, adds or removes a node, or changes a parameter.

@@ -11,66 +11,71 @@ import (
 	"granary/core/rt"
 )
 
-// Limits of a layout.
+// Limits on roles and parameters.
 const (
-	// NodesMax is the most roles. The table has 16-bit indices, of which the last is unused.
+	// NodesMax is the maximum number of roles. The table uses 16-bit indices, the last of which is unused.
 	NodesMax = 65535
-	// ReplicasMax is the most replicas of a partition.
+	// ReplicasMax is the maximum number of replicas per partition.
 	ReplicasMax = 16
-	// PartitionsMax is the most partitions, since local keys begin with 16 bits of hash.
+	// PartitionsMax is the maximum number of partitions, which follows from the 16-bit Prefix of local
+	// storage keys.
 	PartitionsMax = 1 << prefixBits
-	// PairsMax is the most partitions times zones. At that size a table takes some seconds, and 400 MB.
+	// PairsMax is the maximum product of the partition and zone counts. At that size, computing a table takes
+	// a few seconds and 400 MB.
 	PairsMax = 1 << 22
-	// CapacityMax is the greatest capacity of a node, in bytes.
+	// CapacityMax is the maximum capacity of a node, in bytes.
 	CapacityMax = 1 << 60
-	// ToleranceMax is the greatest tolerance, in ten-thousandths.
+	// ToleranceMax is the maximum Params.Tolerance, in ten-thousandths.
 	ToleranceMax = 5000
-	// NameMax is the longest zone name or tag, in bytes.
+	// NameMax is the maximum length of a zone name or tag, in bytes.
 	NameMax = 64
-	// TagsMax is the most tags of a node.
+	// TagsMax is the maximum number of tags per node.
 	TagsMax = 16
 )
 
-// ZoneName names a failure domain: a site, a room, a provider. Zones with the same text before a first slash,
-// as in "eu/paris" and "eu/lyon", are in one region. A region may fail as a whole now and then.
+// ZoneName names a zone: a failure domain such as a building, a room or a provider. Zones whose names agree
+// up to the first slash, such as "eu/paris" and "eu/lyon", belong to the same region, a larger domain that
+// may occasionally fail as a whole.
 type ZoneName string
 
-// ZoneOf returns the zone that a person names. Upper and lower case are one: "Lyon" is the zone "lyon".
+// ZoneOf converts user input to a ZoneName. Zone names are case-insensitive: "Lyon" becomes "lyon".
 func ZoneOf(text string) ZoneName { return ZoneName(strings.ToLower(text)) }
 
-// Region returns the region of the zone: the text before the first slash, all of it without one.
+// Region returns the zone's region: the part of the name before the first slash, or the whole name if there
+// is no slash.
 func (z ZoneName) Region() string {
 	region, _, _ := strings.Cut(string(z), "/")
 	return region
 }
 
-// Hash is the BLAKE3 hash of a version, and identifies it. Zero is the parent of the first version.
+// Hash is the BLAKE3 hash that identifies a layout version. The first version's parent is the zero Hash.
 type Hash [32]byte
 
-// String returns 64 hexadecimal digits.
+// String returns the hash as 64 hexadecimal digits.
 func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 
-// Role is what the operators have set for one node.
+// Role is the zone, capacity and tags that operators have assigned to a node.
 type Role struct {
 	Node rt.NodeID `cbor:"1,keyasint"`
 	Zone ZoneName  `cbor:"2,keyasint"`
-	// Capacity is in bytes. Zero is a gateway: it serves requests and stores no partition.
+	// Capacity is the storage that the node contributes, in bytes. Zero makes the node a gateway, which
+	// serves requests but stores no partitions.
 	Capacity uint64 `cbor:"3,keyasint,omitempty"`
-	// Tags are for people and have no effect.
+	// Tags are labels for operators. They do not affect placement.
 	Tags []string `cbor:"4,keyasint,omitempty"`
 }
 
-// Stores reports whether the node is given partitions.
+// Stores reports whether the node is a storage node, as opposed to a gateway.
 func (r Role) Stores() bool { return r.Capacity > 0 }
 
-// Validate reports every fault of r.
+// Validate checks r and reports all problems at once.
 //
 // Errors: ErrParams.
 func (r Role) Validate() error {
 	var faults []error
 	fault := func(format string, args ...any) {
-		what := fmt.Sprintf(format, args...)
-		faults = append(faults, fmt.Errorf("role of node %s: %s: %w", r.Node.Short(), what, ErrParams))
+		msg := fmt.Sprintf(format, args...)
+		faults = append(faults, fmt.Errorf("role of node %s: %s: %w", r.Node.Short(), msg, ErrParams))
 	}
 	if r.Node.IsZero() {
 		fault("no node id")
@@ -96,27 +101,29 @@ func validName(s string) bool { return len(s) > 0 && len(s) <= NameMax && utf8.V
 
 func compareRoles(a, b Role) int { return a.Node.Compare(b.Node) }
 
-// Params are the operators' choices for the whole cluster.
+// Params are the cluster-wide placement parameters.
 type Params struct {
-	// Replicas is n, the copies of each partition, on distinct nodes: 1 to ReplicasMax.
+	// Replicas is n, the number of copies of each partition, each on a different node. It ranges from 1 to
+	// ReplicasMax.
 	Replicas int `cbor:"1,keyasint"`
-	// MinZones is α, the least number of zones of a partition's replicas, at most Replicas. Zero is the
-	// greatest possible: the lesser of Replicas and the number of zones with storing nodes.
+	// MinZones is α, the minimum number of zones that a partition's replicas must span; it cannot exceed
+	// Replicas. Zero means as many as possible: the smaller of Replicas and the number of zones with storage
+	// nodes.
 	MinZones int `cbor:"2,keyasint,omitempty"`
-	// Partitions is P, a power of two up to PartitionsMax.
+	// Partitions is P, the number of partitions: a power of two no larger than PartitionsMax.
 	Partitions int `cbor:"3,keyasint"`
-	// Tolerance is the capacity that a new table may give up to move less, in ten-thousandths of the optimum,
-	// at most ToleranceMax. Zero keeps the optimum.
+	// Tolerance is the usable capacity that a new table may sacrifice in order to move less data, in
+	// ten-thousandths of the optimum, up to ToleranceMax. Zero requires the optimum.
 	Tolerance int `cbor:"4,keyasint,omitempty"`
-	// MinRegions is the least number of regions of a partition's replicas, at most Replicas. It raises a
-	// lower MinZones. Zero and 1 have no effect.
+	// MinRegions is the minimum number of regions that a partition's replicas must span; it cannot exceed
+	// Replicas. It raises a lower MinZones to the same value. Zero and 1 impose no constraint.
 	MinRegions int `cbor:"5,keyasint,omitempty"`
 }
 
-// DefaultParams returns three replicas in as many zones as possible, and 256 partitions.
+// DefaultParams returns the defaults: 256 partitions, each with three replicas in as many zones as possible.
 func DefaultParams() Params { return Params{Replicas: 3, Partitions: 256} }
 
-// Validate reports every fault of p.
+// Validate checks p and reports all problems at once.
 //
 // Errors: ErrParams.
 func (p Params) Validate() error {
@@ -138,14 +145,15 @@ func (p Params) Validate() error {
 	return errors.Join(faults...)
 }
 
-// WriteQuorum returns W, the replicas that a write needs: more than half.
+// WriteQuorum returns W, the number of replicas that must acknowledge a write: a majority.
 func (p Params) WriteQuorum() int { return p.Replicas/2 + 1 }
 
-// ReadQuorum returns R, the replicas that a read needs: R + W > Replicas.
+// ReadQuorum returns R, the number of replicas that must answer a read, chosen so that R + W > Replicas.
 func (p Params) ReadQuorum() int { return p.Replicas + 1 - p.WriteQuorum() }
 
-// normalRoles returns the roles sorted by node, with sorted tags, or all of their faults.
-func normalRoles(roles []Role) ([]Role, error) {
+// normalizeRoles validates roles and returns a copy sorted by node, with sorted tags. The error lists all
+// problems.
+func normalizeRoles(roles []Role) ([]Role, error) {
 	if len(roles) > NodesMax {
 		return nil, fmt.Errorf("%d nodes: want at most %d: %w", len(roles), NodesMax, ErrParams)
 	}

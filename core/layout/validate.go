@@ -6,14 +6,15 @@ import (
 	"slices"
 )
 
-// Validate checks all promises of a version except least movement, and trusts nothing: ranges, order of
-// roles, distinct storing replicas, enough zones, loads, and the partition size, by the two inequalities of
-// Theorem 1. It works for every Algorithm.
+// Validate checks every guarantee of a version except minimum movement, and is safe on untrusted input. It
+// checks value ranges, the order of roles, that replicas are distinct storage nodes in enough zones, the node
+// loads, and the optimality of the partition size (by the two inequalities of Theorem 1). It works for
+// versions produced by any Algorithm.
 //
-// Errors: ErrInvalid, with every fault up to a limit. Cost: a pass over the table and a few dozen over the
-// roles.
+// Errors: ErrInvalid, listing all violations up to a limit.
+// Cost: one pass over the table and a few dozen over the roles.
 func (v *Version) Validate() error {
-	faults := &faultList{number: v.Number}
+	faults := &violationList{number: v.Number}
 	if v.Number == 0 || (v.Number == 1) != (v.Parent == Hash{}) {
 		faults.add("number %d with parent %v: the first, and only it, has none", v.Number, v.Parent)
 	}
@@ -22,7 +23,7 @@ func (v *Version) Validate() error {
 	}
 	if err := v.Params.Validate(); err != nil {
 		faults.add("%v", err)
-		return faults.join()
+		return faults.err()
 	}
 	v.validateRoles(faults)
 	if want := v.Params.Partitions * v.Params.Replicas; len(v.Table) != want {
@@ -33,20 +34,20 @@ func (v *Version) Validate() error {
 			faults.add("table entry %d is role %d: want one of %d that stores", i, index, len(v.Roles))
 		}
 	}
-	if faults.any() {
-		return faults.join()
+	if faults.nonEmpty() {
+		return faults.err()
 	}
 	c, err := newCluster(v.Roles, v.Params)
 	if err != nil {
 		faults.add("%v", err)
-		return faults.join()
+		return faults.err()
 	}
 	v.validateRows(c, faults)
 	v.validateSize(c, faults)
-	return faults.join()
+	return faults.err()
 }
 
-func (v *Version) validateRoles(faults *faultList) {
+func (v *Version) validateRoles(faults *violationList) {
 	if len(v.Roles) > NodesMax {
 		faults.add("%d roles: want at most %d", len(v.Roles), NodesMax)
 	}
@@ -60,7 +61,7 @@ func (v *Version) validateRoles(faults *faultList) {
 	}
 }
 
-func (v *Version) validateRows(c *cluster, faults *faultList) {
+func (v *Version) validateRows(c *cluster, faults *violationList) {
 	roles := make([]Role, c.replicas)
 	for p := range Partition(c.partitions) {
 		row := v.Row(p)
@@ -80,13 +81,13 @@ func (v *Version) validateRows(c *cluster, faults *faultList) {
 	}
 }
 
-func (v *Version) validateSize(c *cluster, faults *faultList) {
+func (v *Version) validateSize(c *cluster, faults *violationList) {
 	byRole := v.Loads()
 	loads := make([]int, len(c.index))
 	for i, index := range c.index {
 		loads[i] = byRole[index]
 	}
-	if size := c.sizeOf(loads); v.Size != size {
+	if size := c.sizeForLoads(loads); v.Size != size {
 		faults.add("size %d: the loads allow %d", v.Size, size)
 	}
 	if int(v.Split) > log2(c.partitions) {
@@ -95,15 +96,15 @@ func (v *Version) validateSize(c *cluster, faults *faultList) {
 	}
 	v.validateSplit(faults)
 	c.partitions >>= v.Split
-	best := c.optimum()
-	if least := tolerated(best, v.Params.Tolerance) >> v.Split; v.Size < least {
+	best := c.optimalSize()
+	if least := minToleratedSize(best, v.Params.Tolerance) >> v.Split; v.Size < least {
 		faults.add("size %d: want %d, the optimum is %d for %d partitions and the tolerance %d",
 			v.Size, least, best, c.partitions, v.Params.Tolerance)
 	}
 }
 
-// validateSplit checks that the halves of a doubled partition are on the same nodes.
-func (v *Version) validateSplit(faults *faultList) {
+// validateSplit checks that the halves of a split partition are on the same nodes.
+func (v *Version) validateSplit(faults *violationList) {
 	for p := range Partition(v.Params.Partitions) {
 		if first := p >> v.Split << v.Split; !slices.Equal(v.Row(p), v.Row(first)) {
 			faults.add("partition %d is on %v, and was one with %d on %v", p, v.Row(p), first, v.Row(first))
@@ -111,30 +112,30 @@ func (v *Version) validateSplit(faults *faultList) {
 	}
 }
 
-// faultsMax bounds the faults of one error.
-const faultsMax = 20
+// violationsMax limits the number of violations listed in one validation error.
+const violationsMax = 20
 
-// faultList collects the faults of a version.
-type faultList struct {
-	number uint64
-	faults []error
-	more   int
+// violationList collects the invariant violations found in a version.
+type violationList struct {
+	number  uint64
+	errs    []error
+	omitted int
 }
 
-func (f *faultList) add(format string, args ...any) {
-	if len(f.faults) == faultsMax {
-		f.more++
+func (f *violationList) add(format string, args ...any) {
+	if len(f.errs) == violationsMax {
+		f.omitted++
 		return
 	}
-	what := fmt.Sprintf(format, args...)
-	f.faults = append(f.faults, fmt.Errorf("layout: version %d: %s: %w", f.number, what, ErrInvalid))
+	msg := fmt.Sprintf(format, args...)
+	f.errs = append(f.errs, fmt.Errorf("layout: version %d: %s: %w", f.number, msg, ErrInvalid))
 }
 
-func (f *faultList) any() bool { return len(f.faults) > 0 }
+func (f *violationList) nonEmpty() bool { return len(f.errs) > 0 }
 
-func (f *faultList) join() error {
-	if f.more > 0 {
-		f.faults = append(f.faults, fmt.Errorf("and %d more", f.more))
+func (f *violationList) err() error {
+	if f.omitted > 0 {
+		f.errs = append(f.errs, fmt.Errorf("and %d more", f.omitted))
 	}
-	return errors.Join(f.faults...)
+	return errors.Join(f.errs...)
 }

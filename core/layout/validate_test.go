@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestValidateRefuses breaks a good version in every way that Validate names.
+// TestValidateRefuses corrupts a valid version in every way that Validate detects.
 func TestValidateRefuses(t *testing.T) {
 	params := Params{Replicas: 3, MinZones: 2, Partitions: 8}
 	roles := append(talk(), role(8, "pluto", 0))
@@ -60,7 +60,7 @@ func TestValidateRefuses(t *testing.T) {
 	}
 }
 
-// TestValidateBounded: the error of a completely broken table has a bounded length.
+// TestValidateBounded checks that the error for a completely corrupt table has a bounded length.
 func TestValidateBounded(t *testing.T) {
 	v := *assign(t, talk(), DefaultParams(), nil)
 	v.Table = make(Table, len(v.Table))
@@ -70,7 +70,7 @@ func TestValidateBounded(t *testing.T) {
 	}
 }
 
-// TestValidateAnyEntry: a change of any entry is noticed, in a table whose nodes are all full.
+// TestValidateAnyEntry checks that changing any table entry is detected when all nodes are full.
 func TestValidateAnyEntry(t *testing.T) {
 	roles := []Role{role(1, "a", 64), role(2, "a", 64), role(3, "b", 64), role(4, "b", 64)}
 	good := assign(t, roles, Params{Replicas: 2, Partitions: 16}, nil)

@@ -11,34 +11,35 @@ import (
 	"granary/core/rt"
 )
 
-// Algorithm is the number of the function that Assign implements. It grows with every change that can make
-// another table.
+// Algorithm is the revision of the placement algorithm that Assign implements. It must be incremented by
+// every change that can produce a different table.
 const Algorithm = 2
 
 var kindVersion = codec.Register(0x10, 1, "layout version")
 
-// Version is one layout: which nodes store each partition. It does not change after Assign. Safe for
-// concurrent use.
+// Version is one numbered layout: the assignment of every partition to storage nodes. It is immutable once
+// Assign returns it, and safe for concurrent use.
 type Version struct {
-	Number uint64 `cbor:"1,keyasint"` // 1 for the first
-	Parent Hash   `cbor:"2,keyasint"` // of version Number-1; zero for the first
+	Number uint64 `cbor:"1,keyasint"` // starts at 1
+	Parent Hash   `cbor:"2,keyasint"` // hash of version Number-1; zero for version 1
 	Params Params `cbor:"3,keyasint"`
-	Roles  []Role `cbor:"4,keyasint"` // ascending by Node, gateways too
-	// Size is the greatest partition size, in bytes, at which every node can hold its partitions.
+	Roles  []Role `cbor:"4,keyasint"` // sorted by Node; includes gateways
+	// Size is the largest partition size, in bytes, at which every node can hold its partitions.
 	Size uint64 `cbor:"5,keyasint"`
-	// Table has Replicas indices into Roles for each partition, ascending within a partition.
+	// Table holds, for each partition, Params.Replicas indices into Roles in ascending order.
 	Table Table `cbor:"6,keyasint"`
-	// Algorithm is the number of the function that made Table.
+	// Algorithm is the revision of the placement algorithm that produced Table.
 	Algorithm uint8 `cbor:"7,keyasint"`
-	// Budget is the argument of Rebalance, if that made Table; zero if Assign did.
+	// Budget is the move budget passed to Rebalance, or zero if Assign produced Table.
 	Budget uint32 `cbor:"8,keyasint,omitempty"`
-	// Split is how often the partitions were doubled since Table was optimised. 2^Split partitions in a row
-	// are on the same nodes, and Size is the optimum for their number before, divided by 2^Split.
+	// Split is the number of times the partition count was doubled since Table was last optimized. Each run
+	// of 2^Split consecutive partitions is on the same nodes, and Size is the optimum for the earlier
+	// partition count divided by 2^Split.
 	Split uint8 `cbor:"9,keyasint,omitempty"`
 }
 
-// Table is P rows of n indices into a version's roles. It is encoded as a byte string, with two bytes per
-// index, big endian.
+// Table is the partition assignment: one row per partition, each with one index into Version.Roles per
+// replica. It is encoded as a byte string of big-endian 16-bit indices.
 type Table []uint16
 
 // MarshalCBOR encodes the table as a byte string.
@@ -50,7 +51,7 @@ func (t Table) MarshalCBOR() ([]byte, error) {
 	return codec.Marshal(raw)
 }
 
-// UnmarshalCBOR reads what MarshalCBOR wrote.
+// UnmarshalCBOR decodes the format written by MarshalCBOR.
 func (t *Table) UnmarshalCBOR(data []byte) error {
 	var raw []byte
 	if err := codec.Unmarshal(data, &raw); err != nil {
@@ -67,7 +68,8 @@ func (t *Table) UnmarshalCBOR(data []byte) error {
 	return nil
 }
 
-// Hash returns the hash of v's encoding, which identifies v. Cost: a pass over the table; keep the result.
+// Hash returns the hash of v's encoding, which identifies v. It makes a pass over the table, so callers
+// should cache the result.
 func (v *Version) Hash() Hash {
 	raw, err := codec.Marshal(v)
 	if err != nil {
@@ -76,13 +78,13 @@ func (v *Version) Hash() Hash {
 	return blake3.Sum256(raw)
 }
 
-// Row returns the indices into Roles of the partition's replicas, ascending. It is a slice of the table.
+// Row returns the partition's replicas as ascending indices into Roles. The result aliases Table.
 func (v *Version) Row(p Partition) []uint16 {
 	n := v.Params.Replicas
 	return v.Table[int(p)*n : (int(p)+1)*n : (int(p)+1)*n]
 }
 
-// Replicas returns the nodes of the partition, ascending.
+// Replicas returns the nodes that store the partition, sorted by ID.
 func (v *Version) Replicas(p Partition) []rt.NodeID {
 	row := v.Row(p)
 	nodes := make([]rt.NodeID, len(row))
@@ -92,12 +94,12 @@ func (v *Version) Replicas(p Partition) []rt.NodeID {
 	return nodes
 }
 
-// PartitionOf returns the partition of a prefix in this version.
+// PartitionOf returns the partition that contains prefix x in this version.
 func (v *Version) PartitionOf(x Prefix) Partition { return PartitionOf(x, v.Params.Partitions) }
 
-// Set returns the replicas of a prefix, with their quorums.
-func (v *Version) Set(x Prefix) Set {
-	return Set{
+// QuorumSet returns the replicas that store prefix x, with their quorum sizes.
+func (v *Version) QuorumSet(x Prefix) QuorumSet {
+	return QuorumSet{
 		Version: v.Number, Nodes: v.Replicas(v.PartitionOf(x)),
 		Write: v.Params.WriteQuorum(), Read: v.Params.ReadQuorum(),
 	}
@@ -112,13 +114,14 @@ func (v *Version) Role(node rt.NodeID) (r Role, ok bool) {
 	return v.Roles[i], true
 }
 
-// Stores reports whether node has capacity.
+// Stores reports whether node is a storage node in this version.
 func (v *Version) Stores(node rt.NodeID) bool {
 	r, _ := v.Role(node)
 	return r.Stores()
 }
 
-// StorageNodes returns the nodes with capacity, ascending. They are the voters of the global tables.
+// StorageNodes returns the nodes with non-zero capacity, sorted by ID. They are the voters for the global
+// tables.
 func (v *Version) StorageNodes() []rt.NodeID {
 	var nodes []rt.NodeID
 	for _, r := range v.Roles {
@@ -129,7 +132,7 @@ func (v *Version) StorageNodes() []rt.NodeID {
 	return nodes
 }
 
-// Partitions returns the partitions that node stores, ascending. Cost: a pass over the table.
+// Partitions returns the partitions that node stores, in ascending order. It makes a pass over the table.
 func (v *Version) Partitions(node rt.NodeID) []Partition {
 	var out []Partition
 	for p := range Partition(v.Params.Partitions) {
@@ -142,7 +145,7 @@ func (v *Version) Partitions(node rt.NodeID) []Partition {
 	return out
 }
 
-// Loads returns how many partitions each role's node stores, in the order of Roles.
+// Loads returns the number of partitions that each node stores, in the order of Roles.
 func (v *Version) Loads() []int {
 	loads := make([]int, len(v.Roles))
 	for _, index := range v.Table {
@@ -151,11 +154,11 @@ func (v *Version) Loads() []int {
 	return loads
 }
 
-// Usable returns the bytes that the layout can store, replicas not counted.
+// Usable returns the layout's usable capacity in bytes, not counting replication.
 func (v *Version) Usable() uint64 { return saturatingMul(v.Size, uint64(v.Params.Partitions)) }
 
-// Moves returns how many replicas of v are on nodes that did not hold them in prev: what a migration copies,
-// in partitions of v. A nil prev has no replicas.
+// Moves returns the number of partition replicas that a migration from prev to v must copy, counted in
+// partitions of v. If prev is nil, every replica counts.
 func (v *Version) Moves(prev *Version) int {
 	moves := 0
 	for p := range v.Params.Partitions {
@@ -169,8 +172,8 @@ func (v *Version) Moves(prev *Version) int {
 	return moves
 }
 
-// previousNodes returns the nodes that hold, in prev, the data of partition p of partitions. If prev has more
-// partitions, it takes the first that p contains.
+// previousNodes returns the nodes that hold partition p's data in prev, where partitions is the new partition
+// count. If prev has more partitions, it uses the first one that p contains.
 func previousNodes(prev *Version, p, partitions int) []rt.NodeID {
 	if prev == nil {
 		return nil
@@ -179,39 +182,40 @@ func previousNodes(prev *Version, p, partitions int) []rt.NodeID {
 	return prev.Replicas(prev.PartitionOf(first))
 }
 
-// Verify makes the table again from prev, nil for none, and compares. A difference is a fault in the program
-// that made v or in this one. It is no reason to stop: the data depend only on what Validate checks.
+// Verify recomputes v from prev (nil for the first version) and compares the result. A mismatch indicates a
+// bug in the program that produced v or in this one. It need not stop the node, because data safety depends
+// only on the properties that Validate checks.
 //
-// Errors: ErrInvalid if they differ. It returns nil if another Algorithm made v, since no comparison is
-// possible.
+// Errors: ErrInvalid on a mismatch. Verify returns nil if v was produced by a different Algorithm, since it
+// cannot be recomputed.
 func (v *Version) Verify(prev *Version) error {
 	if v.Algorithm != Algorithm {
 		return nil
 	}
-	again, err := v.again(prev)
+	recomputed, err := v.recompute(prev)
 	switch {
 	case err != nil:
 		return fmt.Errorf("layout: version %d: %w: %w", v.Number, ErrInvalid, err)
-	case again.Hash() != v.Hash():
+	case recomputed.Hash() != v.Hash():
 		return fmt.Errorf("layout: version %d is %v, and algorithm %d makes %v of its roles: %w", v.Number,
-			v.Hash(), Algorithm, again.Hash(), ErrInvalid)
+			v.Hash(), Algorithm, recomputed.Hash(), ErrInvalid)
 	}
 	return nil
 }
 
-func (v *Version) again(prev *Version) (*Version, error) {
+func (v *Version) recompute(prev *Version) (*Version, error) {
 	if v.Budget > 0 && prev != nil {
 		return Rebalance(prev, int(v.Budget))
 	}
 	return Assign(v.Roles, v.Params, prev)
 }
 
-// Seal returns v encoded for storage.
+// Seal encodes v for storage.
 func (v *Version) Seal() ([]byte, error) { return codec.Seal(kindVersion, 1, v) }
 
-// OpenVersion reads what Seal returned, and validates it.
+// OpenVersion decodes and validates a version encoded by Seal.
 //
-// Errors: those of codec.Open; ErrInvalid.
+// Errors: as for codec.Open; ErrInvalid.
 func OpenVersion(data []byte) (*Version, error) {
 	v, err := codec.Load[Version](data, kindVersion)
 	if err != nil {

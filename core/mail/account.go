@@ -13,151 +13,158 @@ import (
 	"granary/core/rt"
 )
 
-// Account is the mail of a user who is logged in. All sessions of a user at a server get the same pointer.
-// Safe for concurrent use.
+// Account gives a logged-in user access to their mail. All sessions of one user on one server share the same
+// Account. It is safe for concurrent use.
 type Account struct {
 	*user
 	address string
 	created int64
 	hashKey []byte
-	// treeMutex lets the sessions of a server change the tree in turn, so that they do not collide.
+	// treeMutex serializes this server's changes to the mailbox tree, so that their conditional writes do not
+	// conflict with each other.
 	treeMutex *rt.Mutex
 
-	// The server's lock guards the rest.
-	sessions     int
-	closed       time.Duration          // when a session last ended
-	passwords    map[string]cipher.AEAD // of those that have logged in, by their hash
-	roots        []byte                 // keySize bytes each, the newest first
-	wrapped      map[string][]byte      // content keys that were read, and not used yet
-	ciphers      map[keyID]cipher.AEAD
-	tree         *tree // the newest that was read
-	boxes        map[MailboxID]*Mailbox
-	summaries    map[BlobID]*Summary
-	summaryBytes int
-	copied       int           // messages since checkCopies counted all
-	recount      bool          // messages came or went since the usage was stored
-	nextSweep    time.Duration // when to ask whether a sweep is due
+	// The remaining fields are guarded by server.lock.
+	sessions         int
+	lastLogout       time.Duration          // when the last session ended
+	passwords        map[string]cipher.AEAD // ciphers of the accepted passwords, by keyed hash
+	roots            []byte                 // root keys of keySize bytes each, newest first
+	wrappedKeys      map[string][]byte      // content keys fetched but not yet unwrapped
+	ciphers          map[keyID]cipher.AEAD
+	tree             *mailboxTree // newest version of the mailbox tree read so far
+	mailboxes        map[MailboxID]*Mailbox
+	summaries        map[BlobID]*Summary
+	summaryBytes     int
+	copiedSinceCheck int           // messages copied since the last full count
+	usageStale       bool          // the mailbox sizes changed after the usage row was written
+	nextGC           time.Duration // when to check next whether garbage collection is due
 }
 
 func newAccount(u *user, p *profile) *Account {
 	return &Account{user: u, address: p.Address, created: p.Created, hashKey: u.env.Secret(keySize),
-		passwords: map[string]cipher.AEAD{}, wrapped: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{},
-		boxes: map[MailboxID]*Mailbox{}, summaries: map[BlobID]*Summary{}, recount: true,
+		passwords: map[string]cipher.AEAD{}, wrappedKeys: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{},
+		mailboxes: map[MailboxID]*Mailbox{}, summaries: map[BlobID]*Summary{}, usageStale: true,
 		treeMutex: rt.NewMutex(u.env)}
 }
 
-// Close ends what one Login began.
+// Close ends a session. Call it once for each successful Login.
 func (a *Account) Close() {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	a.sessions--
-	a.used, a.closed = a.env.Now(), a.env.Now()
+	a.lastActive, a.lastLogout = a.env.Now(), a.env.Now()
 }
 
-// Address returns the user's main address.
+// Address returns the user's primary email address.
 func (a *Account) Address() string { return a.address }
 
-// Owns reports whether an address is the user's, or an alias of it.
-func (a *Account) Owns(ctx context.Context, address string) (bool, error) {
-	u, err := a.findDetailed(ctx, address)
+// OwnsAddress reports whether address is the user's primary address or one of its aliases.
+func (a *Account) OwnsAddress(ctx context.Context, address string) (bool, error) {
+	u, err := a.findSubaddress(ctx, address)
 	if errors.Is(err, ErrNoUser) {
 		return false, nil
 	}
 	return err == nil && u.name == a.name, err
 }
 
-// errRenamed means that a name belongs to another mailbox than the server believed.
-var errRenamed = errors.New("the name belongs to another mailbox")
+// errStaleMailboxID means that the cached mailbox tree mapped a name to the wrong mailbox.
+var errStaleMailboxID = errors.New("the name belongs to another mailbox")
 
-// resolve calls use for the mailbox with a name. To save a round trip it guesses the mailbox from the tree
-// that it has. use must then call confirm before it changes anything, and pass its error on.
-func (a *Account) resolve(ctx context.Context, name string,
-	use func(id MailboxID, confirm func(context.Context) error) error) (info Info, err error) {
-	name = normal(name)
+// withMailbox resolves a mailbox name and calls use with the mailbox's ID. To save a round trip, it first
+// takes the ID from the cached tree. use must therefore call confirm before it modifies anything, and return
+// confirm's error. If the cached ID was stale, use is called again with the current ID.
+func (a *Account) withMailbox(ctx context.Context, name string,
+	use func(id MailboxID, confirm func(context.Context) error) error) (info MailboxInfo, err error) {
+	name = normalizeName(name)
 	a.lock.Lock()
-	guess, unknown := a.tree.mailbox(name)
+	guess, guessErr := a.tree.lookupMailbox(name)
 	a.lock.Unlock()
 	confirm := func(ctx context.Context) error {
 		t, err := a.readTree(ctx)
 		if err == nil {
-			info, err = t.mailbox(name)
+			info, err = t.lookupMailbox(name)
 		}
 		if err == nil && info.ID != guess.ID {
-			err = errRenamed
+			err = errStaleMailboxID
 		}
 		return err
 	}
-	if unknown == nil {
+	if guessErr == nil {
 		err = use(guess.ID, confirm)
 	} else {
 		err = confirm(ctx)
 	}
-	if errors.Is(err, errRenamed) {
-		err = use(info.ID, nothing)
+	if errors.Is(err, errStaleMailboxID) {
+		err = use(info.ID, noop)
 	}
 	return info, err
 }
 
-// box returns the mailbox with an id. It may not be read yet.
-func (a *Account) box(id MailboxID) *Mailbox {
+// mailboxByID returns the in-memory Mailbox for id, creating it if necessary. Its state may not be loaded
+// yet.
+func (a *Account) mailboxByID(id MailboxID) *Mailbox {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	m := a.boxes[id]
+	m := a.mailboxes[id]
 	if m == nil {
 		m = newMailbox(a, id)
-		a.boxes[id] = m
+		a.mailboxes[id] = m
 	}
-	m.used = a.env.Now()
+	m.lastUsed = a.env.Now()
 	return m
 }
 
-// loaded returns the mailboxes that are in memory.
-func (a *Account) loaded() (boxes []*Mailbox) {
+// loadedMailboxes returns the account's in-memory mailboxes, ordered by ID.
+func (a *Account) loadedMailboxes() (boxes []*Mailbox) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(a.boxes)) {
-		boxes = append(boxes, a.boxes[id])
+	for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
+		boxes = append(boxes, a.mailboxes[id])
 	}
 	return boxes
 }
 
-// Open returns a mailbox whose View has all that was acknowledged before. Until Close, the View follows the
-// changes of all servers.
+// Open opens the named mailbox. Its View includes every write acknowledged before the call, and tracks the
+// changes made by all servers until Close.
 //
-// Errors: ErrNoMailbox. Cost: one round trip; two if the mailbox is not in memory.
-func (a *Account) Open(ctx context.Context, name string) (m *Mailbox, info Info, err error) {
-	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		m = a.box(id)
-		confirmed := a.start(ctx, confirm)
+// Errors: ErrNoMailbox. Cost: one round trip, or two if the mailbox is not in memory.
+func (a *Account) Open(ctx context.Context, name string) (m *Mailbox, info MailboxInfo, err error) {
+	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
+		m = a.mailboxByID(id)
+		waitConfirm := a.runAsync(ctx, confirm)
 		_, err := m.Sync(ctx)
-		if wrong := confirmed(); wrong != nil {
-			return wrong
+		if confirmErr := waitConfirm(); confirmErr != nil {
+			return confirmErr
 		}
 		return err
 	})
 	if err != nil {
 		return nil, info, err
 	}
-	m.retain()
+	m.addSession()
 	return m, info, nil
 }
 
-// Status returns a fresh view of each of some mailboxes, of Mailboxes; all are read at the same time.
-func (a *Account) Status(ctx context.Context, boxes []Info) ([]*View, error) {
+// Status returns an up-to-date view of each of the given mailboxes, as returned by Mailboxes. It reads them
+// concurrently.
+func (a *Account) Status(ctx context.Context, boxes []MailboxInfo) ([]*View, error) {
 	views := make([]*View, len(boxes))
-	return views, rt.Each(ctx, a.env, "mail status", parallel, len(boxes), func(ctx context.Context, i int) (
+	return views, rt.Each(ctx, a.env, "mail status", requestConcurrency, len(boxes), func(ctx context.Context, i int) (
 		err error) {
-		views[i], err = a.box(boxes[i].ID).Sync(ctx)
+		views[i], err = a.mailboxByID(boxes[i].ID).Sync(ctx)
 		return err
 	})
 }
 
-// List is Mailboxes, with the Status of those that pick chooses from them. Meanwhile it reads those that pick
-// chooses from the tree that it has. Cost: that of Status; one round trip more if the choice has grown.
-func (a *Account) List(ctx context.Context, pick func([]Info) []Info) ([]Info, map[MailboxID]*View, error) {
+// List combines Mailboxes and Status: it returns all mailbox names, and the views of the mailboxes that pick
+// selects. While it reads the tree, it prefetches the mailboxes that pick selects from the cached tree.
+//
+// Cost: the same as Status, plus one round trip if the current tree adds to the selection.
+func (a *Account) List(ctx context.Context, pick func([]MailboxInfo) []MailboxInfo) ([]MailboxInfo,
+	map[MailboxID]*View, error) {
 	views := map[MailboxID]*View{}
-	read := func(ctx context.Context, names []Info) error {
-		boxes := slices.DeleteFunc(pick(slices.Clone(names)), func(i Info) bool {
+	read := func(ctx context.Context, names []MailboxInfo) error {
+		boxes := slices.DeleteFunc(pick(slices.Clone(names)), func(i MailboxInfo) bool {
 			return i.ID == 0 || views[i.ID] != nil
 		})
 		fresh, err := a.Status(ctx, boxes)
@@ -167,147 +174,154 @@ func (a *Account) List(ctx context.Context, pick func([]Info) []Info) ([]Info, m
 		return err
 	}
 	a.lock.Lock()
-	known := a.tree.Names
+	cached := a.tree.Names
 	a.lock.Unlock()
-	guessed := a.start(ctx, func(ctx context.Context) error { return read(ctx, known) })
+	waitPrefetch := a.runAsync(ctx, func(ctx context.Context) error { return read(ctx, cached) })
 	names, err := a.Mailboxes(ctx)
-	if _ = guessed(); err == nil { // a mailbox that has failed is read again, unless it is gone
+	if _ = waitPrefetch(); err == nil { // a failed prefetch is retried if the mailbox still exists
 		err = read(ctx, names)
 	}
 	return names, views, err
 }
 
-// NewMessage is a message to be added.
+// NewMessage is a message to be appended to a mailbox.
 type NewMessage struct {
 	Bytes []byte
 	Flags Flags
-	Date  time.Time // with its zone; zero: now
+	Date  time.Time // internal date, with its time zone; zero means now
 }
 
-// Append adds messages to a mailbox, and returns their UIDs, ascending. An open Mailbox shows them after its
-// next Sync at the latest. Up to 10,000 come all at once or not at all.
+// Append adds messages to the named mailbox and returns their UIDs in ascending order. An open Mailbox shows
+// them no later than its next Sync. Appending up to 10,000 messages is atomic.
 //
-// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips; four if another server
-// has added the last message.
-func (a *Account) Append(ctx context.Context, name string, list ...NewMessage) (info Info, uids []UID,
+// Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips, or four if a different server
+// appended the previous message.
+func (a *Account) Append(ctx context.Context, name string, list ...NewMessage) (info MailboxInfo, uids []UID,
 	err error) {
 	var flags []string
 	for _, m := range list {
 		flags = append(flags, m.Flags.List()...)
 	}
-	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		err := cmp.Or(a.checkKeywords(id, FlagsOf(flags...)), a.checkRoom(ctx, id, len(list)))
+	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
+		err := cmp.Or(a.checkKeywords(id, FlagsOf(flags...)), a.checkMailboxLimit(ctx, id, len(list)))
 		if err != nil {
 			return cmp.Or(confirm(ctx), err)
 		}
-		uids, err = a.append(ctx, id, list, confirm)
+		uids, err = a.appendMessages(ctx, id, list, confirm)
 		return err
 	})
 	return info, uids, err
 }
 
-// checkRoom returns ErrLimit if a mailbox would have too many messages with n more. It reads the mailbox only
-// if the greatest UID that the server knows does not rule that out.
-func (a *Account) checkRoom(ctx context.Context, id MailboxID, n int) error {
-	appender := a.appender(id)
+// checkMailboxLimit returns ErrLimit if n more messages would exceed Config.MailboxMax. It skips reading the
+// mailbox when the highest known UID already shows that the messages fit.
+func (a *Account) checkMailboxLimit(ctx context.Context, id MailboxID, n int) error {
+	appender := a.appenderFor(id)
 	a.lock.Lock()
-	top := appender.top
+	top := appender.highestUID
 	a.lock.Unlock()
 	if int(top)+n <= a.config.MailboxMax {
 		return nil
 	}
-	v, err := a.box(id).Sync(ctx)
+	v, err := a.mailboxByID(id).Sync(ctx)
 	if err == nil && v.Messages.Len()+n > a.config.MailboxMax {
 		err = fmt.Errorf("%w: a mailbox has at most %d messages", ErrLimit, a.config.MailboxMax)
 	}
 	return err
 }
 
-// Copy is Append for messages of an open mailbox. It copies no bytes. Errors: also ErrNoMessage.
-func (a *Account) Copy(ctx context.Context, name string, list []Message) (Info, []UID, error) {
+// Copy adds messages from an open mailbox to the named mailbox. The copies share the originals' blobs, so no
+// content is transferred.
+//
+// Errors: ErrNoMessage, and the errors of Append.
+func (a *Account) Copy(ctx context.Context, name string, list []Message) (MailboxInfo, []UID, error) {
 	size := int64(0)
 	for _, m := range list {
 		size += int64(m.Size)
 	}
 	if err := a.checkQuota(ctx, size); err != nil {
-		return Info{}, nil, err
+		return MailboxInfo{}, nil, err
 	}
-	info, uids, err := a.copy(ctx, name, list)
+	info, uids, err := a.copyMessages(ctx, name, list)
 	if err == nil {
 		a.addUsage(size)
 	}
 	return info, uids, err
 }
 
-// Move is Copy, and then Expunge at the source. It needs no room in the quota.
-func (a *Account) Move(ctx context.Context, from *Mailbox, name string, list []Message) (Info, []UID, error) {
-	info, uids, err := a.copy(ctx, name, list)
+// Move copies messages to the named mailbox and then expunges them from the source. Unlike Copy, it does not
+// check the quota.
+func (a *Account) Move(ctx context.Context, from *Mailbox, name string, list []Message) (MailboxInfo, []UID, error) {
+	info, uids, err := a.copyMessages(ctx, name, list)
 	if err == nil {
 		_, err = from.Expunge(ctx, uidsOf(list))
 	}
 	return info, uids, err
 }
 
-func (a *Account) copy(ctx context.Context, name string, list []Message) (info Info, uids []UID, err error) {
-	if err := a.checkKept(ctx, list); err != nil {
+func (a *Account) copyMessages(ctx context.Context, name string, list []Message) (info MailboxInfo, uids []UID,
+	err error) {
+	if err := a.checkBlobsRetained(ctx, list); err != nil {
 		return info, nil, err
 	}
-	if err := a.checkCopies(ctx, len(list)); err != nil {
+	if err := a.checkCopyLimit(ctx, len(list)); err != nil {
 		return info, nil, err
 	}
-	info, err = a.resolve(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		if err := a.checkRoom(ctx, id, len(list)); err != nil {
+	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
+		if err := a.checkMailboxLimit(ctx, id, len(list)); err != nil {
 			return cmp.Or(confirm(ctx), err)
 		}
-		uids, err = a.appender(id).add(ctx, entriesOf(list), confirm)
+		uids, err = a.appenderFor(id).addEntries(ctx, entriesOf(list), confirm)
 		return err
 	})
 	return info, uids, err
 }
 
-// checkCopies returns ErrLimit if the account would have more messages with n copies than two full mailboxes,
-// expunged ones included. Each takes memory, and a short command makes many. It reads all mailboxes after a
-// hundredth of that.
-func (a *Account) checkCopies(ctx context.Context, n int) error {
-	most := 2 * a.config.MailboxMax
+// checkCopyLimit returns ErrLimit if n more copies would bring the account above twice Config.MailboxMax
+// messages, including expunged messages. Every copy uses server memory, and a short command can create many.
+// A full count reads all mailboxes, so it runs only after 1% of the limit has been copied.
+func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
+	limit := 2 * a.config.MailboxMax
 	a.lock.Lock()
-	a.copied += n
-	due := a.copied > most/100
+	a.copiedSinceCheck += n
+	due := a.copiedSinceCheck > limit/100
 	a.lock.Unlock()
 	if !due {
 		return nil
 	}
-	a.readAll(ctx) // a mailbox that cannot be read takes no memory
-	for _, m := range a.loaded() {
+	a.syncAllMailboxes(ctx) // an unreadable mailbox uses no memory, so errors are ignored
+	for _, m := range a.loadedMailboxes() {
 		if v := m.View(); v != nil {
 			n += v.Messages.Len() + v.expunged.Len()
 		}
 	}
-	if n > most {
+	if n > limit {
 		return fmt.Errorf("%w: a user may copy up to %d messages in all, expunged ones included", ErrLimit,
-			most)
+			limit)
 	}
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	a.copied = 0
+	a.copiedSinceCheck = 0
 	return nil
 }
 
-// checkKept makes sure that the sweep cannot take the blobs of messages before they are copied: a recent view
-// must have them, or have seen them go a short while ago. Errors: ErrNoMessage.
-func (a *Account) checkKept(ctx context.Context, list []Message) error {
+// checkBlobsRetained verifies that garbage collection cannot delete the messages' blobs before they are
+// copied. Each message must be present in a recent view, or have been expunged within Config.KeepDeleted.
+//
+// Errors: ErrNoMessage.
+func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error {
 	list = slices.Clone(list)
-	for _, m := range a.loaded() {
+	for _, m := range a.loadedMailboxes() {
 		v := m.View()
-		if v == nil || !slices.ContainsFunc(list, func(msg Message) bool { return v.keeps(msg, 0) }) {
+		if v == nil || !slices.ContainsFunc(list, func(msg Message) bool { return v.retainsMessage(msg, 0) }) {
 			continue
 		}
-		v, err := m.recent(ctx)
+		v, err := m.recentView(ctx)
 		if err != nil {
 			return err
 		}
 		since := stampAt(a.env.Wall().Add(-a.config.KeepDeleted))
-		list = slices.DeleteFunc(list, func(msg Message) bool { return v.keeps(msg, since) })
+		list = slices.DeleteFunc(list, func(msg Message) bool { return v.retainsMessage(msg, since) })
 	}
 	if len(list) > 0 {
 		return fmt.Errorf("%w: UID %d was expunged", ErrNoMessage, list[0].UID)
@@ -315,29 +329,30 @@ func (a *Account) checkKept(ctx context.Context, list []Message) error {
 	return nil
 }
 
-// maintain learns what other servers did to the account, and frees or starts what is due.
-func (a *Account) maintain(ctx context.Context) error {
-	if err := a.refresh(ctx); errors.Is(err, errRemoved) {
+// runMaintenance reloads the profile and the mailbox tree, which other servers may have changed, and evicts
+// idle mailboxes. It also starts garbage collection and recomputes the usage when these are due.
+func (a *Account) runMaintenance(ctx context.Context) error {
+	if err := a.refreshProfile(ctx); errors.Is(err, errUserRemoved) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	_, err := a.readTree(ctx)
-	for _, m := range a.loaded() {
+	for _, m := range a.loadedMailboxes() {
 		err = errors.Join(err, m.dropIfIdle(ctx))
 	}
 	a.lock.Lock()
-	count, sweep := a.recount && a.profile.Quota > 0, a.env.Now() >= a.nextSweep
+	count, sweep := a.usageStale && a.profile.Quota > 0, a.env.Now() >= a.nextGC
 	if sweep {
-		a.nextSweep = a.env.Now() + sweepMax
+		a.nextGC = a.env.Now() + gcTimeout
 	}
 	a.lock.Unlock()
 	if sweep {
-		a.background("sweep", a.sweepIfDue)
+		a.runInBackground("sweep", a.collectGarbageIfDue)
 	}
 	if count {
-		_, _, failed := a.Usage(ctx)
-		err = errors.Join(err, failed)
+		_, _, usageErr := a.Usage(ctx)
+		err = errors.Join(err, usageErr)
 	}
 	return err
 }

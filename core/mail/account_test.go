@@ -31,8 +31,8 @@ func (s *scene) bucket() mail.Config {
 	return c
 }
 
-// TestUsers: addresses, aliases, and the removal of a user with all mail.
-func TestUsers(t *testing.T) {
+// TestUserAndAliasLifecycle covers addresses, aliases, and removing a user with all of their mail.
+func TestUserAndAliasLifecycle(t *testing.T) {
 	play(t, func(s *scene) {
 		here, there := s.Stores[0], s.Stores[1]
 		_, err := there.AddUser(s.ctx, "ALICE@example.org", "x", 0)
@@ -43,12 +43,13 @@ func TestUsers(t *testing.T) {
 		for address, want := range map[string]int{"Al@example.org": 250, "al+shop@example.org": 250,
 			"bob@example.org": 550, "": 550} {
 			_, err := there.Recipient(s.ctx, address)
-			code, _ := mail.Reply(err)
+			code, _ := mail.SMTPReply(err)
 			s.want(address, code, want)
 		}
 		a := s.login(1)
 		s.add(a, mail.Inbox, "hello")
-		s.want("owns", []bool{must(a.Owns(s.ctx, "al@example.org")), must(a.Owns(s.ctx, "b@example.org"))},
+		s.want("owns", []bool{must(a.OwnsAddress(s.ctx, "al@example.org")),
+			must(a.OwnsAddress(s.ctx, "b@example.org"))},
 			[]bool{true, false})
 		s.want("aliases", must(there.Users(s.ctx))[0].Aliases, []string{"al@example.org"})
 		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
@@ -59,9 +60,9 @@ func TestUsers(t *testing.T) {
 
 		check(here.RemoveUser(s.ctx, world.MailAddress))
 		s.sleep(2 * time.Minute)
-		s.want("buckets", must(new(s.MailConfig(s.Env, 0, s.Key).S3).Buckets(s.ctx)),
-			[]string{mail.Directory})
-		s.want("valid", a.Valid(world.MailPassword), false)
+		s.want("buckets", must(new(s.MailConfig(s.Env, 0, s.Key).S3).ListBuckets(s.ctx)),
+			[]string{mail.DirectoryBucket})
+		s.want("valid", a.PasswordValid(world.MailPassword), false)
 		s.refused("delivery", s.deliver(there, "x"), mail.ErrNoUser)
 		s.refused("the alias", s.tryLogin(there, "al@example.org", world.MailPassword), mail.ErrPassword)
 		must(here.AddUser(s.ctx, world.MailAddress, world.MailPassword, 0))
@@ -69,8 +70,9 @@ func TestUsers(t *testing.T) {
 	})
 }
 
-// TestPasswords: passwords come and go at all servers, and the mail stays readable under a new root.
-func TestPasswords(t *testing.T) {
+// TestPasswordChangesAndRekey checks that added and removed passwords take effect on all servers, and that
+// mail stays readable after the root key is rotated.
+func TestPasswordChangesAndRekey(t *testing.T) {
 	play(t, func(s *scene) {
 		const address = world.MailAddress
 		check(s.deliver(s.Stores[2], "before"))
@@ -80,7 +82,7 @@ func TestPasswords(t *testing.T) {
 		s.refused("a wrong password", s.tryLogin(s.Stores[1], address, "other"), mail.ErrPassword)
 		check(a.SetPassword(s.ctx, "phone", ""))
 		s.refused("a remembered password", s.tryLogin(s.Stores[1], address, "drawn"), mail.ErrPassword)
-		s.want("its session", phone.Valid("drawn"), false)
+		s.want("its session", phone.PasswordValid("drawn"), false)
 
 		stays := s.login(1)
 		recovery := must(a.Rekey(s.ctx, world.MailPassword))
@@ -90,25 +92,25 @@ func TestPasswords(t *testing.T) {
 		s.want("a session that goes on", s.show(stays, mail.Inbox), all)
 		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox),
 			all)
-		check(a.SetPassword(s.ctx, mail.Recovery, ""))
-		s.refused("the last password", a.SetPassword(s.ctx, mail.Main, ""), mail.ErrInvalid)
+		check(a.SetPassword(s.ctx, mail.RecoveryPassword, ""))
+		s.refused("the last password", a.SetPassword(s.ctx, mail.MainPassword, ""), mail.ErrInvalid)
 	})
 }
 
-// TestNoDirectory: a store that lacks its directory bounces no mail.
-func TestNoDirectory(t *testing.T) {
+// TestMissingDirectoryDefersDelivery checks that a missing directory bucket does not bounce mail.
+func TestMissingDirectoryDefersDelivery(t *testing.T) {
 	play(t, func(s *scene) {
 		store := s.faulty(0, func(*http.Request) *http.Response {
 			return &http.Response{StatusCode: 404,
 				Body: io.NopCloser(strings.NewReader(`{"code":"NoSuchBucket"}`))}
 		})
-		code, _ := mail.Reply(s.deliver(store, "x"))
+		code, _ := mail.SMTPReply(s.deliver(store, "x"))
 		s.want("the reply", code, 451)
 	})
 }
 
-// TestKeysAreDropped: mail that keeps arriving does not keep a user's keys in memory.
-func TestKeysAreDropped(t *testing.T) {
+// TestDeliveryDoesNotPinKeys checks that ongoing deliveries do not keep a logged-out user's keys in memory.
+func TestDeliveryDoesNotPinKeys(t *testing.T) {
 	play(t, func(s *scene) {
 		a := s.login(0)
 		a.Close()
@@ -120,7 +122,8 @@ func TestKeysAreDropped(t *testing.T) {
 	})
 }
 
-// TestDeliveryAfterRekey: a session whose keys are out of date does not hold up mail by the quota.
+// TestDeliveryAfterRekey checks that a session with outdated keys does not make the quota check block
+// delivery.
 func TestDeliveryAfterRekey(t *testing.T) {
 	play(t, func(s *scene) {
 		check(s.Stores[0].SetQuota(s.ctx, world.MailAddress, 1000))
@@ -132,8 +135,9 @@ func TestDeliveryAfterRekey(t *testing.T) {
 	})
 }
 
-// TestReplacedKey: a login notices a replaced public key, also with a password that the server remembers.
-func TestReplacedKey(t *testing.T) {
+// TestLoginDetectsReplacedPublicKey checks that login detects a replaced public key, even with a cached
+// password.
+func TestLoginDetectsReplacedPublicKey(t *testing.T) {
 	play(t, func(s *scene) {
 		check(s.login(0).ReplaceKey(s.ctx))
 		for _, store := range s.Stores[:2] {
@@ -142,9 +146,9 @@ func TestReplacedKey(t *testing.T) {
 	})
 }
 
-// TestTree: mailboxes are created once, renamed with their children, and a name that returns is a new
-// mailbox.
-func TestTree(t *testing.T) {
+// TestMailboxHierarchy checks that a name can be created only once, that a rename includes the children, and
+// that a recreated name is a new mailbox.
+func TestMailboxHierarchy(t *testing.T) {
 	play(t, func(s *scene) {
 		accounts := []*mail.Account{s.login(0), s.login(1), s.login(2)}
 		a, b := accounts[0], accounts[1]
@@ -175,14 +179,14 @@ func TestTree(t *testing.T) {
 		check(b.Rename(s.ctx, "inbox", "2025"))
 		s.want("INBOX renamed", s.show(a, mail.Inbox)+"; "+s.show(a, "2025"), "; 1 old mail")
 
-		check(a.Invalidate(s.ctx))
+		check(a.ResetUIDValidity(s.ctx))
 		_, now, err := b.Open(s.ctx, "Work/2026")
 		s.want("invalidated", must(now, err).UIDValidity > again.UIDValidity, true)
 	})
 }
 
-// TestManyCreations: the sessions of one server do not use up each other's attempts.
-func TestManyCreations(t *testing.T) {
+// TestConcurrentCreatesOnOneServer checks that sessions on one server do not exhaust each other's retries.
+func TestConcurrentCreatesOnOneServer(t *testing.T) {
 	play(t, func(s *scene) {
 		a := s.login(0)
 		check(rt.Each(s.ctx, s.Env, "create", 50, 50, func(ctx context.Context, i int) error {
@@ -192,7 +196,7 @@ func TestManyCreations(t *testing.T) {
 	})
 }
 
-// TestLimits: quota, size and keywords are refused, and there is room again after an expunge.
+// TestLimits checks that the quota, size and keyword limits are enforced, and that an expunge frees quota.
 func TestLimits(t *testing.T) {
 	play(t, func(s *scene) {
 		check(s.Stores[0].SetQuota(s.ctx, world.MailAddress, 10))
@@ -217,14 +221,15 @@ func TestLimits(t *testing.T) {
 			names = append(names, fmt.Sprint("k", i))
 		}
 		must(inbox.Sync(s.ctx))
-		must(inbox.Store(s.ctx, uids(1, 9), mail.Add, mail.FlagsOf(names...)))
-		_, err = inbox.Store(s.ctx, uids(1, 9), mail.Add, "more")
+		must(inbox.Store(s.ctx, uids(1, 9), mail.AddFlags, mail.FlagsOf(names...)))
+		_, err = inbox.Store(s.ctx, uids(1, 9), mail.AddFlags, "more")
 		s.refused("keywords", err, mail.ErrLimit)
 	})
 }
 
-// TestRestoreAndSweep: deleted mail can come back for a while. Then its bytes go, and no others.
-func TestRestoreAndSweep(t *testing.T) {
+// TestRestoreAndGarbageCollection checks that deleted mail can be restored during the retention period, and
+// that garbage collection then deletes its blobs and no others.
+func TestRestoreAndGarbageCollection(t *testing.T) {
 	play(t, func(s *scene) {
 		a, raw, began := s.login(0), s.bucket(), s.Env.Wall()
 		s.add(a, mail.Inbox, "stays", "moves", "returns")
@@ -232,7 +237,7 @@ func TestRestoreAndSweep(t *testing.T) {
 		inbox := s.open(a, mail.Inbox)
 		list := inbox.View().Messages.Slice()
 		second(a.Move(s.ctx, inbox, "Archive", list[1:2]))
-		must(inbox.Store(s.ctx, uids(3, 3), mail.Add, mail.FlagsOf(mail.Deleted, mail.Seen)))
+		must(inbox.Store(s.ctx, uids(3, 3), mail.AddFlags, mail.FlagsOf(mail.Deleted, mail.Seen)))
 		must(inbox.Expunge(s.ctx, uids(3, 3)))
 		check(a.Delete(s.ctx, "Junk"))
 		must(a.Create(s.ctx, "Junk", ""))
@@ -244,7 +249,7 @@ func TestRestoreAndSweep(t *testing.T) {
 		check(a.Delete(s.ctx, "Junk (restored 1)"))
 		s.Env.SetWallOffset(8 * 24 * time.Hour)
 		for _, m := range s.Machines {
-			m.SetWall(8 * 24 * time.Hour)
+			m.SetWallOffset(8 * 24 * time.Hour)
 		}
 		s.sleep(time.Minute) // the sweep is due
 		_, _, err := a.Copy(s.ctx, "Sent", list[2:])
@@ -257,8 +262,8 @@ func TestRestoreAndSweep(t *testing.T) {
 	})
 }
 
-// TestExchange: the operator of the store cannot make one message pass for another.
-func TestExchange(t *testing.T) {
+// TestSwappedBlobsAreDetected checks that the store's operator cannot substitute one message for another.
+func TestSwappedBlobsAreDetected(t *testing.T) {
 	play(t, func(s *scene) {
 		a, raw := s.login(0), s.bucket()
 		s.add(a, mail.Inbox, "yes", "no!")

@@ -14,24 +14,24 @@ func large() *checkpoint {
 		random.Read(m.Blob[6:])
 		messages = append(messages, m)
 	}
-	v.Messages = ListOf(messages)
-	v.count()
+	v.Messages = NewMessageList(messages)
+	v.computeTotals()
 	return newCheckpoint(1, v, nil)
 }
 
 // BenchmarkStore is a change of 10,000 messages in a large mailbox.
 func BenchmarkStore(b *testing.B) {
 	base := large()
-	t := tail{{Stamp: 1<<50 + 1, record: record{Changed: UIDSet{{First: 1, Last: 10_000}}, Op: Add,
+	t := logTail{{Stamp: 1<<50 + 1, record: logRecord{Changed: UIDSet{{First: 1, Last: 10_000}}, Op: AddFlags,
 		Flags: Flagged}}}
 	for b.Loop() {
-		t.replay(base.view)
+		t.applyTo(base.view)
 	}
 }
 
 // BenchmarkLoad decodes the checkpoint of a large mailbox.
 func BenchmarkLoad(b *testing.B) {
-	data, _ := large().encode()
+	data, _ := large().marshal()
 	for b.Loop() {
 		if _, err := decodeCheckpoint(1, data); err != nil {
 			b.Fatal(err)

@@ -16,68 +16,75 @@ import (
 )
 
 const (
-	// chunkSize is how much of a message is compressed and encrypted together.
+	// chunkSize is the number of message bytes that are compressed and encrypted as one unit.
 	chunkSize = 256 << 10
-	// chunksAtOnce is how many chunks one request reads.
-	chunksAtOnce = 8
-	// headerMax bounds the header in a summary, and cacheMax the summaries in a server's memory, in bytes.
-	headerMax = 32 << 10
-	cacheMax  = 64 << 20
-	rawPrefix = "raw/"
+	// chunksPerRequest is the maximum number of chunks fetched by one S3 request.
+	chunksPerRequest = 8
+	// summaryHeaderMax is the largest message header stored in a Summary, and summaryCacheMax is the capacity
+	// of a server's summary cache. Both are in bytes.
+	summaryHeaderMax = 32 << 10
+	summaryCacheMax  = 64 << 20
+	rawPrefix        = "raw/"
 )
 
-// BlobID names the bytes of a message. Copies of a message have the same one.
+// BlobID identifies the stored content of a message. Copies of a message share one BlobID.
 type BlobID [16]byte
 
-// String returns the id in hexadecimal digits.
+// String returns the ID in hexadecimal.
 func (id BlobID) String() string { return hex.EncodeToString(id[:]) }
 
-// summaryPartition spreads the summaries, so that a large account is no large partition.
+// summaryPartition returns the K2V partition key of a blob's summary. Summaries are spread over 256
+// partitions so that a large account does not create one large partition.
 func summaryPartition(blob string) string { return "summary/" + blob[len(blob)-2:] }
 
-// Summary describes the bytes of a message.
+// Summary is the immutable metadata of a message's content: its size, header, MIME structure and preview.
 type Summary struct {
 	Size    int64      `cbor:"1,keyasint"`
-	Header  []byte     `cbor:"2,keyasint"` // with its empty line; nil beyond 32 KiB: Read has it
-	Root    *mime.Part `cbor:"3,keyasint"` // shared: do not change it
+	Header  []byte     `cbor:"2,keyasint"` // includes the blank line; nil if over 32 KiB (use Read)
+	Root    *mime.Part `cbor:"3,keyasint"` // MIME structure; shared, so it must not be modified
 	Preview string     `cbor:"4,keyasint,omitempty"`
-	// Key encrypts the chunks of the message, and Ends says where each ends in the object. They are for Read.
-	Key  []byte  `cbor:"5,keyasint"`
-	Ends []int64 `cbor:"6,keyasint"`
+	// Key is the encryption key of the message's chunks, and ChunkEnds holds the end offset of each chunk in
+	// the S3 object. Only Account.Read uses them.
+	Key       []byte  `cbor:"5,keyasint"`
+	ChunkEnds []int64 `cbor:"6,keyasint"`
 
 	blob BlobID
 }
 
-// chunkNonce returns the nonce of a chunk. Each message has a key of its own.
+// chunkNonce returns the nonce for chunk i. A counter is safe because each message has its own key.
 func chunkNonce(i int64) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 4, nonceSize), uint64(i))
 }
 
-// storeBlob stores a message, and then its summary. The sweep finds both by the object.
+// storeBlob uploads a message's content to S3 and then writes its summary to K2V. The order matters because
+// garbage collection finds summaries by listing the objects.
 func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 	s := &Summary{Size: int64(len(message)), Root: mime.Parse(message), Key: u.env.Secret(keySize)}
-	if n := mime.HeaderSize(message); n <= headerMax {
+	if n := mime.HeaderSize(message); n <= summaryHeaderMax {
 		s.Header = append([]byte{}, message[:n]...)
 	}
 	s.Preview = mime.Preview(message, s.Root)
 	name, c := id.String(), u.config.Vault.Cipher(s.Key)
 	var raw []byte
 	for chunk := range slices.Chunk(message, chunkSize) {
-		raw = c.Seal(raw, chunkNonce(int64(len(s.Ends))), u.compress(chunk), []byte(rawPrefix+name))
-		s.Ends = append(s.Ends, int64(len(raw)))
+		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), u.compress(chunk), []byte(rawPrefix+name))
+		s.ChunkEnds = append(s.ChunkEnds, int64(len(raw)))
 	}
-	stored := u.start(ctx, func(ctx context.Context) error { return u.put(ctx, rawPrefix+name, raw) })
+	waitPut := u.runAsync(ctx, func(ctx context.Context) error { return u.putObject(ctx, rawPrefix+name, raw) })
 	sealed, err := u.sealValue(ctx, "summary/"+name, s)
-	if failed := stored(); failed != nil {
-		return failed
+	if putErr := waitPut(); putErr != nil {
+		return putErr
 	} else if err == nil {
-		_, err = u.insert(ctx, summaryPartition(name), name, "", sealed)
+		_, err = u.insertItem(ctx, summaryPartition(name), name, "", sealed)
 	}
 	return err
 }
 
-// Summaries returns the summaries of blobs, in their order; nil for one that is gone. Ask for about 1,000 at
-// a time. Cost: a read of the nearest replica; one round trip if that lacks one; nothing if they are cached.
+// Summaries returns the summary of each blob, in order, or nil for a blob that no longer exists. Callers
+// should request about 1,000 at a time.
+//
+// Cost: none for cached summaries, otherwise a read from the nearest replica, plus one round trip if that
+// replica is missing a summary.
 func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, error) {
 	list := make([]*Summary, len(blobs))
 	var missing []int
@@ -95,42 +102,43 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 		})
 }
 
-// readSummaries sets list[i] to the summary of blobs[i], for some i.
-func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, some []int, list []*Summary) error {
-	searches := make([]client.Search, len(some))
-	for n, i := range some {
-		searches[n] = single(summaryPartition(blobs[i].String()), blobs[i].String())
+// readSummaries fetches the summary of blobs[i] into list[i] for each i in indexes, and caches it.
+func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []int, list []*Summary) error {
+	searches := make([]client.Search, len(indexes))
+	for n, i := range indexes {
+		searches[n] = itemSearch(summaryPartition(blobs[i].String()), blobs[i].String())
 	}
-	values, err := a.immutable(ctx, searches)
+	values, err := a.readImmutable(ctx, searches)
 	if err != nil {
 		return err
 	}
 	if err := a.fetchKeys(ctx, values...); err != nil {
 		return err
 	}
-	for n, i := range some {
+	for n, i := range indexes {
 		if values[n] == nil {
 			continue
 		}
-		s, place := &Summary{blob: blobs[i]}, "summary/"+blobs[i].String()
-		plain, err := a.open(ctx, place, values[n])
+		s, location := &Summary{blob: blobs[i]}, "summary/"+blobs[i].String()
+		plain, err := a.openBytes(ctx, location, values[n])
 		if err == nil {
-			err = decode(place, plain, s)
+			err = decodeValue(location, plain, s)
 		}
 		if err != nil {
 			return err
-		} else if s.Root == nil || len(s.Key) != keySize || !slices.IsSorted(s.Ends) ||
-			int64(len(s.Ends)) != (s.Size+chunkSize-1)/chunkSize {
+		} else if s.Root == nil || len(s.Key) != keySize || !slices.IsSorted(s.ChunkEnds) ||
+			int64(len(s.ChunkEnds)) != (s.Size+chunkSize-1)/chunkSize {
 			return fmt.Errorf("the summary of %v is %w", s.blob, ErrDamaged)
 		}
 		list[i] = s
-		a.cache(s, 512+len(s.Header)+8*(len(plain)-len(s.Header))) // a part takes more room than its code
+		a.cacheSummary(s, 512+len(s.Header)+8*(len(plain)-len(s.Header))) // a decoded part is larger than its encoding
 	}
 	return nil
 }
 
-// cache keeps a summary of about size bytes. If the server has too many, the account with the most loses its.
-func (a *Account) cache(s *Summary, size int) {
+// cacheSummary caches a summary that occupies about size bytes. When the server's cache overflows, the
+// account with the largest share has all of its summaries evicted.
+func (a *Account) cacheSummary(s *Summary, size int) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	if a.account != a || a.summaries[s.blob] != nil {
@@ -138,7 +146,7 @@ func (a *Account) cache(s *Summary, size int) {
 	}
 	a.summaries[s.blob] = s
 	a.summaryBytes += size
-	if a.cached += size; a.cached <= cacheMax {
+	if a.cachedBytes += size; a.cachedBytes <= summaryCacheMax {
 		return
 	}
 	largest := a
@@ -150,29 +158,31 @@ func (a *Account) cache(s *Summary, size int) {
 	largest.dropSummaries()
 }
 
-// dropSummaries empties the account's cache. The caller holds the lock.
+// dropSummaries evicts all of the account's cached summaries. The caller must hold server.lock.
 func (a *Account) dropSummaries() {
-	a.cached -= a.summaryBytes
+	a.cachedBytes -= a.summaryBytes
 	a.summaries, a.summaryBytes = map[BlobID]*Summary{}, 0
 }
 
-// Read writes n bytes of a message, from an offset on, in pieces of up to 256 KiB. The range is cut at the
-// end of the message. Errors: ErrNoMessage, ErrDamaged, those of w.
+// Read writes n bytes of a message to w, starting at offset, in writes of up to 256 KiB. The range is
+// truncated at the end of the message.
+//
+// Errors: ErrNoMessage, ErrDamaged, and any error from w.
 func (a *Account) Read(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
 	end := offset + min(n, s.Size-offset)
 	name, c := rawPrefix+s.blob.String(), a.config.Vault.Cipher(s.Key)
-	starts := append([]int64{0}, s.Ends...)
+	starts := append([]int64{0}, s.ChunkEnds...)
 	for offset < end {
 		first := offset / chunkSize
-		beyond := min(first+chunksAtOnce, (end+chunkSize-1)/chunkSize)
-		raw, err := a.get(ctx, name, starts[first], starts[beyond]-starts[first])
-		if s3client.Absent(err) {
+		limit := min(first+chunksPerRequest, (end+chunkSize-1)/chunkSize)
+		raw, err := a.getObjectRange(ctx, name, starts[first], starts[limit]-starts[first])
+		if s3client.IsNotFound(err) {
 			return fmt.Errorf("%w: %s", ErrNoMessage, name)
 		} else if err != nil {
 			return err
 		}
-		for i := first; i < beyond; i++ {
-			chunk, err := a.decrypt(c, name, chunkNonce(i),
+		for i := first; i < limit; i++ {
+			chunk, err := a.decryptAndDecompress(c, name, chunkNonce(i),
 				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {

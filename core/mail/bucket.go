@@ -16,17 +16,17 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// The kinds of stored values.
+// Codec kinds of the values that this package stores.
 var (
 	kindAddress = codec.Register(0x90, 1, "mail address")
 	kindProfile = codec.Register(0x91, 1, "mail user")
 	kindUsage   = codec.Register(0x92, 1, "mail usage")
-	kindSwept   = codec.Register(0x93, 1, "time of a mail sweep")
+	kindLastGC  = codec.Register(0x93, 1, "time of a mail sweep")
 	kindRow     = codec.Register(0x94, 1, "row of a mailbox")
 	kindPointer = codec.Register(0x95, 1, "checkpoint of a mailbox")
 )
 
-// bucket is the items and objects of the directory, or of a user.
+// bucket provides K2V and S3 access to one bucket: either the address directory or a user's bucket.
 type bucket struct {
 	*server
 	name string
@@ -34,20 +34,22 @@ type bucket struct {
 	s3   s3client.Bucket
 }
 
-func (s *server) bucket(name string) *bucket {
+func (s *server) newBucket(name string) *bucket {
 	b := &bucket{server: s, name: name, k2v: s.config.K2V, s3: s.config.S3}
 	b.k2v.Bucket, b.s3.Name = name, name
 	return b
 }
 
-// single is the search for one item. It also finds a deleted one, for its token.
-func single(pk, sk string) client.Search {
+// itemSearch returns a K2V search for a single item. It includes tombstones, because overwriting a deleted
+// item requires its causality token.
+func itemSearch(pk, sk string) client.Search {
 	return client.Search{PK: pk, Start: sk, SingleItem: true, Tombstones: true}
 }
 
-// search returns the items of each search, from a read quorum. It reads on where an answer is cut.
-func (b *bucket) search(ctx context.Context, searches ...client.Search) ([][]client.Item, error) {
-	request, cancel := b.env.WithTimeout(ctx, requestMax)
+// readBatch runs K2V searches against a read quorum and returns the items of each. It follows pagination when
+// a response is truncated.
+func (b *bucket) readBatch(ctx context.Context, searches ...client.Search) ([][]client.Item, error) {
+	request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	found, err := b.k2v.ReadBatch(request, searches)
 	if err == nil && len(found) != len(searches) {
@@ -61,7 +63,7 @@ func (b *bucket) search(ctx context.Context, searches ...client.Search) ([][]cli
 		items[i] = f.Items
 		if rest := searches[i]; f.More && (rest.Limit == 0 || len(f.Items) < rest.Limit) {
 			rest.Start, rest.Limit = f.NextStart, max(0, rest.Limit-len(f.Items))
-			more, err := b.search(ctx, rest)
+			more, err := b.readBatch(ctx, rest)
 			if err != nil {
 				return nil, err
 			}
@@ -71,33 +73,34 @@ func (b *bucket) search(ctx context.Context, searches ...client.Search) ([][]cli
 	return items, nil
 }
 
-// immutable returns the values of single items that are written once; nil for one that has none. Any replica
-// that has such a value is right. So it asks the nearest, and a quorum only for the items that this lacks.
-func (b *bucket) immutable(ctx context.Context, searches []client.Search) ([][]byte, error) {
+// readImmutable returns the values of write-once items, or nil for an item without a value. Any replica that
+// has such a value is authoritative, so it reads from the nearest replica first and uses a quorum read only
+// for the items missing there.
+func (b *bucket) readImmutable(ctx context.Context, searches []client.Search) ([][]byte, error) {
 	values := make([][]byte, len(searches))
 	for _, nearest := range []bool{true, false} {
-		var open []client.Search
-		var at []int
+		var missing []client.Search
+		var indexes []int
 		for i, s := range searches {
 			if s.Nearest = nearest; values[i] == nil {
-				open, at = append(open, s), append(at, i)
+				missing, indexes = append(missing, s), append(indexes, i)
 			}
 		}
-		if len(open) == 0 {
+		if len(missing) == 0 {
 			break
 		}
-		found, err := b.search(ctx, open...)
+		found, err := b.readBatch(ctx, missing...)
 		if err != nil {
 			return nil, err
 		}
-		for n, i := range at {
+		for n, i := range indexes {
 			values[i] = valueOf(found[n]...)
 		}
 	}
 	return values, nil
 }
 
-// valueOf returns the first value of some items that is no deletion; nil if there is none.
+// valueOf returns the first value in items that is not a tombstone, or nil if there is none.
 func valueOf(items ...client.Item) []byte {
 	for _, item := range items {
 		for _, v := range item.Values {
@@ -109,7 +112,7 @@ func valueOf(items ...client.Item) []byte {
 	return nil
 }
 
-// tokenOf returns the token of what a single search found.
+// tokenOf returns the causality token from the result of an itemSearch. It is empty if no item was found.
 func tokenOf(items []client.Item) client.Token {
 	if len(items) == 0 {
 		return ""
@@ -117,8 +120,8 @@ func tokenOf(items []client.Item) client.Token {
 	return items[0].Token
 }
 
-// load decodes a value that is not encrypted; nil gives the zero value.
-func load[T any](value []byte, kind codec.Kind) (v T, err error) {
+// decodePlain decodes an unencrypted stored value. A nil value decodes to the zero T.
+func decodePlain[T any](value []byte, kind codec.Kind) (v T, err error) {
 	if value != nil {
 		if v, err = codec.Load[T](value, kind); err != nil {
 			err = fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -127,37 +130,39 @@ func load[T any](value []byte, kind codec.Kind) (v T, err error) {
 	return v, err
 }
 
-// insert writes a value in place of those that a token covers.
-func (b *bucket) insert(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
+// insertItem writes a K2V value that supersedes the values covered by the causality token.
+func (b *bucket) insertItem(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
 	error) {
-	ctx, cancel := b.env.WithTimeout(ctx, requestMax)
+	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return b.k2v.Insert(ctx, pk, sk, token, v)
 }
 
-// errCollision means that another server has written first, and this write changed nothing.
-var errCollision = errors.New("another server was faster")
+// errConflict means that a concurrent write from another server won, and this write had no effect.
+var errConflict = errors.New("another server was faster")
 
-// swap writes a value if the item is still as a token saw it; if it has no value, for an empty token.
+// compareAndSwap writes a K2V value only if the item is unchanged since token was read. An empty token
+// requires that the item have no value.
 //
-// Errors: errCollision.
-func (b *bucket) swap(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
+// Errors: errConflict.
+func (b *bucket) compareAndSwap(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
 	error) {
-	ctx, cancel := b.env.WithTimeout(ctx, requestMax)
+	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	token, err := b.k2v.InsertIf(ctx, pk, sk, client.Condition{Absent: token == "", Token: token,
 		Request: hex.EncodeToString(b.env.Secret(16))}, v)
 	if errors.Is(err, client.ErrPrecondition) || hasCode(err, "ConditionalRequestConflict") {
-		return "", errCollision
+		return "", errConflict
 	}
 	return token, err
 }
 
-// retry calls f until it does not collide with another server.
-func (s *server) retry(ctx context.Context, f func(attempt int) error) error {
+// retryOnConflict calls f, with backoff, until it returns something other than errConflict or the attempts
+// are exhausted.
+func (s *server) retryOnConflict(ctx context.Context, f func(attempt int) error) error {
 	for attempt := 0; ; attempt++ {
 		began := s.env.Now()
-		if err := f(attempt); !errors.Is(err, errCollision) {
+		if err := f(attempt); !errors.Is(err, errConflict) {
 			return err
 		}
 		if err := s.backOff(ctx, attempt, s.env.Now()-began); err != nil {
@@ -166,11 +171,11 @@ func (s *server) retry(ctx context.Context, f func(attempt int) error) error {
 	}
 }
 
-// update replaces the value of an item atomically. change gets the present one, and may be called again. nil
-// is no value, for both.
-func (b *bucket) update(ctx context.Context, pk, sk string, change func([]byte) ([]byte, error)) error {
-	return b.retry(ctx, func(int) error {
-		found, err := b.search(ctx, single(pk, sk))
+// updateItem performs an atomic read-modify-write of a K2V item. change receives the current value and may be
+// called more than once. As its argument or result, nil means that the item has no value.
+func (b *bucket) updateItem(ctx context.Context, pk, sk string, change func([]byte) ([]byte, error)) error {
+	return b.retryOnConflict(ctx, func(int) error {
+		found, err := b.readBatch(ctx, itemSearch(pk, sk))
 		if err != nil {
 			return err
 		}
@@ -182,15 +187,15 @@ func (b *bucket) update(ctx context.Context, pk, sk string, change func([]byte) 
 		if old == nil {
 			token = ""
 		}
-		_, err = b.swap(ctx, pk, sk, token, value)
+		_, err = b.compareAndSwap(ctx, pk, sk, token, value)
 		return err
 	})
 }
 
-// insertAll writes items, not atomically.
+// insertAll writes K2V items in batches. It is not atomic.
 func (b *bucket) insertAll(ctx context.Context, list []client.Insertion) error {
 	for part := range slices.Chunk(list, 1000) {
-		request, cancel := b.env.WithTimeout(ctx, requestMax)
+		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		err := b.k2v.InsertBatch(request, part)
 		if cancel(); err != nil {
 			return err
@@ -199,21 +204,21 @@ func (b *bucket) insertAll(ctx context.Context, list []client.Insertion) error {
 	return nil
 }
 
-// hasCode reports whether K2V or S3 refused a request with a code.
+// hasCode reports whether err is a K2V or S3 error response with the given error code.
 func hasCode(err error, code string) bool {
 	k2v, s3 := new(client.Error), new(s3client.Error)
 	return errors.As(err, &k2v) && k2v.Code == code || errors.As(err, &s3) && s3.Code == code
 }
 
-func noBucket(err error) bool { return hasCode(err, "NoSuchBucket") }
+func isNoSuchBucket(err error) bool { return hasCode(err, "NoSuchBucket") }
 
-func (b *bucket) put(ctx context.Context, key string, content []byte) error {
+func (b *bucket) putObject(ctx context.Context, key string, content []byte) error {
 	_, err := b.s3.Put(ctx, key, nil, bytes.NewReader(content), int64(len(content)))
 	return err
 }
 
-// get returns n bytes of an object, from an offset on.
-func (b *bucket) get(ctx context.Context, key string, offset, n int64) ([]byte, error) {
+// getObjectRange returns n bytes of an S3 object, starting at offset.
+func (b *bucket) getObjectRange(ctx context.Context, key string, offset, n int64) ([]byte, error) {
 	content := make([]byte, n)
 	return content, b.s3.Get(ctx, &s3client.Version{Key: key}, offset, n, func(r io.Reader) error {
 		_, err := io.ReadFull(r, content)
@@ -221,7 +226,7 @@ func (b *bucket) get(ctx context.Context, key string, offset, n int64) ([]byte, 
 	})
 }
 
-// eachObject calls f for the objects with a prefix that were stored before a time, several at once.
+// eachObject calls f concurrently for each object under prefix that was last modified before the given time.
 func (b *bucket) eachObject(ctx context.Context, prefix string, before time.Time,
 	f func(ctx context.Context, key string) error) error {
 	for marker := ""; ; {

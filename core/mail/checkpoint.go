@@ -15,30 +15,33 @@ import (
 )
 
 const (
-	// A tail of this weight gets a checkpoint at once; one of the second when the mailbox is dropped.
+	// A log tail that reaches checkpointWeight is checkpointed immediately. A tail that reaches
+	// idleCheckpointWeight is checkpointed when its mailbox is evicted from memory.
 	checkpointWeight     = 1000
 	idleCheckpointWeight = 100
-	// claimMax is the age at which a pending claim is deleted.
-	claimMax    = 24 * time.Hour
+	// claimMaxAge is the age at which a checkpoint deletes a UID claim that is still pending.
+	claimMaxAge = 24 * time.Hour
 	statePrefix = "state/"
-	// firstModSeq is the HighestModSeq of a new mailbox.
+	// firstModSeq is the HighestModSeq of a newly created mailbox.
 	firstModSeq = 1
 )
 
-// checkpoint is a mailbox after the rows that it lists, and after all checkpoints before. It never changes.
+// checkpoint is an immutable snapshot of a mailbox. It incorporates all earlier checkpoints and the log rows
+// that it lists.
 //
-// Its object has the length of the header as a varint, the header, and then the messages: those of the view,
-// and the expunged ones. Each has the blob's 16 bytes and five varints: the distance to the UID before, the
-// size, the distances to the MODSEQ and the date before, and the index of the flags.
+// Its S3 object consists of the header length as a varint, the header, the live messages and the expunged
+// messages. Each message is encoded as its 16-byte blob ID and five varints: the UID delta, the size, the
+// MODSEQ delta, the date delta and an index into the header's flags. Deltas are relative to the previous
+// message.
 type checkpoint struct {
 	checkpointHeader
 	id     uint64
 	view   *View
-	folded map[string]uint64 // stamps by key
+	folded map[string]uint64 // timestamps of the incorporated rows, by sort key
 }
 
 type checkpointHeader struct {
-	Folded      []foldedRow `cbor:"1,keyasint"` // rows that may not be deleted yet
+	Folded      []foldedRow `cbor:"1,keyasint"` // incorporated rows that may still exist in K2V
 	Flags       []Flags     `cbor:"2,keyasint"`
 	Messages    int         `cbor:"3,keyasint"`
 	Expunged    int         `cbor:"4,keyasint"`
@@ -51,7 +54,7 @@ type checkpointHeader struct {
 type foldedRow struct {
 	_     struct{} `cbor:",toarray"`
 	Key   string
-	Token client.Token // empty: the row stays; see deletable
+	Token client.Token // empty if the row must be kept; see canDeleteRow
 	Stamp uint64
 }
 
@@ -68,13 +71,13 @@ func stateKey(box MailboxID, id uint64) string {
 	return fmt.Sprintf("%s%d/%016x", statePrefix, box, id)
 }
 
-func (c *checkpoint) encode() ([]byte, error) {
+func (c *checkpoint) marshal() ([]byte, error) {
 	v := c.view
 	h := checkpointHeader{c.Folded, nil, v.Messages.Len(), v.expunged.Len(), v.UIDNext, v.HighestModSeq,
-		v.forgotten, v.conditional}
+		v.expungeHorizon, v.lastConditional}
 	body, index := make([]byte, 0, 28*(h.Messages+h.Expunged)), map[Flags]int{}
 	var last Message
-	for _, m := range v.stored() {
+	for _, m := range v.storedMessages() {
 		if _, ok := index[m.Flags]; !ok {
 			index[m.Flags], h.Flags = len(h.Flags), append(h.Flags, m.Flags)
 		}
@@ -89,17 +92,17 @@ func (c *checkpoint) encode() ([]byte, error) {
 	return slices.Concat(binary.AppendUvarint(nil, uint64(len(head))), head, body), err
 }
 
-var errCheckpoint = fmt.Errorf("the checkpoint is %w", ErrDamaged)
+var errBadCheckpoint = fmt.Errorf("the checkpoint is %w", ErrDamaged)
 
 func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 	var h checkpointHeader
 	size, n := binary.Uvarint(data)
 	if n <= 0 || size > uint64(len(data)-n) || codec.Unmarshal(data[n:n+int(size)], &h) != nil {
-		return nil, errCheckpoint
+		return nil, errBadCheckpoint
 	}
 	data = data[n+int(size):]
 	if min(h.Messages, h.Expunged) < 0 || max(h.Messages, h.Expunged) > len(data)/len(BlobID{}) {
-		return nil, errCheckpoint
+		return nil, errBadCheckpoint
 	}
 	list := make([]Message, h.Messages+h.Expunged)
 	var m Message
@@ -108,39 +111,40 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 		data = data[copy(m.Blob[:], data):]
 		for j := range f {
 			if f[j], n = binary.Varint(data); n <= 0 {
-				return nil, errCheckpoint
+				return nil, errBadCheckpoint
 			}
 			data = data[n:]
 		}
 		if f[4] < 0 || f[4] >= int64(len(h.Flags)) {
-			return nil, errCheckpoint
+			return nil, errBadCheckpoint
 		}
 		m = Message{m.UID + UID(f[0]), uint32(f[1]), m.ModSeq + uint64(f[2]), m.Blob, h.Flags[f[4]],
-			m.date + date(f[3])}
+			m.date + packedDate(f[3])}
 		list[i] = m
 	}
-	v := &View{Messages: ListOf(list[:h.Messages]), UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
-		expunged: ListOf(list[h.Messages:]), forgotten: h.Forgotten, conditional: h.Conditional}
-	v.count()
+	v := &View{Messages: NewMessageList(list[:h.Messages]), UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
+		expunged: NewMessageList(list[h.Messages:]), expungeHorizon: h.Forgotten, lastConditional: h.Conditional}
+	v.computeTotals()
 	return newCheckpoint(id, v, h.Folded), nil
 }
 
-// loadCheckpoint reads the checkpoint that a pointer names.
-func (m *Mailbox) loadCheckpoint(ctx context.Context, p pointer) (*checkpoint, error) {
+// loadCheckpoint returns the checkpoint that p refers to. It reads from S3 unless this server has just
+// written that checkpoint.
+func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*checkpoint, error) {
 	m.lock.Lock()
-	own := m.written
-	m.written = nil
+	written := m.ownCheckpoint
+	m.ownCheckpoint = nil
 	m.lock.Unlock()
-	if own != nil && own.id == p.ID {
-		return own, nil
+	if written != nil && written.id == p.ID {
+		return written, nil
 	} else if p.ID == 0 {
 		return newCheckpoint(0, &View{UIDNext: 1, HighestModSeq: firstModSeq}, nil), nil
-	} else if p.Size < 0 || p.Size > plainMax {
-		return nil, errCheckpoint
+	} else if p.Size < 0 || p.Size > plaintextMax {
+		return nil, errBadCheckpoint
 	}
-	data, err := m.get(ctx, stateKey(m.id, p.ID), 0, p.Size)
+	data, err := m.getObjectRange(ctx, stateKey(m.id, p.ID), 0, p.Size)
 	if err == nil {
-		data, err = m.owner.open(ctx, stateKey(m.id, p.ID), data)
+		data, err = m.owner.openBytes(ctx, stateKey(m.id, p.ID), data)
 	}
 	if err != nil {
 		return nil, err
@@ -148,31 +152,31 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p pointer) (*checkpoint, e
 	return decodeCheckpoint(p.ID, data)
 }
 
-// expired reports whether a message was expunged so long ago that no server would restore or copy it.
-func (s *server) expired(m Message) bool {
-	return m.ModSeq < stampAt(s.env.Wall().Add(-s.config.KeepDeleted-skewMax))
+// isExpired reports whether an expunged message is too old for any server to restore or copy it.
+func (s *server) isExpired(m Message) bool {
+	return m.ModSeq < stampAt(s.env.Wall().Add(-s.config.KeepDeleted-clockSkewMax))
 }
 
-// fold returns the next checkpoint: the present view, and the rows that are in it. The caller holds the
-// mutex, and the view is current.
-func (m *Mailbox) fold() *checkpoint {
+// buildCheckpoint returns the next checkpoint, made of the current view and the list of log rows that the
+// view incorporates. The caller must hold m.mutex, and the view must be up to date.
+func (m *Mailbox) buildCheckpoint() *checkpoint {
 	v := *m.View()
-	v.expunged = ListOf(slices.DeleteFunc(v.expunged.Slice(), func(gone Message) bool {
-		if m.expired(gone) {
-			v.forgotten = max(v.forgotten, gone.ModSeq)
+	v.expunged = NewMessageList(slices.DeleteFunc(v.expunged.Slice(), func(expunged Message) bool {
+		if m.isExpired(expunged) {
+			v.expungeHorizon = max(v.expungeHorizon, expunged.ModSeq)
 		}
-		return m.expired(gone)
+		return m.isExpired(expunged)
 	}))
 	var list []foldedRow
 	for _, f := range m.base.Folded {
 		if r := m.rows[f.Key]; !m.pointer.Clean && (r == nil || r.Stamp != f.Stamp) {
-			list = append(list, f) // a replica may still have it
+			list = append(list, f) // a replica may still hold the row
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		switch r := m.rows[key]; {
-		case r.pending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMax:
-		case m.deletable(r, v.UIDNext):
+		case r.isPending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMaxAge:
+		case m.canDeleteRow(r, v.UIDNext):
 			list = append(list, foldedRow{Key: key, Token: r.token, Stamp: r.Stamp})
 		case r.Stamp != 0:
 			list = append(list, foldedRow{Key: key, Stamp: r.Stamp})
@@ -181,46 +185,48 @@ func (m *Mailbox) fold() *checkpoint {
 	return newCheckpoint(m.env.Rand("mail").Uint64()|1, &v, list)
 }
 
-// deletable reports whether a row may go once a checkpoint has it. The last claim tells the next UID. A
-// recent conditional change keeps its key taken, since another write of that key may be on its way.
-func (s *server) deletable(r *row, next UID) bool {
+// canDeleteRow reports whether a log row may be deleted once a checkpoint incorporates it. The highest claim
+// is kept because it determines the next UID. A recent conditional change is kept so that its key stays
+// occupied, since a competing write to that key may still be in flight.
+func (s *server) canDeleteRow(r *logRow, next UID) bool {
 	if strings.HasPrefix(r.key, conditionalPrefix) {
-		return r.Stamp < stampAt(s.env.Wall().Add(-skewMax))
+		return r.Stamp < stampAt(s.env.Wall().Add(-clockSkewMax))
 	}
 	return !r.isClaim() || r.last < next-1
 }
 
-// checkpoint replaces the rows by a new checkpoint, unless another server is faster. It stores the object,
-// swaps the pointer, and only then deletes the rows, each by its token: what was written meanwhile stays.
-func (m *Mailbox) checkpoint(ctx context.Context) error {
+// writeCheckpoint compacts the log into a new checkpoint, unless another server does so first. It uploads the
+// object, swaps the pointer, and only then deletes the rows. Each row is deleted with its causality token, so
+// concurrent writes survive.
+func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	if err := m.lockCurrent(ctx, true); err != nil {
 		return err
 	}
-	next, old, token := m.fold(), m.pointer, m.pointerToken
+	next, old, token := m.buildCheckpoint(), m.pointer, m.pointerToken
 	m.mutex.Unlock()
 	m.lock.Lock()
-	m.written = next
+	m.ownCheckpoint = next
 	m.lock.Unlock()
-	data, err := next.encode()
+	data, err := next.marshal()
 	if err == nil {
-		data, err = m.seal(ctx, stateKey(m.id, next.id), data)
+		data, err = m.sealBytes(ctx, stateKey(m.id, next.id), data)
 	}
 	if err == nil {
-		err = m.put(ctx, stateKey(m.id, next.id), data)
+		err = m.putObject(ctx, stateKey(m.id, next.id), data)
 	}
-	p := pointer{ID: next.id, Size: int64(len(data)), Stamp: next.view.HighestModSeq}
+	p := checkpointPointer{ID: next.id, Size: int64(len(data)), Stamp: next.view.HighestModSeq}
 	if err == nil {
 		token, err = m.swapPointer(ctx, token, p)
 	}
-	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errCollision))
-	if errors.Is(err, errCollision) {
+	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errConflict))
+	if errors.Is(err, errConflict) {
 		return m.deleteObject(ctx, stateKey(m.id, next.id))
 	} else if err == nil {
 		err = m.deleteRows(ctx, next.Folded)
 	}
 	if p.Clean = true; err == nil && token != "" {
-		if _, err = m.swapPointer(ctx, token, p); errors.Is(err, errCollision) {
-			err = nil // the next checkpoint lists the rows again
+		if _, err = m.swapPointer(ctx, token, p); errors.Is(err, errConflict) {
+			err = nil // the next checkpoint lists these rows again
 		}
 	}
 	if err == nil && old.ID != 0 {
@@ -229,12 +235,12 @@ func (m *Mailbox) checkpoint(ctx context.Context) error {
 	return err
 }
 
-func (m *Mailbox) swapPointer(ctx context.Context, token client.Token, p pointer) (client.Token, error) {
+func (m *Mailbox) swapPointer(ctx context.Context, token client.Token, p checkpointPointer) (client.Token, error) {
 	value, err := codec.Seal(kindPointer, 1, p)
 	if err != nil {
 		return "", err
 	}
-	return m.swap(ctx, partitionOf(m.id), pointerKey, token, value)
+	return m.compareAndSwap(ctx, partitionOf(m.id), pointerKey, token, value)
 }
 
 func (m *Mailbox) deleteRows(ctx context.Context, rows []foldedRow) error {

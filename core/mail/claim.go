@@ -13,39 +13,42 @@ import (
 )
 
 const (
-	// batchMax bounds the messages of one claim.
-	batchMax = 10_000
-	// claimWait is how long a reader waits for a pending claim below a message. blobWait is how long the
-	// writer lets it wait for a blob.
+	// claimBatchMax is the maximum number of messages in one UID claim.
+	claimBatchMax = 10_000
+	// claimWait is how long a reader waits for a pending claim that precedes a visible message. blobWait is
+	// how long a writer keeps a claim pending while it waits for blob uploads.
 	claimWait = 2 * time.Second
 	blobWait  = claimWait / 2
-	// overlapMax bounds the bytes that are stored while their UIDs are claimed. More are stored first.
+	// overlapMax is the largest append, in bytes, that is uploaded concurrently with its UID claim. Larger
+	// appends are uploaded before the UIDs are claimed.
 	overlapMax = 1 << 20
-	// hintFor is how long a server believes that it knows the greatest UID that anybody has claimed.
-	hintFor = time.Second
+	// highestUIDTTL is how long a server trusts its cached value of the highest claimed UID.
+	highestUIDTTL = time.Second
 )
 
-// appender gives UIDs to the new messages of one mailbox, for all who wait at this server at once. It needs
-// no key of the user. Source: DESIGN.md, "UIDs".
+// appender assigns UIDs to the new messages of one mailbox, batching all requests that are waiting on this
+// server into one claim. It does not need the user's private keys.
+//
+// Source: DESIGN.md, "UIDs".
 type appender struct {
 	*user
 	id MailboxID
 
-	// The server's lock guards the rest.
-	waiting   []*addition
-	running   bool          // a task serves waiting
-	top       UID           // the greatest that anybody has claimed, as far as known
-	hintUntil time.Duration // 0: never known
+	// The remaining fields are guarded by server.lock.
+	waiting          []*appendRequest
+	running          bool          // a worker task is draining waiting
+	highestUID       UID           // highest UID known to be claimed by any server
+	highestUIDExpiry time.Duration // 0 if highestUID has never been read
 }
 
-// addition is a request to add messages.
-type addition struct {
-	entries []entry
-	ready   *rt.Future[struct{}] // its blobs are stored
-	done    *rt.Future[UID]      // the first UID; errCollision: it was not ready in time
+// appendRequest is a queued request to add messages to a mailbox.
+type appendRequest struct {
+	entries []messageEntry
+	ready   *rt.Future[struct{}] // set once the blobs are stored
+	done    *rt.Future[UID]      // the first assigned UID, or errConflict if ready was set too late
 }
 
-func (u *user) appender(id MailboxID) *appender {
+func (u *user) appenderFor(id MailboxID) *appender {
 	u.lock.Lock()
 	defer u.lock.Unlock()
 	if u.appenders[id] == nil {
@@ -54,17 +57,17 @@ func (u *user) appender(id MailboxID) *appender {
 	return u.appenders[id]
 }
 
-// append stores messages, and adds them to a mailbox. An error of confirm prevents the addition.
-func (u *user) append(ctx context.Context, id MailboxID, list []NewMessage,
+// appendMessages uploads messages and adds them to a mailbox. If confirm fails, no message is added.
+func (u *user) appendMessages(ctx context.Context, id MailboxID, list []NewMessage,
 	confirm func(context.Context) error) ([]UID, error) {
-	entries, size := make([]entry, len(list)), int64(0)
+	entries, size := make([]messageEntry, len(list)), int64(0)
 	for i, m := range list {
 		if int64(len(m.Bytes)) > u.config.MessageMax {
 			return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooBig, len(m.Bytes), u.config.MessageMax)
 		} else if m.Date.IsZero() {
 			m.Date = u.env.Wall()
 		}
-		entries[i] = entry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: dateOf(m.Date), Flags: m.Flags}
+		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: dateOf(m.Date), Flags: m.Flags}
 		size += int64(len(m.Bytes))
 	}
 	if err := u.checkQuota(ctx, size); err != nil {
@@ -82,30 +85,30 @@ func (u *user) append(ctx context.Context, id MailboxID, list []NewMessage,
 		if err := store(ctx); err != nil {
 			return nil, err
 		}
-		store = nothing
+		store = noop
 	}
-	uids, err := u.appender(id).add(ctx, entries, store)
+	uids, err := u.appenderFor(id).addEntries(ctx, entries, store)
 	if err == nil {
 		u.addUsage(size)
 	}
 	return uids, err
 }
 
-// add adds entries, and returns their UIDs. prepare runs while they are claimed; only after it has succeeded
-// can anybody see the entries.
-func (a *appender) add(ctx context.Context, entries []entry, prepare func(context.Context) error) (
+// addEntries adds entries to the mailbox and returns their UIDs. prepare runs concurrently with the UID
+// claim, and the entries become visible only after it has succeeded.
+func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepare func(context.Context) error) (
 	uids []UID, err error) {
 	ready := rt.NewFuture[struct{}](a.env)
-	prepared := a.start(ctx, func(ctx context.Context) error {
+	waitPrepare := a.runAsync(ctx, func(ctx context.Context) error {
 		err := rt.Guard(a.env, "mail blobs", func() error { return prepare(ctx) })
 		ready.Set(struct{}{}, err)
 		return err
 	})
-	for part := range slices.Chunk(entries, batchMax) {
+	for part := range slices.Chunk(entries, claimBatchMax) {
 		var first UID
-		if first, err = a.enqueue(part, ready).Get(ctx); errors.Is(err, errCollision) {
+		if first, err = a.enqueueRequest(part, ready).Get(ctx); errors.Is(err, errConflict) {
 			if _, err = ready.Get(ctx); err == nil {
-				first, err = a.enqueue(part, ready).Get(ctx)
+				first, err = a.enqueueRequest(part, ready).Get(ctx)
 			}
 		}
 		if err != nil {
@@ -115,29 +118,29 @@ func (a *appender) add(ctx context.Context, entries []entry, prepare func(contex
 			uids = append(uids, first+UID(i))
 		}
 	}
-	if failed := prepared(); failed != nil {
-		return nil, failed
+	if prepareErr := waitPrepare(); prepareErr != nil {
+		return nil, prepareErr
 	}
 	a.lock.Lock()
-	m := a.open()
+	m := a.openMailbox()
 	a.lock.Unlock()
 	if m != nil && err == nil {
-		m.adopt(ctx)
+		m.publishOwnAppend(ctx)
 	}
 	return uids, err
 }
 
-func (a *appender) enqueue(entries []entry, ready *rt.Future[struct{}]) *rt.Future[UID] {
-	add := &addition{entries, ready, rt.NewFuture[UID](a.env)}
+func (a *appender) enqueueRequest(entries []messageEntry, ready *rt.Future[struct{}]) *rt.Future[UID] {
+	req := &appendRequest{entries, ready, rt.NewFuture[UID](a.env)}
 	a.lock.Lock()
-	a.waiting = append(a.waiting, add)
+	a.waiting = append(a.waiting, req)
 	a.lock.Unlock()
-	a.wake()
-	return add.done
+	a.startWorker()
+	return req.done
 }
 
-// wake starts the task that serves the waiting additions, unless it runs.
-func (a *appender) wake() {
+// startWorker starts the task that processes the queued append requests, unless it is already running.
+func (a *appender) startWorker() {
 	a.lock.Lock()
 	running := a.running
 	a.running = true
@@ -145,26 +148,27 @@ func (a *appender) wake() {
 	if running {
 		return
 	}
-	a.background("append", func(ctx context.Context) error {
-		for err := a.readTop(ctx); ; err = nil {
+	a.runInBackground("append", func(ctx context.Context) error {
+		for err := a.loadHighestUID(ctx); ; err = nil {
 			batch, n := a.nextBatch()
 			if batch == nil {
 				return nil
 			} else if err == nil {
-				err = rt.Guard(a.env, "mail append", func() error { return a.commit(ctx, batch, n) })
+				err = rt.Guard(a.env, "mail append", func() error { return a.commitBatch(ctx, batch, n) })
 			}
-			for _, add := range batch {
-				add.done.Set(0, err) // for those without a UID
+			for _, req := range batch {
+				req.done.Set(0, err) // affects only requests that received no UID
 			}
 		}
 	})
 }
 
-// nextBatch takes waiting additions with n entries together. If there is none, the task must end.
-func (a *appender) nextBatch() (batch []*addition, n int) {
+// nextBatch dequeues a batch of append requests and returns it with its total number of entries. If the queue
+// is empty, it returns nil and the worker must exit.
+func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	for len(a.waiting) > 0 && n+len(a.waiting[0].entries) <= batchMax {
+	for len(a.waiting) > 0 && n+len(a.waiting[0].entries) <= claimBatchMax {
 		n += len(a.waiting[0].entries)
 		batch, a.waiting = append(batch, a.waiting[0]), a.waiting[1:]
 	}
@@ -174,157 +178,163 @@ func (a *appender) nextBatch() (batch []*addition, n int) {
 	return batch, n
 }
 
-// commit claims n UIDs, and writes the entries of the additions that are ready.
-func (a *appender) commit(ctx context.Context, batch []*addition, n int) error {
-	r, prev, err := a.claim(ctx, n)
+// commitBatch claims n UIDs and writes the entries of the requests whose blobs are stored within blobWait.
+func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n int) error {
+	r, prev, err := a.claimUIDs(ctx, n)
 	if err != nil {
 		return err
 	}
-	short, cancel := a.env.WithTimeout(ctx, blobWait)
+	waitCtx, cancel := a.env.WithTimeout(ctx, blobWait)
 	defer cancel()
 	firsts := make([]UID, len(batch))
-	for i, add := range batch {
-		if _, err := add.ready.Get(short); err != nil {
-			a.env.Sometimes("mail blob not ready for its claim", !add.ready.Done())
-			add.done.Set(0, errCollision)
+	for i, req := range batch {
+		if _, err := req.ready.Get(waitCtx); err != nil {
+			a.env.Sometimes("mail blob not ready for its claim", !req.ready.Done())
+			req.done.Set(0, errConflict)
 			continue
 		}
 		firsts[i] = r.First + UID(len(r.record.Entries))
-		r.record.Entries = append(r.record.Entries, add.entries...)
+		r.record.Entries = append(r.record.Entries, req.entries...)
 	}
-	if err := a.settle(ctx, r, prev); err != nil {
+	if err := a.finishClaim(ctx, r, prev); err != nil {
 		return err
 	}
 	a.lock.Lock()
-	if m := a.open(); m != nil && r.Stamp != 0 {
-		m.offered = r
+	if m := a.openMailbox(); m != nil && r.Stamp != 0 {
+		m.lastAppend = r
 	}
 	a.lock.Unlock()
-	for i, add := range batch {
-		add.done.Set(firsts[i], nil)
+	for i, req := range batch {
+		req.done.Set(firsts[i], nil)
 	}
 	return nil
 }
 
-// open returns a mailbox if a session has it open; else nil. The caller holds the lock.
-func (a *appender) open() *Mailbox {
-	if a.account == nil || a.account.boxes[a.id] == nil || a.account.boxes[a.id].opened == 0 {
+// openMailbox returns the appender's mailbox if a session has it open, and nil otherwise. The caller must
+// hold server.lock.
+func (a *appender) openMailbox() *Mailbox {
+	if a.account == nil || a.account.mailboxes[a.id] == nil || a.account.mailboxes[a.id].openCount == 0 {
 		return nil
 	}
-	return a.account.boxes[a.id]
+	return a.account.mailboxes[a.id]
 }
 
-// settle ends a claim: with the entries of its record, or by leaving it.
-func (a *appender) settle(ctx context.Context, r *row, prev uint64) error {
+// finishClaim rewrites a pending claim in its final state: committed with its record's entries, or abandoned
+// if it has no entries.
+func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) error {
 	if r.Since = 0; len(r.record.Entries) > 0 {
-		a.stamp(r, prev)
+		a.assignStamp(r, prev)
 	}
 	for _, e := range r.record.Entries {
 		r.Bytes += int64(e.Size)
 	}
-	return a.write(ctx, a.id, r)
+	return a.writeRow(ctx, a.id, r)
 }
 
-// claim returns a pending row with n UIDs that nobody else will use, and the greatest stamp that it saw.
+// claimUIDs reserves n UIDs exclusively. It returns the pending claim row and the highest timestamp observed.
 //
-// Errors: ErrLimit. Cost: two round trips; three if another server has claimed since this one did.
-func (a *appender) claim(ctx context.Context, n int) (r *row, prev uint64, err error) {
-	err = a.retry(ctx, func(attempt int) error {
-		// After two collisions it leaps ahead, or a busy server could be ahead of it for ever.
-		leap := a.env.Rand("mail").Uint64N(1 << max(0, 2*min(attempt-1, 5)))
-		if r, prev, err = a.try(ctx, n, leap); errors.Is(err, errOutdated) {
-			r, prev, err = a.try(ctx, n, leap)
+// Errors: ErrLimit. Cost: two round trips, or three if another server has claimed UIDs since this server's
+// last claim.
+func (a *appender) claimUIDs(ctx context.Context, n int) (r *logRow, prev uint64, err error) {
+	err = a.retryOnConflict(ctx, func(attempt int) error {
+		// After two conflicts, skip a random number of UIDs. Otherwise a busy server could starve this one.
+		skip := a.env.Rand("mail").Uint64N(1 << max(0, 2*min(attempt-1, 5)))
+		if r, prev, err = a.tryClaim(ctx, n, skip); errors.Is(err, errStaleHighestUID) {
+			r, prev, err = a.tryClaim(ctx, n, skip)
 		}
 		return err
 	})
 	return r, prev, err
 }
 
-// errOutdated means that a claim began below the greatest UID, which the server did not know.
-var errOutdated = fmt.Errorf("%w a while ago", errCollision)
+// errStaleHighestUID means that a claim overlapped earlier claims because the cached highest UID was stale.
+var errStaleHighestUID = fmt.Errorf("%w a while ago", errConflict)
 
-// try claims n UIDs. It writes first and looks then: so of two servers at least one sees the other, and
-// leaves. A server that has not looked lately also looks while it writes, to learn of a failure sooner.
+// tryClaim makes one attempt to claim n UIDs. It writes its claim and then reads the competing claims, so of
+// two conflicting servers at least one sees the other and abandons its claim. If the cached highest UID has
+// expired, it also reads concurrently with the write to detect a conflict sooner.
 //
-// Errors: errCollision, errOutdated, ErrLimit.
-func (a *appender) try(ctx context.Context, n int, leap uint64) (r *row, prev uint64, err error) {
+// Errors: errConflict, errStaleHighestUID, ErrLimit.
+func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow, prev uint64, err error) {
 	a.lock.Lock()
-	first, lately := uint64(a.top)+1+leap, a.env.Now() < a.hintUntil
-	a.top = UID(min(first+uint64(n)-1, math.MaxUint32))
+	first, fresh := uint64(a.highestUID)+1+skip, a.env.Now() < a.highestUIDExpiry
+	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
 	a.lock.Unlock()
 	if first+uint64(n) > math.MaxUint32 {
 		return nil, 0, fmt.Errorf("%w: the mailbox has used all UIDs; move its messages to a new one",
 			ErrLimit)
 	}
-	r = &row{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
-	r.key = claimKey(r.last, a.randomDigits())
-	early := func() error { return nil }
-	if !lately {
-		early = a.start(ctx, func(ctx context.Context) error {
-			if _, err := a.look(ctx, r); errors.Is(err, errCollision) {
-				return errOutdated
+	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
+	r.key = claimKey(r.last, a.randomSuffix())
+	waitEarlyCheck := func() error { return nil }
+	if !fresh {
+		waitEarlyCheck = a.runAsync(ctx, func(ctx context.Context) error {
+			if _, err := a.checkClaim(ctx, r); errors.Is(err, errConflict) {
+				return errStaleHighestUID
 			}
-			return nil // the second look decides
+			return nil // the check after the write is authoritative
 		})
 	}
-	failed := a.write(ctx, a.id, r)
-	if err = early(); failed != nil {
-		return nil, 0, failed
+	writeErr := a.writeRow(ctx, a.id, r)
+	if err = waitEarlyCheck(); writeErr != nil {
+		return nil, 0, writeErr
 	} else if err == nil {
-		prev, err = a.look(ctx, r)
-		a.env.Sometimes("mail claims collided", errors.Is(err, errCollision))
+		prev, err = a.checkClaim(ctx, r)
+		a.env.Sometimes("mail claims collided", errors.Is(err, errConflict))
 	}
 	if err != nil {
-		a.background("leave a claim", func(ctx context.Context) error { return a.settle(ctx, r, 0) })
+		a.runInBackground("leave a claim", func(ctx context.Context) error { return a.finishClaim(ctx, r, 0) })
 	}
 	return r, prev, err
 }
 
-// newest is the search for the greatest rows with a prefix. Deleted ones count: a checkpoint may have them.
-func (a *appender) newest(prefix string, n int) client.Search {
+// lastRowsSearch returns a K2V search for the n rows with the highest keys under prefix. It includes
+// tombstones, because a deleted row may have been incorporated into a checkpoint.
+func (a *appender) lastRowsSearch(prefix string, n int) client.Search {
 	return client.Search{PK: partitionOf(a.id), Prefix: prefix, Reverse: true, Limit: n, Tombstones: true}
 }
 
-// look returns the greatest stamp that it sees, and errCollision if another claim reaches up to this one.
-func (a *appender) look(ctx context.Context, claim *row) (prev uint64, err error) {
-	found, err := a.search(ctx, a.newest(claimPrefix, 3), a.newest(changePrefix, 1),
-		a.newest(conditionalPrefix, 1), single(partitionOf(a.id), pointerKey))
+// checkClaim reads the end of the log and returns the highest timestamp found. It returns errConflict if
+// another claim includes a UID at or above claim.First.
+func (a *appender) checkClaim(ctx context.Context, claim *logRow) (prev uint64, err error) {
+	found, err := a.readBatch(ctx, a.lastRowsSearch(claimPrefix, 3), a.lastRowsSearch(changePrefix, 1),
+		a.lastRowsSearch(conditionalPrefix, 1), itemSearch(partitionOf(a.id), pointerKey))
 	if err != nil {
 		return 0, err
 	}
-	p, err := load[pointer](valueOf(found[3]...), kindPointer)
+	p, err := decodePlain[checkpointPointer](valueOf(found[3]...), kindPointer)
 	if err != nil {
 		return 0, err
 	}
-	prev, top, alone := p.Stamp, UID(0), true
+	prev, top, exclusive := p.Stamp, UID(0), true
 	for _, item := range slices.Concat(found[:3]...) {
 		r, err := decodeRow(item)
 		if err != nil {
 			return 0, err
 		}
 		prev, top = max(prev, r.Stamp), max(top, r.last)
-		alone = alone && (r.key == claim.key || r.last < claim.First)
+		exclusive = exclusive && (r.key == claim.key || r.last < claim.First)
 	}
-	if a.learnTop(top); !alone {
-		return 0, errCollision
+	if a.observeUID(top); !exclusive {
+		return 0, errConflict
 	}
 	return prev, nil
 }
 
-// readTop reads the greatest UID, unless the server has known it at some time.
-func (a *appender) readTop(ctx context.Context) (err error) {
+// loadHighestUID reads the highest claimed UID from the log, unless this server has read it before.
+func (a *appender) loadHighestUID(ctx context.Context) (err error) {
 	a.lock.Lock()
-	known := a.hintUntil != 0
+	known := a.highestUIDExpiry != 0
 	a.lock.Unlock()
 	if !known {
-		_, err = a.look(ctx, &row{First: math.MaxUint32})
+		_, err = a.checkClaim(ctx, &logRow{First: math.MaxUint32})
 	}
 	return err
 }
 
-// learnTop notes a UID that somebody has claimed.
-func (a *appender) learnTop(uid UID) {
+// observeUID updates the cached highest UID with a UID that some server has claimed.
+func (a *appender) observeUID(uid UID) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	a.top, a.hintUntil = max(a.top, uid), a.env.Now()+hintFor
+	a.highestUID, a.highestUIDExpiry = max(a.highestUID, uid), a.env.Now()+highestUIDTTL
 }

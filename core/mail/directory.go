@@ -17,16 +17,17 @@ import (
 	"granary/core/rt"
 )
 
-// Directory is the bucket that has the addresses of all users. Their own buckets are Directory-ID.
-const Directory = "mail"
+// DirectoryBucket is the bucket that maps every email address to its user's bucket. A user's bucket is named
+// DirectoryBucket + "-" + a random ID.
+const DirectoryBucket = "mail"
 
 const addressPartition = "address"
 
-// address is a row of the directory.
-type address struct {
+// addressEntry is the directory's value for one email address.
+type addressEntry struct {
 	Bucket   string `cbor:"1,keyasint"`
 	Alias    bool   `cbor:"2,keyasint,omitempty"`
-	Removing bool   `cbor:"3,keyasint,omitempty"` // RemoveUser has begun
+	Removing bool   `cbor:"3,keyasint,omitempty"` // RemoveUser has started but not finished
 }
 
 type cachedAddress struct {
@@ -34,18 +35,18 @@ type cachedAddress struct {
 	until  time.Duration
 }
 
-// User is what the operator of the store can know of a user.
+// User is the unencrypted information about a mail user, which is visible to the operator.
 type User struct {
 	Address   string
 	Aliases   []string
 	Bucket    string
-	Quota     int64    // bytes; 0: none
-	Passwords []string // their names; Recovery is that of the recovery key
+	Quota     int64    // in bytes; 0 means unlimited
+	Passwords []string // password names; RecoveryPassword is the recovery key
 	Created   time.Time
 }
 
-// canonical returns an address in lower case. Errors: ErrInvalid.
-func canonical(text string) (string, error) {
+// canonicalAddress validates an email address and converts it to lower case. Errors: ErrInvalid.
+func canonicalAddress(text string) (string, error) {
 	name, domain, _ := strings.Cut(text, "@")
 	if name == "" || domain == "" || strings.Contains(domain, "@") || len(text) > 254 ||
 		!utf8.ValidString(text) || strings.ContainsAny(text, `<>",;`) ||
@@ -55,18 +56,20 @@ func canonical(text string) (string, error) {
 	return strings.ToLower(text), nil
 }
 
-// readAddress returns the row of an address. Errors: ErrNoUser, but not if the directory is missing: that
-// would bounce the mail of all users.
-func (s *server) readAddress(ctx context.Context, text string) (a address, err error) {
-	name, err := canonical(text)
+// readAddress returns the directory entry of an email address.
+//
+// Errors: ErrNoUser. A missing directory bucket is reported as a different error, because ErrNoUser would
+// bounce the mail of all users.
+func (s *server) readAddress(ctx context.Context, text string) (a addressEntry, err error) {
+	name, err := canonicalAddress(text)
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", ErrNoUser, err)
 	}
-	found, err := s.bucket(Directory).search(ctx, single(addressPartition, name))
+	found, err := s.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(addressPartition, name))
 	if err == nil {
-		a, err = load[address](valueOf(found[0]...), kindAddress)
+		a, err = decodePlain[addressEntry](valueOf(found[0]...), kindAddress)
 	}
-	if noBucket(err) {
+	if isNoSuchBucket(err) {
 		err = fmt.Errorf("mail has no users yet: %w", err)
 	} else if err == nil && a.Bucket == "" {
 		err = fmt.Errorf("%w: %s", ErrNoUser, name)
@@ -74,13 +77,14 @@ func (s *server) readAddress(ctx context.Context, text string) (a address, err e
 	return a, err
 }
 
-// setAddress changes the row of an address atomically. A row without a bucket is none.
-func (s *server) setAddress(ctx context.Context, name string, change func(*address) error) error {
+// updateAddress atomically modifies the directory entry of an address. An entry with an empty Bucket stands
+// for an absent entry.
+func (s *server) updateAddress(ctx context.Context, name string, change func(*addressEntry) error) error {
 	s.lock.Lock()
 	delete(s.addresses, name)
 	s.lock.Unlock()
-	return s.bucket(Directory).update(ctx, addressPartition, name, func(old []byte) ([]byte, error) {
-		a, err := load[address](old, kindAddress)
+	return s.newBucket(DirectoryBucket).updateItem(ctx, addressPartition, name, func(old []byte) ([]byte, error) {
+		a, err := decodePlain[addressEntry](old, kindAddress)
 		if err == nil {
 			err = change(&a)
 		}
@@ -91,9 +95,9 @@ func (s *server) setAddress(ctx context.Context, name string, change func(*addre
 	})
 }
 
-// addAddress writes the row of a new address. Errors: ErrExists.
-func (s *server) addAddress(ctx context.Context, name string, row address) error {
-	return s.setAddress(ctx, name, func(a *address) error {
+// addAddress creates the directory entry of a new address. Errors: ErrExists.
+func (s *server) addAddress(ctx context.Context, name string, row addressEntry) error {
+	return s.updateAddress(ctx, name, func(a *addressEntry) error {
 		if a.Bucket != "" {
 			return fmt.Errorf("address %s %w", name, ErrExists)
 		}
@@ -102,19 +106,21 @@ func (s *server) addAddress(ctx context.Context, name string, row address) error
 	})
 }
 
-// find returns the user of an address or alias. It may not have read the profile yet. Errors: ErrNoUser.
-func (s *server) find(ctx context.Context, text string) (*user, error) {
+// findUser returns the user who owns an address or alias. The user's profile may not be loaded yet.
+//
+// Errors: ErrNoUser.
+func (s *server) findUser(ctx context.Context, text string) (*user, error) {
 	if s.config.Bucket != "" {
-		return s.user(s.config.Bucket), nil
+		return s.userByBucket(s.config.Bucket), nil
 	}
 	name := strings.ToLower(text)
 	s.lock.Lock()
 	cached := s.addresses[name]
 	s.lock.Unlock()
 	if s.env.Now() < cached.until {
-		return s.user(cached.bucket), nil
+		return s.userByBucket(cached.bucket), nil
 	}
-	until := s.env.Now() + cacheFor
+	until := s.env.Now() + cacheTTL
 	a, err := s.readAddress(ctx, name)
 	if err == nil && a.Removing {
 		err = fmt.Errorf("%w: %s is being removed", ErrNoUser, name)
@@ -125,62 +131,64 @@ func (s *server) find(ctx context.Context, text string) (*user, error) {
 	s.lock.Lock()
 	s.addresses[name] = cachedAddress{a.Bucket, until}
 	s.lock.Unlock()
-	return s.user(a.Bucket), nil
+	return s.userByBucket(a.Bucket), nil
 }
 
-// AddUser creates a user with a bucket, and returns the recovery key, which works like a password. The user
-// has the mailboxes INBOX, Archive, Drafts, Junk, Sent and Trash. Errors: ErrExists, ErrInvalid.
+// AddUser creates a user and their bucket, and returns the recovery key, which works like a password. The
+// user starts with the mailboxes INBOX, Archive, Drafts, Junk, Sent and Trash.
+//
+// Errors: ErrExists, ErrInvalid.
 func (s *Store) AddUser(ctx context.Context, text, password string, quota int64) (string, error) {
-	name, err := canonical(text)
+	name, err := canonicalAddress(text)
 	if err != nil {
 		return "", err
 	}
 	if _, err := s.readAddress(ctx, name); err == nil {
 		return "", fmt.Errorf("address %s %w", name, ErrExists)
-	} else if !errors.Is(err, ErrNoUser) && !noBucket(err) {
+	} else if !errors.Is(err, ErrNoUser) && !isNoSuchBucket(err) {
 		return "", err
 	}
-	u := s.user(Directory + "-" + hex.EncodeToString(s.env.Secret(8)))
+	u := s.userByBucket(DirectoryBucket + "-" + hex.EncodeToString(s.env.Secret(8)))
 	p := &profile{Address: name, Quota: quota, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
-	recovery, err := u.newRoot(ctx, p, password, nil)
+	recovery, err := u.generateRootKey(ctx, p, password, nil)
 	if err != nil {
 		return "", err
 	}
-	for _, b := range []*bucket{s.bucket(Directory), u.bucket} {
+	for _, b := range []*bucket{s.newBucket(DirectoryBucket), u.bucket} {
 		if err := b.s3.CreateBucket(ctx); err != nil && !hasCode(err, "BucketAlreadyOwnedByYou") {
 			return "", err
 		}
 	}
-	err = u.update(ctx, accountPartition, profileKey, func([]byte) ([]byte, error) {
+	err = u.updateItem(ctx, accountPartition, profileKey, func([]byte) ([]byte, error) {
 		return codec.Seal(kindProfile, 1, p)
 	})
 	if err == nil {
-		err = s.addAddress(ctx, name, address{Bucket: u.name})
+		err = s.addAddress(ctx, name, addressEntry{Bucket: u.name})
 	}
 	if errors.Is(err, ErrExists) {
-		err = errors.Join(err, u.destroy(ctx))
+		err = errors.Join(err, u.destroyBucket(ctx))
 	}
 	return recovery, err
 }
 
-// allAddresses returns the rows of the directory by address.
-func (s *server) allAddresses(ctx context.Context) (map[string]address, error) {
-	found, err := s.bucket(Directory).search(ctx, client.Search{PK: addressPartition})
-	if noBucket(err) {
+// allAddresses returns all directory entries, keyed by email address.
+func (s *server) allAddresses(ctx context.Context) (map[string]addressEntry, error) {
+	found, err := s.newBucket(DirectoryBucket).readBatch(ctx, client.Search{PK: addressPartition})
+	if isNoSuchBucket(err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	rows := map[string]address{}
+	rows := map[string]addressEntry{}
 	for _, item := range found[0] {
-		if rows[item.SortKey], err = load[address](valueOf(item), kindAddress); err != nil {
+		if rows[item.SortKey], err = decodePlain[addressEntry](valueOf(item), kindAddress); err != nil {
 			return nil, fmt.Errorf("address %s: %w", item.SortKey, err)
 		}
 	}
 	return rows, nil
 }
 
-// Users lists the users by address. One whose removal has not ended has no passwords.
+// Users returns all users, sorted by address. A user whose removal is incomplete is listed without passwords.
 func (s *Store) Users(ctx context.Context) (users []User, err error) {
 	rows, err := s.allAddresses(ctx)
 	if err != nil {
@@ -194,13 +202,13 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 			users = append(users, User{Address: name, Bucket: a.Bucket})
 		}
 	}
-	return users, rt.Each(ctx, s.env, "mail users", parallel, len(users),
+	return users, rt.Each(ctx, s.env, "mail users", requestConcurrency, len(users),
 		func(ctx context.Context, i int) error {
 			u := &users[i]
 			if u.Aliases = aliases[u.Bucket]; rows[u.Address].Removing {
 				return nil
 			}
-			p, err := s.user(u.Bucket).readProfile(ctx)
+			p, err := s.userByBucket(u.Bucket).readProfile(ctx)
 			if err == nil {
 				u.Quota, u.Created, u.Passwords = p.Quota, time.Unix(p.Created, 0).UTC(),
 					slices.Sorted(maps.Keys(p.Passwords))
@@ -209,9 +217,10 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 		})
 }
 
-// RemoveUser deletes a user with aliases, mail and bucket. It can be repeated after a failure.
+// RemoveUser deletes a user together with their aliases, mail and bucket. It is safe to retry after a
+// failure.
 //
-// Errors: ErrNoUser; ErrInvalid for an alias.
+// Errors: ErrNoUser, or ErrInvalid if the address is an alias.
 func (s *Store) RemoveUser(ctx context.Context, text string) error {
 	row, err := s.readAddress(ctx, text)
 	if err != nil {
@@ -220,11 +229,11 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 		return fmt.Errorf("%w: %s is an alias, not a user", ErrInvalid, text)
 	}
 	rows, err := s.allAddresses(ctx)
-	// change sets the rows that still name the bucket.
-	change := func(to address) {
+	// setEntries updates every directory entry that still refers to the user's bucket.
+	setEntries := func(to addressEntry) {
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
 			if err == nil && rows[name].Bucket == row.Bucket {
-				err = s.setAddress(ctx, name, func(a *address) error {
+				err = s.updateAddress(ctx, name, func(a *addressEntry) error {
 					if a.Bucket == row.Bucket {
 						a.Bucket, a.Removing = to.Bucket, to.Removing
 					}
@@ -233,47 +242,47 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 			}
 		}
 	}
-	if change(address{Bucket: row.Bucket, Removing: true}); err == nil {
-		err = s.user(row.Bucket).destroy(ctx)
+	if setEntries(addressEntry{Bucket: row.Bucket, Removing: true}); err == nil {
+		err = s.userByBucket(row.Bucket).destroyBucket(ctx)
 	}
-	change(address{})
+	setEntries(addressEntry{})
 	return err
 }
 
-// AddAlias gives a user another address. Errors: ErrNoUser, ErrExists, ErrInvalid.
+// AddAlias adds an alternative address for a user. Errors: ErrNoUser, ErrExists, ErrInvalid.
 func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
-	name, err := canonical(alias)
+	name, err := canonicalAddress(alias)
 	if err != nil {
 		return err
 	}
-	u, err := s.find(ctx, text)
+	u, err := s.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
-	return s.addAddress(ctx, name, address{Bucket: u.name, Alias: true})
+	return s.addAddress(ctx, name, addressEntry{Bucket: u.name, Alias: true})
 }
 
-// RemoveAlias takes an address from a user. Errors: ErrNoUser, ErrInvalid if it is no alias.
+// RemoveAlias deletes an alias. Errors: ErrNoUser, or ErrInvalid if the address is not an alias.
 func (s *Store) RemoveAlias(ctx context.Context, alias string) error {
 	if _, err := s.readAddress(ctx, alias); err != nil {
 		return err
 	}
-	return s.setAddress(ctx, strings.ToLower(alias), func(a *address) error {
+	return s.updateAddress(ctx, strings.ToLower(alias), func(a *addressEntry) error {
 		if a.Bucket != "" && !a.Alias {
 			return fmt.Errorf("%w: %s is a user, not an alias", ErrInvalid, alias)
 		}
-		*a = address{}
+		*a = addressEntry{}
 		return nil
 	})
 }
 
-// SetQuota sets how many bytes of mail a user may have; 0: any number. Errors: ErrNoUser.
+// SetQuota sets a user's storage quota in bytes. Zero means unlimited. Errors: ErrNoUser.
 func (s *Store) SetQuota(ctx context.Context, text string, quota int64) error {
-	u, err := s.find(ctx, text)
+	u, err := s.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
-	return u.changeProfile(ctx, func(p *profile) error {
+	return u.updateProfile(ctx, func(p *profile) error {
 		p.Quota = quota
 		return nil
 	})

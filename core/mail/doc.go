@@ -1,31 +1,34 @@
-// Package mail keeps mailboxes in K2V and S3, encrypted, for any number of servers at once.
+// Package mail stores encrypted mailboxes in K2V and S3, and lets any number of servers use them
+// concurrently.
 //
-// A [Store] is one server's access. It speaks to granary as any client does, and keeps nothing of its own.
-// [Store.Recipient] delivers without a secret; [Store.Login] gives an [Account], which opens a [Mailbox].
+// A [Store] is one server's handle on the mail data. It is an ordinary K2V and S3 client and has no
+// persistent state of its own. [Store.Recipient] delivers mail without any user secret. [Store.Login] returns
+// an [Account], from which a [Mailbox] is opened.
 //
-// The contract with the caller:
+// The package guarantees:
 //
-//  1. A message that was acknowledged stays, byte for byte, until it is expunged. After a failure it may be
-//     there twice.
-//  2. A mailbox and a UID name one message, at all servers and for ever.
-//  3. A client may go on at another server with the UIDNext and HighestModSeq that it was told: it misses no
-//     message and no change.
-//  4. Changes of flags at several servers all count. Of two that contradict, the later one wins.
+//  1. An acknowledged message is preserved byte for byte until it is expunged. A retry after a failure may
+//     store it twice.
+//  2. A mailbox and a UID identify the same message on all servers, permanently.
+//  3. A client can resume on another server from the UIDNext and HighestModSeq that it last saw, without
+//     missing a message or a change.
+//  4. Concurrent flag changes on different servers all take effect. If two conflict, the later one wins.
 //
-// The bucket "mail" is the directory. Each user has a bucket with all the rest:
+// The bucket "mail" is the address directory. All other data is in one bucket per user:
 //
-//	mail     K2V address   ADDRESS     the user's bucket
-//	mail-ID  K2V account   user        public key, the root under each password, quota
-//	                       tree      * names of the mailboxes
-//	                       usage       bytes of all messages, for the quota
-//	                       swept       when garbage was last removed
-//	         K2V keys      ID          a content key, wrapped to the public key
-//	         K2V summary/X BLOB      * header, MIME structure, key and chunks of a message
-//	         K2V box/ID    m…        * a claim of UIDs, and then the messages that have them
-//	                       c…, u…    * a change; a conditional change
-//	                       s           names the checkpoint
-//	         S3  raw/BLOB            * a message, in chunks
-//	         S3  state/ID/N          * a checkpoint: the mailbox after all rows that it lists
+//	mail     K2V address   ADDRESS     name of the user's bucket
+//	mail-ID  K2V account   user        public key, root keys encrypted by each password, quota
+//	                       tree      * mailbox names
+//	                       usage       total message size, for the quota
+//	                       swept       time of the last garbage collection
+//	         K2V keys      ID          content key, wrapped to the public key
+//	         K2V summary/X BLOB      * header, MIME structure, key and chunk offsets of a message
+//	         K2V box/ID    m…        * UID claim, later rewritten with its messages
+//	                       c…, u…    * change, conditional change
+//	                       s           pointer to the current checkpoint
+//	         S3  raw/BLOB            * message content, in chunks
+//	         S3  state/ID/N          * checkpoint: a snapshot of the mailbox
 //
-// Values with a * are encrypted; the UIDs, stamps and sizes of rows are not. DESIGN.md has the protocol.
+// Values marked * are encrypted, except for the UIDs, timestamps and sizes in log rows. DESIGN.md describes
+// the protocol.
 package mail

@@ -2,34 +2,36 @@ package mail
 
 import "errors"
 
-// The kinds of errors, for errors.Is. Every other error means that the store is out of reach: the operation
-// may have happened or not, and the client should try again later.
+// Sentinel errors, to be tested with errors.Is. Any other error means that the store is unavailable: the
+// outcome of the operation is unknown, and the client should retry later.
 var (
-	// ErrNoUser means that an address belongs to nobody.
+	// ErrNoUser means that no user has the given address.
 	ErrNoUser = errors.New("no such user")
-	// ErrPassword means that a login is refused: the address or the password is wrong.
+	// ErrPassword means that authentication failed because the address or the password is wrong.
 	ErrPassword = errors.New("wrong address or password")
-	// ErrNoMailbox means that a mailbox does not exist, or was deleted meanwhile.
+	// ErrNoMailbox means that the mailbox does not exist or has been deleted.
 	ErrNoMailbox = errors.New("no such mailbox")
-	// ErrNoMessage means that the content of a message is gone: it was expunged long ago.
+	// ErrNoMessage means that the message was expunged and its content is no longer retained.
 	ErrNoMessage = errors.New("no such message")
-	// ErrExists means that a name or an address is taken.
+	// ErrExists means that a mailbox name or an email address is already in use.
 	ErrExists = errors.New("already exists")
-	// ErrInvalid means that a request can never succeed, such as one with a wrong name.
+	// ErrInvalid means that the request can never succeed, for example because of a malformed name.
 	ErrInvalid = errors.New("invalid")
-	// ErrLimit means that there would be too many mailboxes, keywords, passwords or UIDs.
+	// ErrLimit means that a limit on the number of mailboxes, messages, keywords, passwords or UIDs would be
+	// exceeded.
 	ErrLimit = errors.New("over a limit")
-	// ErrTooBig means that a message is longer than Config.MessageMax.
+	// ErrTooBig means that a message is larger than Config.MessageMax.
 	ErrTooBig = errors.New("the message is too big")
-	// ErrQuota means that the user has no room for a message.
+	// ErrQuota means that storing a message would exceed the user's quota.
 	ErrQuota = errors.New("over quota")
 	// ErrDamaged means that a stored value cannot be decrypted or decoded.
 	ErrDamaged = errors.New("damaged")
 )
 
-// Reply returns the code and the enhanced status with which LMTP and SMTP answer the result of a delivery
-// (RFC 5321, RFC 3463). The sender tries again after a code below 500; only then no mail is lost.
-func Reply(err error) (code int, status [3]int) {
+// SMTPReply maps the result of a delivery to an SMTP or LMTP reply code and enhanced status code (RFC 5321,
+// RFC 3463). Unrecognized errors map to a transient failure (4xx), so that the sender retries and no mail is
+// lost.
+func SMTPReply(err error) (code int, status [3]int) {
 	switch {
 	case err == nil:
 		return 250, [3]int{2, 0, 0}

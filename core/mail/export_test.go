@@ -3,14 +3,14 @@ package mail
 import "context"
 
 // Checkpoint does now what is due only after many rows.
-func (m *Mailbox) Checkpoint(ctx context.Context) error { return m.checkpoint(ctx) }
+func (m *Mailbox) Checkpoint(ctx context.Context) error { return m.writeCheckpoint(ctx) }
 
 // Sweep does now what is due once a day.
-func (a *Account) Sweep(ctx context.Context) error { return a.sweep(ctx) }
+func (a *Account) Sweep(ctx context.Context) error { return a.collectGarbage(ctx) }
 
 // ReplaceKey gives the user another public key, as whoever controls a node can.
 func (a *Account) ReplaceKey(ctx context.Context) error {
-	return a.changeProfile(ctx, func(p *profile) (err error) {
+	return a.updateProfile(ctx, func(p *profile) (err error) {
 		p.Public, err = a.config.Vault.PublicKey(make([]byte, keySize))
 		return err
 	})

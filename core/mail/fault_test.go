@@ -58,9 +58,9 @@ func (s *scene) beside(lead time.Duration, f func() error) (wait func()) {
 	return func() { must(done.Get(s.ctx)) }
 }
 
-// TestLateMessage: a client was told of UID 2 while UID 1 was pending. Message 1 then gets a new UID, once,
-// from servers that know nothing of that client.
-func TestLateMessage(t *testing.T) {
+// TestLateMessageGetsNewUID lets a client see UID 2 while UID 1 is pending. Servers that never saw that
+// client must give the first message a new UID exactly once.
+func TestLateMessageGetsNewUID(t *testing.T) {
 	for _, checkpoint := range []bool{false, true} {
 		t.Run(map[bool]string{false: "rows", true: "checkpoint"}[checkpoint], func(t *testing.T) {
 			play(t, func(s *scene) {
@@ -86,9 +86,9 @@ func TestLateMessage(t *testing.T) {
 	}
 }
 
-// TestLateChange: a client was told a MODSEQ while an older change was on its way. Another server gives the
-// message a greater one.
-func TestLateChange(t *testing.T) {
+// TestLateChangeGetsNewModSeq lets a client see a MODSEQ while an older change is in flight. Another server
+// must give the changed message a higher MODSEQ.
+func TestLateChangeGetsNewModSeq(t *testing.T) {
 	play(t, func(s *scene) {
 		slow, resume := s.paused(0, "c", 1)
 		a, b := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
@@ -96,10 +96,10 @@ func TestLateChange(t *testing.T) {
 		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
 		here.Close()
 		stored := s.beside(time.Second, func() error {
-			_, err := here.Store(s.ctx, uids(1, 1), mail.Add, mail.Flagged)
+			_, err := here.Store(s.ctx, uids(1, 1), mail.AddFlags, mail.Flagged)
 			return err
 		})
-		told := must(there.Store(s.ctx, uids(2, 2), mail.Add, mail.Seen)).HighestModSeq
+		told := must(there.Store(s.ctx, uids(2, 2), mail.AddFlags, mail.Seen)).HighestModSeq
 		there.Close()
 		resume()
 		stored()
@@ -113,8 +113,8 @@ func TestLateChange(t *testing.T) {
 	})
 }
 
-// TestStoreIf: of three servers that change a message under one condition, one does.
-func TestStoreIf(t *testing.T) {
+// TestStoreIfHasOneWinner checks that exactly one of three servers succeeds with the same conditional STORE.
+func TestStoreIfHasOneWinner(t *testing.T) {
 	play(t, func(s *scene) {
 		s.add(s.login(0), mail.Inbox, "job")
 		boxes := []*mail.Mailbox{s.open(s.login(0), "INBOX"), s.open(s.login(1), "INBOX"),
@@ -123,7 +123,7 @@ func TestStoreIf(t *testing.T) {
 		g := rt.NewGroup(s.Env, s.ctx)
 		for i, m := range boxes {
 			g.Go("store", func(ctx context.Context) error {
-				_, modified, err := m.StoreIf(ctx, uids(1, 1), mail.Add, mail.Flags("abc"[i:i+1]), since)
+				_, modified, err := m.StoreIf(ctx, uids(1, 1), mail.AddFlags, mail.Flags("abc"[i:i+1]), since)
 				won += 1 - len(modified)
 				return err
 			})
@@ -133,9 +133,9 @@ func TestStoreIf(t *testing.T) {
 	})
 }
 
-// TestLateStoreIf: a conditional change is on its way while another one takes its key, and a checkpoint takes
-// that one. The late one must still fail. Mail seed 23 found it.
-func TestLateStoreIf(t *testing.T) {
+// TestDelayedStoreIfFails delays a conditional change while a competing change takes its key and is
+// checkpointed. The delayed change must still fail. Found by mail seed 23.
+func TestDelayedStoreIfFails(t *testing.T) {
 	play(t, func(s *scene) {
 		slow, resume := s.paused(0, "u", 1)
 		a, b := must(slow.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
@@ -144,10 +144,10 @@ func TestLateStoreIf(t *testing.T) {
 		since := here.View().HighestModSeq
 		var modified mail.UIDSet
 		stored := s.beside(time.Second, func() (err error) {
-			_, modified, err = here.StoreIf(s.ctx, uids(1, 1), mail.Add, "late", since)
+			_, modified, err = here.StoreIf(s.ctx, uids(1, 1), mail.AddFlags, "late", since)
 			return err
 		})
-		second(there.StoreIf(s.ctx, uids(1, 1), mail.Add, "first", since))
+		second(there.StoreIf(s.ctx, uids(1, 1), mail.AddFlags, "first", since))
 		check(there.Checkpoint(s.ctx))
 		resume()
 		stored()
@@ -156,9 +156,9 @@ func TestLateStoreIf(t *testing.T) {
 	})
 }
 
-// TestLatePointer: the swap of a pointer takes effect eight days late, as when its node was down. The sweep
-// has removed its checkpoint by then, so it must fail. Mail seed 34 found it.
-func TestLatePointer(t *testing.T) {
+// TestDelayedPointerSwapFails delays a checkpoint pointer swap by eight days, as if its node had been down.
+// Garbage collection has deleted its checkpoint by then, so the swap must fail. Found by mail seed 34.
+func TestDelayedPointerSwapFails(t *testing.T) {
 	play(t, func(s *scene) {
 		var value []byte
 		late := s.MailConfig(s.Env, 0, s.Key).K2V
@@ -174,7 +174,7 @@ func TestLatePointer(t *testing.T) {
 		s.want("the checkpoint fails", s.open(a, mail.Inbox).Checkpoint(s.ctx) != nil, true)
 		s.Env.SetWallOffset(8 * 24 * time.Hour)
 		for _, m := range s.Machines {
-			m.SetWall(8 * 24 * time.Hour)
+			m.SetWallOffset(8 * 24 * time.Hour)
 		}
 		s.sleep(time.Minute) // the sweep is due
 		_, err := late.InsertIf(s.ctx, "box/1", "s", client.Condition{Absent: true}, value)
@@ -183,14 +183,14 @@ func TestLatePointer(t *testing.T) {
 	})
 }
 
-// TestSuspendedSweep: a machine sleeps for eight days in the middle of a sweep, and its time-outs with it. A
-// message has moved meanwhile to a mailbox that the sweep had read. It must stay.
-func TestSuspendedSweep(t *testing.T) {
+// TestSuspendedGCKeepsMovedMessage suspends a machine, including its timeouts, for eight days during garbage
+// collection. A message that moves to an already scanned mailbox in that time must survive.
+func TestSuspendedGCKeepsMovedMessage(t *testing.T) {
 	play(t, func(s *scene) {
 		setWall := func(d time.Duration) {
 			s.Env.SetWallOffset(d)
 			for _, m := range s.Machines {
-				m.SetWall(d)
+				m.SetWallOffset(d)
 			}
 		}
 		c, meanwhile := s.MailConfig(s.Env, 0, s.Key), func() {}
@@ -216,8 +216,9 @@ func TestSuspendedSweep(t *testing.T) {
 	})
 }
 
-// TestWithoutPolls: a mailbox that K2V refuses to poll is still read and followed, across checkpoints.
-func TestWithoutPolls(t *testing.T) {
+// TestListingFallback checks that a mailbox is still read and watched, across checkpoints, when K2V rejects
+// polls.
+func TestListingFallback(t *testing.T) {
 	play(t, func(s *scene) {
 		store := s.faulty(0, func(r *http.Request) *http.Response {
 			if !r.URL.Query().Has("poll_range") {
@@ -228,7 +229,7 @@ func TestWithoutPolls(t *testing.T) {
 		})
 		a, b := must(store.Login(s.ctx, world.MailAddress, world.MailPassword)), s.login(1)
 		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
-		for _, op := range []mail.Op{mail.Add, mail.Remove, mail.Add} {
+		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags, mail.AddFlags} {
 			s.add(b, mail.Inbox, "x")
 			must(there.Sync(s.ctx))
 			must(there.Store(s.ctx, uids(1, 9), op, mail.Seen))
@@ -241,12 +242,13 @@ func TestWithoutPolls(t *testing.T) {
 	})
 }
 
-// TestStoreDown: without a quorum a delivery is deferred, and a login is not told that its password is wrong.
-func TestStoreDown(t *testing.T) {
+// TestQuorumLossIsTransient checks that without a quorum, delivery is deferred and login does not report a
+// wrong password.
+func TestQuorumLossIsTransient(t *testing.T) {
 	play(t, func(s *scene) {
 		check(s.Net.Model().Isolate(s.Machines[1].Name))
 		err := s.deliver(s.Stores[1], "x")
-		code, _ := mail.Reply(err)
+		code, _ := mail.SMTPReply(err)
 		s.want("the reply", []any{code, errors.As(err, new(*client.Error))}, []any{451, true})
 		err = s.tryLogin(s.Stores[1], world.MailAddress, world.MailPassword)
 		s.want("the login", err != nil && !errors.Is(err, mail.ErrPassword), true)
@@ -255,8 +257,8 @@ func TestStoreDown(t *testing.T) {
 	})
 }
 
-// TestStaleReplica: a summary that the nearest replica lacks is not gone. A quorum decides.
-func TestStaleReplica(t *testing.T) {
+// TestSummaryFallsBackToQuorum checks that a summary missing from the nearest replica is read from a quorum.
+func TestSummaryFallsBackToQuorum(t *testing.T) {
 	play(t, func(s *scene) {
 		a, b := s.login(0), s.login(1)
 		check(s.Net.Model().Isolate(s.Machines[1].Name))
@@ -270,8 +272,9 @@ func TestStaleReplica(t *testing.T) {
 	})
 }
 
-// TestFullAccount: neither copies into many mailboxes nor moves to and fro make messages without end.
-func TestFullAccount(t *testing.T) {
+// TestAccountCopyLimit checks that neither copying into many mailboxes nor moving back and forth creates an
+// unbounded number of messages.
+func TestAccountCopyLimit(t *testing.T) {
 	play(t, func(s *scene) {
 		c := s.MailConfig(s.Env, 0, s.Key)
 		c.MailboxMax = 2
@@ -288,8 +291,9 @@ func TestFullAccount(t *testing.T) {
 	})
 }
 
-// TestFullMailbox: copies cannot double a mailbox for ever. An expunge makes room, and mail still comes.
-func TestFullMailbox(t *testing.T) {
+// TestMailboxMessageLimit checks that copies cannot grow a mailbox without bound, that an expunge frees
+// capacity, and that delivery to a full mailbox still works.
+func TestMailboxMessageLimit(t *testing.T) {
 	play(t, func(s *scene) {
 		c := s.MailConfig(s.Env, 0, s.Key)
 		c.MailboxMax = 4
@@ -319,11 +323,11 @@ func TestFullMailbox(t *testing.T) {
 	})
 }
 
-// TestSlowThirdSite: a Sync that finds nothing new waits for a quorum only.
-func TestSlowThirdSite(t *testing.T) {
+// TestSyncIgnoresSlowZone checks that a Sync without new rows waits only for a quorum.
+func TestSyncIgnoresSlowZone(t *testing.T) {
 	play(t, func(s *scene) {
 		inbox := s.open(s.login(0), mail.Inbox)
-		check(s.Net.Model().Degrade(s.Machines[2].Name, s.Machines[0].Name, netsim.Extra{Delay: roundTrip}))
+		check(s.Net.Model().Degrade(s.Machines[2].Name, s.Machines[0].Name, netsim.Degradation{Delay: roundTrip}))
 		s.sleep(time.Second)
 		began := s.Env.Now()
 		must(inbox.Sync(s.ctx))

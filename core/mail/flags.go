@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// Flags are the flags and keywords of a message, separated by spaces, as IMAP writes them. FlagsOf gives them
-// one order, so that they can be compared.
+// Flags is the set of a message's system flags and keywords, separated by spaces as in IMAP. FlagsOf produces
+// a canonical order, so values can be compared with ==.
 type Flags string
 
-// The flags of IMAP (RFC 9051 §2.3.2).
+// The IMAP system flags (RFC 9051 §2.3.2).
 const (
 	Answered = `\Answered`
 	Flagged  = `\Flagged`
@@ -21,7 +21,8 @@ const (
 
 var systemFlags = []string{Answered, Flagged, Deleted, Seen, Draft}
 
-// FlagsOf returns the set of some flags. Upper and lower case are the same. A name must have no space.
+// FlagsOf returns the canonical set of the named flags. Names are case-insensitive and must not contain
+// spaces.
 func FlagsOf(names ...string) Flags {
 	var system, keywords []string
 	for _, flag := range systemFlags {
@@ -43,7 +44,7 @@ func FlagsOf(names ...string) Flags {
 // List returns the names of the flags.
 func (f Flags) List() []string { return strings.Fields(string(f)) }
 
-// Has reports whether a flag is among them, in upper or lower case.
+// Has reports whether the set contains the named flag, ignoring case.
 func (f Flags) Has(name string) bool {
 	for flag := range strings.SplitSeq(string(f), " ") {
 		if strings.EqualFold(flag, name) {
@@ -53,28 +54,28 @@ func (f Flags) Has(name string) bool {
 	return false
 }
 
-// Op says how a change treats the flags that a message has.
-type Op uint8
+// FlagOp specifies how a STORE combines its flags with a message's current flags.
+type FlagOp uint8
 
-// The operations of IMAP's STORE.
+// The operations of the IMAP STORE command.
 const (
-	Add     Op = iota + 1 // +FLAGS
-	Remove                // -FLAGS
-	Replace               // FLAGS
+	AddFlags     FlagOp = iota + 1 // +FLAGS
+	RemoveFlags                    // -FLAGS
+	ReplaceFlags                   // FLAGS
 )
 
-// Apply returns the flags after an operation.
-func (f Flags) Apply(op Op, with Flags) Flags {
+// Apply returns the result of applying op with the given flags to f.
+func (f Flags) Apply(op FlagOp, with Flags) Flags {
 	switch op {
-	case Add:
+	case AddFlags:
 		return FlagsOf(append(f.List(), with.List()...)...)
-	case Remove:
+	case RemoveFlags:
 		return FlagsOf(slices.DeleteFunc(f.List(), with.Has)...)
 	}
 	return with
 }
 
-// keywords returns the names that are not IMAP's own flags.
-func (f Flags) keywords() []string {
+// keywordNames returns the flags that are not IMAP system flags.
+func (f Flags) keywordNames() []string {
 	return slices.DeleteFunc(f.List(), func(name string) bool { return slices.Contains(systemFlags, name) })
 }

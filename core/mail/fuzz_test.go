@@ -14,8 +14,8 @@ import (
 //
 //fuzz:others
 func FuzzValues(f *testing.F) {
-	for _, v := range []any{row{First: 3, Stamp: 9, Prev: 8, Sealed: []byte("x")}, row{First: 3, Since: 1},
-		record{Entries: make([]entry, 1), Expunged: UIDSet{{First: 1, Last: 2}}}, firstTree(1e9)} {
+	for _, v := range []any{logRow{First: 3, Stamp: 9, Prev: 8, Sealed: []byte("x")}, logRow{First: 3, Since: 1},
+		logRecord{Entries: make([]messageEntry, 1), Expunged: UIDSet{{First: 1, Last: 2}}}, initialTree(1e9)} {
 		data, err := codec.Marshal(v)
 		if err != nil {
 			f.Fatal(err)
@@ -24,10 +24,10 @@ func FuzzValues(f *testing.F) {
 		f.Add(claimKey(2, "ab"), data)
 	}
 	f.Fuzz(func(t *testing.T, key string, data []byte) {
-		restore[record](t, data)
-		restore[tree](t, data)
+		restore[logRecord](t, data)
+		restore[mailboxTree](t, data)
 		value := data
-		if r := restore[row](t, data); r != nil { // the fuzzer cannot find the checksum
+		if r := restore[logRow](t, data); r != nil { // the fuzzer cannot find the checksum
 			var err error
 			if value, err = codec.Seal(kindRow, 1, r); err != nil {
 				t.Fatal(err)
@@ -43,12 +43,12 @@ func FuzzValues(f *testing.F) {
 // restore decodes a value, and checks that it stays the same when it is stored again. nil: it is damaged.
 func restore[T any](t *testing.T, data []byte) *T {
 	var v, again T
-	err := decode("value", data, &v)
+	err := decodeValue("value", data, &v)
 	if errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	first, err1 := codec.Marshal(v)
-	err2 := decode("value", first, &again)
+	err2 := decodeValue("value", first, &again)
 	second, err3 := codec.Marshal(again)
 	if err = errors.Join(err, err1, err2, err3); err != nil || !bytes.Equal(first, second) {
 		t.Fatalf("%+v came back as %+v: %v", v, again, err)

@@ -16,63 +16,66 @@ import (
 )
 
 const (
-	// sweepEvery is how often an account is swept, by any server at which the user is logged in.
-	sweepEvery = 24 * time.Hour
-	// sweepMax bounds a sweep. In less time no message can move, and its old place be forgotten.
-	sweepMax = skewMax / 2
+	// gcInterval is the interval between garbage collections of an account. Any server on which the user is
+	// logged in may run one.
+	gcInterval = 24 * time.Hour
+	// gcTimeout limits the duration of a garbage collection. It is too short for a message to be moved and
+	// for its record in the source mailbox to expire, which would hide the message from the scan.
+	gcTimeout = clockSkewMax / 2
 )
 
-// sweepIfDue sweeps, unless some server has done so within sweepEvery.
-func (a *Account) sweepIfDue(ctx context.Context) error {
-	ctx, cancel := a.env.WithTimeout(ctx, sweepMax)
+// collectGarbageIfDue runs garbage collection unless some server has done so within gcInterval.
+func (a *Account) collectGarbageIfDue(ctx context.Context) error {
+	ctx, cancel := a.env.WithTimeout(ctx, gcTimeout)
 	defer cancel()
-	found, err := a.search(ctx, single(accountPartition, sweptKey))
+	found, err := a.readBatch(ctx, itemSearch(accountPartition, lastGCKey))
 	if err != nil {
 		return err
 	}
-	last, err := load[int64](valueOf(found[0]...), kindSwept)
-	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0).UTC()) < sweepEvery {
+	last, err := decodePlain[int64](valueOf(found[0]...), kindLastGC)
+	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0).UTC()) < gcInterval {
 		return err
 	}
-	if err := a.sweep(ctx); err != nil {
+	if err := a.collectGarbage(ctx); err != nil {
 		return err
 	}
-	value, err := codec.Seal(kindSwept, 1, a.env.Wall().Unix())
+	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
-		_, err = a.insert(ctx, accountPartition, sweptKey, tokenOf(found[0]), value)
+		_, err = a.insertItem(ctx, accountPartition, lastGCKey, tokenOf(found[0]), value)
 	}
 	return err
 }
 
-// sweep removes old deleted mailboxes, and then the objects that no mailbox names. Young objects stay: their
-// rows may be on their way.
-func (a *Account) sweep(ctx context.Context) error {
+// collectGarbage purges expired deleted mailboxes and then deletes the objects that no mailbox references.
+// Recent objects are kept, because the log rows that reference them may still be in flight.
+func (a *Account) collectGarbage(ctx context.Context) error {
 	began := a.env.Wall()
-	before := began.Add(-a.config.KeepDeleted - skewMax)
-	t, err := a.purge(ctx, before)
+	before := began.Add(-a.config.KeepDeleted - clockSkewMax)
+	t, err := a.purgeMailboxes(ctx, before)
 	if err != nil {
 		return err
 	}
-	named, boxes := map[string]bool{}, t.mailboxes()
+	referenced, boxes := map[string]bool{}, t.existingMailboxes()
 	for _, d := range t.Deleted {
 		boxes = append(boxes, d.Info)
 	}
-	for _, box := range boxes { // one at a time, and not kept: an account may be larger than the memory
-		if err := newMailbox(a, box.ID).addNames(ctx, named); err != nil {
+	for _, box := range boxes { // one at a time and uncached, as the account may not fit in memory
+		if err := newMailbox(a, box.ID).markReferenced(ctx, referenced); err != nil {
 			return err
 		}
 	}
-	// A time-out does not count while the machine sleeps. Unix times have no monotonic part.
-	if took := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; took.Abs() > sweepMax {
-		return fmt.Errorf("the clock has moved by %v during the sweep", took)
+	// Timeouts do not advance while the machine is suspended, so also check the wall clock. Unix times carry
+	// no monotonic reading.
+	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
+		return fmt.Errorf("the clock has moved by %v during the sweep", elapsed)
 	}
 	return a.eachObject(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
-		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); named[key] ||
+		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
 			!isRaw && !strings.HasPrefix(key, statePrefix) {
 			return nil
 		}
-		owns := func(box Info) bool { return path.Dir(key) == path.Dir(stateKey(box.ID, 0)) }
+		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(stateKey(box.ID, 0)) }
 		if i := slices.IndexFunc(boxes, owns); i >= 0 {
 			return newMailbox(a, boxes[i].ID).removeCheckpoint(ctx, key)
 		}
@@ -86,34 +89,36 @@ func (a *Account) sweep(ctx context.Context) error {
 	})
 }
 
-// addNames adds the keys of the objects that a mailbox needs. It first forgets expired messages.
-func (m *Mailbox) addNames(ctx context.Context, named map[string]bool) error {
-	m.checkpointing = true // none in the background: nobody else has this Mailbox
+// markReferenced adds the keys of the objects that the mailbox references to the set. If the mailbox has
+// expired messages, it first drops them by writing a checkpoint.
+func (m *Mailbox) markReferenced(ctx context.Context, referenced map[string]bool) error {
+	m.checkpointing = true // suppress background checkpoints; this Mailbox is private
 	v, err := m.Sync(ctx)
-	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.expired) {
-		if err = m.checkpoint(ctx); err == nil {
+	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.isExpired) {
+		if err = m.writeCheckpoint(ctx); err == nil {
 			v, err = m.Sync(ctx)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	named[stateKey(m.id, m.base.id)] = true
-	for _, msg := range v.stored() {
-		named[rawPrefix+msg.Blob.String()] = true
+	referenced[stateKey(m.id, m.base.id)] = true
+	for _, msg := range v.storedMessages() {
+		referenced[rawPrefix+msg.Blob.String()] = true
 	}
 	return nil
 }
 
-// removeCheckpoint removes the object of a checkpoint, unless the pointer names it. A swap with an unknown
-// outcome may take effect at any later time. So it first writes the pointer again, and such a swap fails.
+// removeCheckpoint deletes a checkpoint object unless it is the current checkpoint. A pointer swap with an
+// unknown outcome could take effect at any later time, so it first rewrites the pointer, which makes any such
+// swap fail.
 func (m *Mailbox) removeCheckpoint(ctx context.Context, key string) error {
-	return m.retry(ctx, func(int) error {
-		found, err := m.search(ctx, single(partitionOf(m.id), pointerKey))
+	return m.retryOnConflict(ctx, func(int) error {
+		found, err := m.readBatch(ctx, itemSearch(partitionOf(m.id), pointerKey))
 		if err != nil {
 			return err
 		}
-		p, err := load[pointer](valueOf(found[0]...), kindPointer)
+		p, err := decodePlain[checkpointPointer](valueOf(found[0]...), kindPointer)
 		if err != nil || stateKey(m.id, p.ID) == key {
 			return err
 		}
@@ -125,8 +130,9 @@ func (m *Mailbox) removeCheckpoint(ctx context.Context, key string) error {
 	})
 }
 
-// purge removes the mailboxes that were deleted before a time, and returns the tree without them.
-func (a *Account) purge(ctx context.Context, before time.Time) (*tree, error) {
+// purgeMailboxes permanently removes the mailboxes deleted before the given time, and returns the updated
+// tree.
+func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailboxTree, error) {
 	old := func(d deletedMailbox) bool { return d.At < before.Unix() }
 	t, err := a.readTree(ctx)
 	if err != nil || !slices.ContainsFunc(t.Deleted, old) {
@@ -140,7 +146,7 @@ func (a *Account) purge(ctx context.Context, before time.Time) (*tree, error) {
 			}
 		}
 	}
-	err = a.changeTree(ctx, func(t *tree) error {
+	err = a.updateTree(ctx, func(t *mailboxTree) error {
 		t.Deleted = slices.DeleteFunc(t.Deleted, func(d deletedMailbox) bool { return purged[d.Info.ID] })
 		return nil
 	})
@@ -150,26 +156,26 @@ func (a *Account) purge(ctx context.Context, before time.Time) (*tree, error) {
 	return a.readTree(ctx)
 }
 
-// Restore brings back the mailboxes that were deleted since a time, and the messages that were expunged since
-// then and are nowhere else. It reaches back by Config.KeepDeleted at most, and returns the number of
-// messages. They get new UIDs, and lose the flag Deleted. The quota does not count.
+// Restore recovers the mailboxes deleted since the given time, and the messages expunged since then that no
+// mailbox still contains. It looks back at most Config.KeepDeleted and returns the number of recovered
+// messages. Expunged messages return with new UIDs and without the Deleted flag. The quota is not enforced.
 func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err error) {
 	if oldest := a.env.Wall().Add(-a.config.KeepDeleted); since.Before(oldest) {
 		since = oldest
 	}
-	undeleted, err := a.undelete(ctx, since)
+	undeleted, err := a.restoreMailboxes(ctx, since)
 	if err != nil {
 		return 0, err
 	}
-	boxes, views, err := a.readAll(ctx)
+	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, err
 	}
-	type place struct {
+	type location struct {
 		box int
 		msg Message
 	}
-	live, last := map[BlobID]bool{}, map[BlobID]place{} // a message that was moved returns to its last place
+	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
 	for i, v := range views {
 		for _, m := range v.Messages.All() {
 			if live[m.Blob] = true; undeleted[boxes[i].ID] {
@@ -178,19 +184,19 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 		}
 		for _, m := range v.expunged.All() {
 			if m.ModSeq >= max(stampAt(since), last[m.Blob].msg.ModSeq) {
-				last[m.Blob] = place{i, *m}
+				last[m.Blob] = location{i, *m}
 			}
 		}
 	}
 	for i, v := range views {
 		var list []Message
 		for _, m := range v.expunged.Slice() {
-			if !live[m.Blob] && last[m.Blob] == (place{i, m}) {
-				m.Flags = m.Flags.Apply(Remove, Deleted)
+			if !live[m.Blob] && last[m.Blob] == (location{i, m}) {
+				m.Flags = m.Flags.Apply(RemoveFlags, Deleted)
 				list = append(list, m)
 			}
 		}
-		uids, err := a.appender(boxes[i].ID).add(ctx, entriesOf(list), nothing)
+		uids, err := a.appenderFor(boxes[i].ID).addEntries(ctx, entriesOf(list), noop)
 		if n += len(uids); err != nil {
 			return n, err
 		}
@@ -198,19 +204,20 @@ func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err erro
 	return n, nil
 }
 
-// undelete gives the mailboxes that were deleted since a time their names back, or similar ones.
-func (a *Account) undelete(ctx context.Context, since time.Time) (ids map[MailboxID]bool, err error) {
+// restoreMailboxes reinstates the mailboxes deleted since the given time and returns their IDs. A mailbox
+// gets its original name, with a suffix if that name is now in use.
+func (a *Account) restoreMailboxes(ctx context.Context, since time.Time) (ids map[MailboxID]bool, err error) {
 	ids = map[MailboxID]bool{}
-	return ids, a.changeTree(ctx, func(t *tree) error {
+	return ids, a.updateTree(ctx, func(t *mailboxTree) error {
 		clear(ids)
-		for _, d := range slices.Backward(t.Deleted) { // parents are mostly deleted last
+		for _, d := range slices.Backward(t.Deleted) { // parents are usually deleted after their children
 			if d.At < since.Unix() {
 				continue
 			}
 			d.Info.UIDValidity, ids[d.Info.ID] = t.nextValidity(), true
-			err := t.put(d.Info.Name, d.Info)
+			err := t.linkMailbox(d.Info.Name, d.Info)
 			for i := 1; errors.Is(err, ErrExists); i++ {
-				err = t.put(fmt.Sprintf("%s (restored %d)", d.Info.Name, i), d.Info)
+				err = t.linkMailbox(fmt.Sprintf("%s (restored %d)", d.Info.Name, i), d.Info)
 			}
 			if err != nil {
 				return err
@@ -221,9 +228,10 @@ func (a *Account) undelete(ctx context.Context, since time.Time) (ids map[Mailbo
 	})
 }
 
-// Check reads every message. It returns their number, and a line for each that is missing or damaged.
-func (a *Account) Check(ctx context.Context) (n int, faults []string, err error) {
-	boxes, views, err := a.readAll(ctx)
+// Check verifies the account by reading every message. It returns the number of messages and a description of
+// each missing or damaged message.
+func (a *Account) Check(ctx context.Context) (n int, problems []string, err error) {
+	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -237,12 +245,12 @@ func (a *Account) Check(ctx context.Context) (n int, faults []string, err error)
 			return err
 		})
 		if err != nil {
-			return n, faults, err
+			return n, problems, err
 		}
 		n += len(lines)
-		faults = append(faults, slices.DeleteFunc(lines, func(s string) bool { return s == "" })...)
+		problems = append(problems, slices.DeleteFunc(lines, func(s string) bool { return s == "" })...)
 	}
-	return n, faults, nil
+	return n, problems, nil
 }
 
 func (a *Account) checkMessage(ctx context.Context, m Message) error {

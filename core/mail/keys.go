@@ -17,17 +17,19 @@ import (
 	"granary/core/rt"
 )
 
-// Vault is the cryptography of mail. prod/mail has the real one. Safe for concurrent use.
+// Vault provides the cryptographic primitives of the mail store. The production implementation is in
+// prod/mail. Implementations must be safe for concurrent use.
 type Vault interface {
-	// PublicKey returns the public key that follows from a user's root, 32 secret bytes.
+	// PublicKey derives the public key from a user's 32-byte secret root key.
 	PublicKey(root []byte) ([]byte, error)
-	// Wrap encrypts a key to a public key. Unwrap needs the same info.
+	// Wrap encrypts key to a public key. The same info must be passed to Unwrap.
 	Wrap(public, info, key []byte) ([]byte, error)
-	// Unwrap decrypts what Wrap made for the public key of a root.
+	// Unwrap decrypts a key that Wrap encrypted to the public key of root.
 	Unwrap(root, info, wrapped []byte) ([]byte, error)
-	// Stretch makes a key of 32 bytes from a password, slowly. It may wait, and fails if too many wait.
-	Stretch(ctx context.Context, password string, salt []byte) ([]byte, error)
-	// Cipher returns the cipher of a key of 32 bytes. Its nonces have 12 bytes.
+	// DeriveKey derives a 32-byte key from a password with a deliberately slow function. Calls may be queued,
+	// and fail if the queue is full.
+	DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error)
+	// Cipher returns an AEAD with 12-byte nonces for a 32-byte key.
 	Cipher(key []byte) cipher.AEAD
 }
 
@@ -35,16 +37,17 @@ const (
 	keysPartition = "keys"
 	keySize       = 32
 	nonceSize     = 12
-	// plainMax bounds a value when it is decompressed: a checkpoint of several million messages.
-	plainMax = 256 << 20
+	// plaintextMax limits the decompressed size of a value. It accommodates a checkpoint of several million
+	// messages.
+	plaintextMax = 256 << 20
 )
 
-// keyID names a content key. The ids of newer keys are greater.
+// keyID identifies a content key. IDs sort by creation time.
 type keyID [16]byte
 
 func (id keyID) String() string { return hex.EncodeToString(id[:]) }
 
-// newID returns 16 bytes: the time in milliseconds, then random.
+// newID returns a time-ordered unique ID: 6 bytes of Unix milliseconds followed by 10 random bytes.
 func (s *server) newID() (id [16]byte) {
 	ms := s.env.Wall().UnixMilli()
 	for i := range 6 {
@@ -54,16 +57,17 @@ func (s *server) newID() (id [16]byte) {
 	return id
 }
 
-// contentKey encrypts what one server writes for one user on one day.
+// contentKey is the symmetric key that one server uses for one day to encrypt one user's data.
 type contentKey struct {
 	id     keyID
 	cipher cipher.AEAD
-	public []byte // to which it is wrapped
-	until  time.Duration
+	public []byte // the public key that it is wrapped to
+	expiry time.Duration
 }
 
-// writeKey returns the server's content key. A new one is stored before it encrypts anything.
-func (u *user) writeKey(ctx context.Context) (*contentKey, error) {
+// currentContentKey returns this server's content key for the user, creating a new key when necessary. A new
+// key is stored in K2V before it is used.
+func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	u.lock.Lock()
 	public := u.profile.Public
 	u.lock.Unlock()
@@ -72,15 +76,15 @@ func (u *user) writeKey(ctx context.Context) (*contentKey, error) {
 	}
 	defer u.keyMutex.Unlock()
 	if k := u.ownKey; public == nil {
-		return nil, errRemoved
-	} else if k != nil && u.env.Now() < k.until && bytes.Equal(k.public, public) {
+		return nil, errUserRemoved
+	} else if k != nil && u.env.Now() < k.expiry && bytes.Equal(k.public, public) {
 		return k, nil
 	}
 	secret := u.env.Secret(keySize)
 	k := &contentKey{u.newID(), u.config.Vault.Cipher(secret), public, u.env.Now() + userIdle}
 	wrapped, err := u.config.Vault.Wrap(public, k.id[:], secret)
 	if err == nil {
-		_, err = u.insert(ctx, keysPartition, k.id.String(), "", wrapped)
+		_, err = u.insertItem(ctx, keysPartition, k.id.String(), "", wrapped)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store a content key: %w", err)
@@ -93,69 +97,70 @@ func (u *user) writeKey(ctx context.Context) (*contentKey, error) {
 	return k, nil
 }
 
-// seal compresses and encrypts bytes. They can only be opened at the same place, so nobody can exchange two
-// values. The result is the id of the key, a nonce, and the ciphertext.
-func (u *user) seal(ctx context.Context, place string, plain []byte) ([]byte, error) {
-	k, err := u.writeKey(ctx)
+// sealBytes compresses and encrypts plain. The storage location is authenticated as associated data, so
+// stored values cannot be swapped. The result consists of the key ID, the nonce and the ciphertext.
+func (u *user) sealBytes(ctx context.Context, location string, plain []byte) ([]byte, error) {
+	k, err := u.currentContentKey(ctx)
 	if err != nil {
 		return nil, err
 	}
 	nonce := u.env.Secret(nonceSize)
-	return k.cipher.Seal(slices.Concat(k.id[:], nonce), nonce, u.compress(plain), []byte(place)), nil
+	return k.cipher.Seal(slices.Concat(k.id[:], nonce), nonce, u.compress(plain), []byte(location)), nil
 }
 
-// sealValue is seal for a value of the codec.
-func (u *user) sealValue(ctx context.Context, place string, v any) ([]byte, error) {
+// sealValue encodes v with the codec and encrypts it with sealBytes.
+func (u *user) sealValue(ctx context.Context, location string, v any) ([]byte, error) {
 	plain, err := codec.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	return u.seal(ctx, place, plain)
+	return u.sealBytes(ctx, location, plain)
 }
 
-// open reverses seal. For many values, call fetchKeys first. Errors: ErrDamaged.
-func (a *Account) open(ctx context.Context, place string, sealed []byte) ([]byte, error) {
+// openBytes decrypts the output of sealBytes. Before opening many values, call fetchKeys to batch the key
+// reads. Errors: ErrDamaged.
+func (a *Account) openBytes(ctx context.Context, location string, sealed []byte) ([]byte, error) {
 	const head = len(keyID{}) + nonceSize
 	if len(sealed) < head {
-		return nil, fmt.Errorf("%s is %w: %d bytes", place, ErrDamaged, len(sealed))
+		return nil, fmt.Errorf("%s is %w: %d bytes", location, ErrDamaged, len(sealed))
 	}
 	c, err := a.cipherOf(ctx, keyID(sealed))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", place, err)
+		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return a.decrypt(c, place, sealed[head-nonceSize:head], sealed[head:])
+	return a.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
 }
 
-// openValue reverses sealValue.
-func (a *Account) openValue(ctx context.Context, place string, sealed []byte, v any) error {
-	plain, err := a.open(ctx, place, sealed)
+// openValue decrypts and decodes the output of sealValue into v.
+func (a *Account) openValue(ctx context.Context, location string, sealed []byte, v any) error {
+	plain, err := a.openBytes(ctx, location, sealed)
 	if err != nil {
 		return err
 	}
-	return decode(place, plain, v)
+	return decodeValue(location, plain, v)
 }
 
-// decode decodes what open has returned. Errors: ErrDamaged.
-func decode(place string, plain []byte, v any) error {
+// decodeValue decodes the plaintext returned by openBytes into v. Errors: ErrDamaged.
+func decodeValue(location string, plain []byte, v any) error {
 	if err := codec.Unmarshal(plain, v); err != nil {
-		return fmt.Errorf("%s is %w: %w", place, ErrDamaged, err)
+		return fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
 	}
 	return nil
 }
 
-// decrypt decrypts and decompresses. Errors: ErrDamaged.
-func (s *server) decrypt(c cipher.AEAD, place string, nonce, ciphertext []byte) ([]byte, error) {
-	plain, err := c.Open(nil, nonce, ciphertext, []byte(place))
+// decryptAndDecompress returns the plaintext of a value stored at location. Errors: ErrDamaged.
+func (s *server) decryptAndDecompress(c cipher.AEAD, location string, nonce, ciphertext []byte) ([]byte, error) {
+	plain, err := c.Open(nil, nonce, ciphertext, []byte(location))
 	if err == nil {
 		plain, err = s.decompress(plain)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s is %w: %w", place, ErrDamaged, err)
+		return nil, fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
 	}
 	return plain, nil
 }
 
-// fetchKeys reads the content keys of sealed values that the account lacks, in one round trip.
+// fetchKeys reads, in one round trip, the content keys of the sealed values that are not cached yet.
 func (a *Account) fetchKeys(ctx context.Context, values ...[]byte) error {
 	var searches []client.Search
 	asked := map[keyID]bool{}
@@ -164,46 +169,46 @@ func (a *Account) fetchKeys(ctx context.Context, values ...[]byte) error {
 		if len(v) < len(keyID{}) {
 			continue
 		}
-		if id := keyID(v); !asked[id] && a.ciphers[id] == nil && a.wrapped[id.String()] == nil {
-			asked[id], searches = true, append(searches, single(keysPartition, id.String()))
+		if id := keyID(v); !asked[id] && a.ciphers[id] == nil && a.wrappedKeys[id.String()] == nil {
+			asked[id], searches = true, append(searches, itemSearch(keysPartition, id.String()))
 		}
 	}
 	a.lock.Unlock()
 	for part := range slices.Chunk(searches, 1000) {
-		found, err := a.search(ctx, part...)
+		found, err := a.readBatch(ctx, part...)
 		if err != nil {
 			return err
 		}
-		a.addWrapped(slices.Concat(found...))
+		a.cacheWrappedKeys(slices.Concat(found...))
 	}
 	return nil
 }
 
-func (a *Account) addWrapped(keys []client.Item) {
+func (a *Account) cacheWrappedKeys(keys []client.Item) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	for _, item := range keys {
-		a.wrapped[item.SortKey] = valueOf(item)
+		a.wrappedKeys[item.SortKey] = valueOf(item)
 	}
 }
 
-// cipherOf returns the cipher of a content key.
+// cipherOf returns the cipher for a content key, fetching and unwrapping the key on first use.
 func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
 	if err := a.fetchKeys(ctx, id[:]); err != nil {
 		return nil, err
 	}
 	a.lock.Lock()
-	c, wrapped := a.ciphers[id], a.wrapped[id.String()]
+	c, wrapped := a.ciphers[id], a.wrappedKeys[id.String()]
 	a.lock.Unlock()
 	if c != nil {
 		return c, nil
 	}
-	secret, err := a.unwrap(id, wrapped)
-	if err != nil && wrapped != nil { // another server may have made a new root
-		if err := a.refresh(ctx); err != nil {
+	secret, err := a.unwrapKey(id, wrapped)
+	if err != nil && wrapped != nil { // another server may have rotated the root key
+		if err := a.refreshProfile(ctx); err != nil {
 			return nil, err
 		}
-		secret, err = a.unwrap(id, wrapped)
+		secret, err = a.unwrapKey(id, wrapped)
 	}
 	if err != nil {
 		return nil, err
@@ -211,13 +216,13 @@ func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
 	c = a.config.Vault.Cipher(secret)
 	a.lock.Lock()
 	a.ciphers[id] = c
-	delete(a.wrapped, id.String())
+	delete(a.wrappedKeys, id.String())
 	a.lock.Unlock()
 	return c, nil
 }
 
-// unwrap decrypts a content key with any of the user's roots. Errors: ErrDamaged.
-func (a *Account) unwrap(id keyID, wrapped []byte) ([]byte, error) {
+// unwrapKey decrypts a content key, trying each of the user's root keys. Errors: ErrDamaged.
+func (a *Account) unwrapKey(id keyID, wrapped []byte) ([]byte, error) {
 	a.lock.Lock()
 	roots := a.roots
 	a.lock.Unlock()
@@ -229,13 +234,14 @@ func (a *Account) unwrap(id keyID, wrapped []byte) ([]byte, error) {
 	return nil, fmt.Errorf("content key %v is missing or %w", id, ErrDamaged)
 }
 
-// coder is the memory of zstd, which is worth reusing. Each half is made when it is first needed.
-type coder struct {
+// zstdCoder holds a zstd encoder and decoder, which are pooled because they are expensive to allocate. Each
+// is created on first use.
+type zstdCoder struct {
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
 }
 
-// The first byte of what compress returns.
+// Format tags, stored in the first byte of the output of compress.
 const (
 	uncompressed = iota
 	compressed
@@ -245,9 +251,9 @@ func (s *server) compress(plain []byte) []byte {
 	if len(plain) < 128 {
 		return append([]byte{uncompressed}, plain...)
 	}
-	c := rt.Reuse[coder](s.coders)
+	c := rt.Reuse[zstdCoder](s.coders)
 	defer s.coders.Put(c)
-	if c.encoder == nil { // fixed options do not fail
+	if c.encoder == nil { // cannot fail with these constant options
 		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
 			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkSize))
 	}
@@ -260,11 +266,11 @@ func (s *server) decompress(packed []byte) ([]byte, error) {
 	} else if packed[0] == uncompressed {
 		return packed[1:], nil
 	}
-	c := rt.Reuse[coder](s.coders)
+	c := rt.Reuse[zstdCoder](s.coders)
 	defer s.coders.Put(c)
 	if c.decoder == nil {
 		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1),
-			zstd.WithDecoderMaxMemory(plainMax))
+			zstd.WithDecoderMaxMemory(plaintextMax))
 	}
 	return c.decoder.DecodeAll(packed[1:], nil)
 }

@@ -2,34 +2,37 @@ package mail
 
 import "slices"
 
-// The functions of this file find what a server must write before it shows a state. They are pure, so any
-// server finds it, also after the first one has died. Source: DESIGN.md, "Late rows".
+// The functions in this file compute the repair rows that a server must write before it exposes a mailbox
+// state. They are pure functions of the log, so any server can complete a repair, even after the server that
+// caused it has crashed. Source: DESIGN.md, "Late rows".
 
-// skipped returns the UIDs that the tail says were passed without a message.
-func (t tail) skipped() UIDSet {
-	var ranges []Range
+// skippedUIDs returns the UIDs that rows in the tail have recorded as skipped.
+func (t logTail) skippedUIDs() UIDSet {
+	var ranges []UIDRange
 	for _, r := range t {
 		ranges = append(ranges, r.record.Skipped...)
 	}
 	return Union(ranges)
 }
 
-// gaps returns the UIDs below the last entry that have no entry, and that nobody has skipped yet.
-func (t tail) gaps(base *checkpoint) UIDSet {
-	known, top := []Range(t.skipped()), UID(0)
+// unrecordedGaps returns the UIDs below the highest committed claim that are neither committed nor recorded
+// as skipped.
+func (t logTail) unrecordedGaps(base *checkpoint) UIDSet {
+	known, top := []UIDRange(t.skippedUIDs()), UID(0)
 	for _, r := range t {
 		if r.isClaim() {
-			known, top = append(known, Range{First: r.First, Last: r.last}), max(top, r.last)
+			known, top = append(known, UIDRange{First: r.First, Last: r.last}), max(top, r.last)
 		}
 	}
 	if top < base.view.UIDNext {
 		return nil
 	}
-	return without(UIDSet{{First: base.view.UIDNext, Last: top}}, Union(known))
+	return subtractUIDs(UIDSet{{First: base.view.UIDNext, Last: top}}, Union(known))
 }
 
-// missing returns the least stamp that a row names and that is unknown, unless a later row says so; else 0.
-func (t tail) missing(base *checkpoint) (least uint64) {
+// missingStamp returns the lowest timestamp that a row depends on but that is absent from the log and not
+// recorded as missing by a later row. It returns 0 if there is none.
+func (t logTail) missingStamp(base *checkpoint) (least uint64) {
 	known := map[uint64]bool{0: true, base.view.HighestModSeq: true}
 	for _, f := range base.Folded {
 		known[f.Stamp] = true
@@ -37,7 +40,7 @@ func (t tail) missing(base *checkpoint) (least uint64) {
 	for _, r := range t {
 		known[r.Stamp] = true
 	}
-	declared := ^uint64(0) // later rows say that all from here on may be missing
+	declared := ^uint64(0) // later rows declare that timestamps from here up may be missing
 	for _, r := range slices.Backward(t) {
 		for _, stamp := range append([]uint64{r.Prev}, r.record.Repeats...) {
 			if !known[stamp] && stamp < declared && (least == 0 || stamp < least) {
@@ -51,35 +54,36 @@ func (t tail) missing(base *checkpoint) (least uint64) {
 	return least
 }
 
-// lateMessages returns the messages of a state that some client may have passed: their UIDs were skipped, or
-// the checkpoint went beyond them.
-func (t tail) lateMessages(base *checkpoint, v *View) []Message {
-	ranges := []Range(t.skipped())
+// lateMessages returns the messages in v that a client may have missed, because their UIDs were recorded as
+// skipped or lie below the checkpoint's UIDNext.
+func (t logTail) lateMessages(base *checkpoint, v *View) []Message {
+	ranges := []UIDRange(t.skippedUIDs())
 	for _, r := range t {
 		if r.isClaim() && r.First < base.view.UIDNext {
-			ranges = append(ranges, Range{First: r.First, Last: r.last})
+			ranges = append(ranges, UIDRange{First: r.First, Last: r.last})
 		}
 	}
-	return v.Messages.pick(Union(ranges))
+	return v.Messages.copyMessages(Union(ranges))
 }
 
-// floor returns the stamp above which the row's writer may have lacked rows.
-func (r *row) floor() uint64 {
+// stampFloor returns the timestamp up to which the row's writer had seen the log. The writer may have missed
+// rows above it.
+func (r *logRow) stampFloor() uint64 {
 	if r.record.Missing != 0 {
 		return min(r.Prev, r.record.Missing-1)
 	}
 	return max(r.Prev, firstModSeq)
 }
 
-// overtaken returns for each row the greatest stamp that a client may have been told without it; 0 if the row
-// is on time.
-func (t tail) overtaken(base *checkpoint) []uint64 {
+// overtakenBy returns, for each row of the tail, the highest timestamp that a client may have received
+// without seeing that row. It is 0 for a row that is not late.
+func (t logTail) overtakenBy(base *checkpoint) []uint64 {
 	by := make([]uint64, len(t))
 	for i, r := range t {
-		if r.floor() < base.view.HighestModSeq {
+		if r.stampFloor() < base.view.HighestModSeq {
 			by[i] = max(r.Stamp, base.view.HighestModSeq)
 		}
-		for j := i - 1; j >= 0 && t[j].Stamp > r.floor(); j-- {
+		for j := i - 1; j >= 0 && t[j].Stamp > r.stampFloor(); j-- {
 			if by[j] = max(by[j], r.Stamp); t[j].Stamp == r.Stamp {
 				by[i] = max(by[i], r.Stamp)
 			}
@@ -88,9 +92,10 @@ func (t tail) overtaken(base *checkpoint) []uint64 {
 	return by
 }
 
-// repetition returns the record that repeats all late rows; one without Repeats if none needs that.
-func (t tail) repetition(base *checkpoint) record {
-	by, repeated := t.overtaken(base), map[uint64]uint64{}
+// reannouncement returns a record that assigns a new MODSEQ to the messages of all late rows. Its Repeats
+// field is empty if no row needs repair.
+func (t logTail) reannouncement(base *checkpoint) logRecord {
+	by, repeated := t.overtakenBy(base), map[uint64]uint64{}
 	for i, r := range t {
 		if by[i] == 0 && r.record.Base == base.id {
 			for _, stamp := range r.record.Repeats {
@@ -98,28 +103,28 @@ func (t tail) repetition(base *checkpoint) record {
 			}
 		}
 	}
-	rec, high := record{Base: base.id}, base.view.HighestModSeq
-	floor, touched := high, []Range(nil)
+	rec, high := logRecord{Base: base.id}, base.view.HighestModSeq
+	floor, touched := high, []UIDRange(nil)
 	for i, r := range t {
-		if by[i] != 0 && repeated[r.Stamp] <= by[i] && (r.floor() < high || len(r.uids()) > 0) {
-			rec.Repeats, touched = append(rec.Repeats, r.Stamp), append(touched, r.uids()...)
-			floor = min(floor, r.floor())
+		if by[i] != 0 && repeated[r.Stamp] <= by[i] && (r.stampFloor() < high || len(r.affectedRanges()) > 0) {
+			rec.Repeats, touched = append(rec.Repeats, r.Stamp), append(touched, r.affectedRanges()...)
+			floor = min(floor, r.stampFloor())
 		}
 	}
-	if floor < high { // a row has overtaken a part of the checkpoint
-		rec.Forgotten = floor < base.view.forgotten
-		for _, m := range base.view.stored() {
+	if floor < high { // a late row predates part of the checkpoint
+		rec.Forgotten = floor < base.view.expungeHorizon
+		for _, m := range base.view.storedMessages() {
 			if m.ModSeq > floor {
-				touched = append(touched, Range{First: m.UID, Last: m.UID})
+				touched = append(touched, UIDRange{First: m.UID, Last: m.UID})
 			}
 		}
 	}
-	rec.Touched = coarse(Union(touched))
+	rec.Touched = coarsen(Union(touched))
 	return rec
 }
 
-// coarse returns a set that has all UIDs of another, and few enough ranges for one row.
-func coarse(set UIDSet) UIDSet {
+// coarsen returns a superset of set that has few enough ranges to fit in one log row.
+func coarsen(set UIDSet) UIDSet {
 	if len(set) <= rangesMax {
 		return set
 	}

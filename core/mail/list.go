@@ -8,21 +8,21 @@ import (
 	"sort"
 )
 
-// pageUIDs is the number of UIDs that share a page.
-const pageUIDs = 256
+// uidsPerPage is the size of the UID range that one page of a MessageList covers.
+const uidsPerPage = 256
 
-// List is messages in the order of their UIDs. It never changes, and neither may the messages that it hands
-// out. A list shares its unchanged pages with the list that it was made from. So a change of a large mailbox
-// copies little, and Diff skips most. The zero List is empty.
-type List struct{ pages []page }
+// MessageList is an immutable list of messages sorted by UID. Callers must not modify the messages that it
+// returns. A derived list shares its unchanged pages with the original, so a change to a large mailbox copies
+// little and Diff skips most of it. The zero value is an empty list.
+type MessageList struct{ pages []page }
 
-// page is the messages whose UIDs have the same quotient by pageUIDs, at least one, and their totals.
+// page is a non-empty run of messages that share the same UID/uidsPerPage, together with their totals.
 type page struct {
 	messages []Message
-	start    int // the index of the first message in the list
+	start    int // index of the page's first message in the list
 	bytes    int64
 	unseen   int
-	flags    []Flags // that messages have, each once
+	flags    []Flags // the distinct flag sets of the messages
 }
 
 func pageOf(messages []Message) page {
@@ -44,42 +44,43 @@ func pageOf(messages []Message) page {
 	return p
 }
 
-// pageNumber returns the number of the page of the first message; without one, a number above all pages.
+// pageNumber returns the page number of the first message. For an empty slice it returns a number above every
+// page.
 func pageNumber(messages []Message) UID {
 	if len(messages) == 0 {
 		return math.MaxUint32
 	}
-	return messages[0].UID / pageUIDs
+	return messages[0].UID / uidsPerPage
 }
 
-// cutPage returns the first messages if they belong to a page, and the rest.
+// cutPage splits messages into the leading messages that belong to the given page, and the rest.
 func cutPage(messages []Message, number UID) (first, rest []Message) {
 	n := 0
-	for n < len(messages) && messages[n].UID/pageUIDs == number {
+	for n < len(messages) && messages[n].UID/uidsPerPage == number {
 		n++
 	}
 	return messages[:n:n], messages[n:]
 }
 
-// ListOf returns the list of messages that are ordered by UID. It keeps the slice.
-func ListOf(messages []Message) (l List) {
+// NewMessageList returns a list of messages, which must be sorted by UID. It takes ownership of the slice.
+func NewMessageList(messages []Message) (l MessageList) {
 	for len(messages) > 0 {
 		var first []Message
 		first, messages = cutPage(messages, pageNumber(messages))
-		l.push(pageOf(first))
+		l.appendPage(pageOf(first))
 	}
 	return l
 }
 
-// push appends a page to a list that is being made, unless the page is empty.
-func (l *List) push(p page) {
+// appendPage appends a page to a list under construction. An empty page is ignored.
+func (l *MessageList) appendPage(p page) {
 	if p.start = l.Len(); len(p.messages) > 0 {
 		l.pages = append(l.pages, p)
 	}
 }
 
-// page returns a page; an empty one after the last.
-func (l List) page(i int) page {
+// pageAt returns page i, or an empty page if i is past the end.
+func (l MessageList) pageAt(i int) page {
 	if i < len(l.pages) {
 		return l.pages[i]
 	}
@@ -87,34 +88,34 @@ func (l List) page(i int) page {
 }
 
 // Len returns the number of messages.
-func (l List) Len() int {
+func (l MessageList) Len() int {
 	if n := len(l.pages); n > 0 {
 		return l.pages[n-1].start + len(l.pages[n-1].messages)
 	}
 	return 0
 }
 
-// At returns the message with an index, from 0 to Len()-1.
-func (l List) At(i int) *Message {
+// At returns the message at index i, which must be in [0, Len()).
+func (l MessageList) At(i int) *Message {
 	p := &l.pages[sort.Search(len(l.pages), func(k int) bool { return l.pages[k].start > i })-1]
 	return &p.messages[i-p.start]
 }
 
-// pageFrom returns the index of the first page that may have a UID, or greater ones.
-func (l List) pageFrom(uid UID) int {
-	number := uid / pageUIDs
+// pageFrom returns the index of the first page that can contain uid or a higher UID.
+func (l MessageList) pageFrom(uid UID) int {
+	number := uid / uidsPerPage
 	return sort.Search(len(l.pages), func(k int) bool { return pageNumber(l.pages[k].messages) >= number })
 }
 
-// Find returns the index of the first message whose UID is at least uid, and whether it is uid.
-func (l List) Find(uid UID) (int, bool) {
-	p := l.page(l.pageFrom(uid))
-	i, found := find(p.messages, uid)
+// Find returns the index of the first message with a UID of at least uid, and whether it is an exact match.
+func (l MessageList) Find(uid UID) (int, bool) {
+	p := l.pageAt(l.pageFrom(uid))
+	i, found := findUID(p.messages, uid)
 	return p.start + i, found
 }
 
-// All returns the messages with their indexes.
-func (l List) All() iter.Seq2[int, *Message] {
+// All iterates over the messages and their indexes.
+func (l MessageList) All() iter.Seq2[int, *Message] {
 	return func(yield func(int, *Message) bool) {
 		for _, p := range l.pages {
 			for i := range p.messages {
@@ -127,55 +128,57 @@ func (l List) All() iter.Seq2[int, *Message] {
 }
 
 // Slice returns a copy of the messages.
-func (l List) Slice() []Message { return l.pick(UIDSet{{Last: math.MaxUint32}}) }
+func (l MessageList) Slice() []Message { return l.copyMessages(UIDSet{{Last: math.MaxUint32}}) }
 
-// runs calls f for the messages with some UIDs, in parts.
-func (l List) runs(uids UIDSet, f func([]Message)) {
+// eachRun calls f for each contiguous run, within a page, of the messages in uids.
+func (l MessageList) eachRun(uids UIDSet, f func([]Message)) {
 	for _, r := range uids {
 		for k := l.pageFrom(r.First); k < len(l.pages) && l.pages[k].messages[0].UID <= r.Last; k++ {
-			f(within(l.pages[k].messages, r))
+			f(sliceInRange(l.pages[k].messages, r))
 		}
 	}
 }
 
-// each calls f for the messages with some UIDs.
-func (l List) each(uids UIDSet, f func(*Message)) {
-	l.runs(uids, func(run []Message) {
+// eachMessage calls f for each message in uids.
+func (l MessageList) eachMessage(uids UIDSet, f func(*Message)) {
+	l.eachRun(uids, func(run []Message) {
 		for i := range run {
 			f(&run[i])
 		}
 	})
 }
 
-// pick returns a copy of the messages with some UIDs.
-func (l List) pick(uids UIDSet) []Message {
+// copyMessages returns a copy of the messages in uids.
+func (l MessageList) copyMessages(uids UIDSet) []Message {
 	var runs [][]Message
-	l.runs(uids, func(run []Message) { runs = append(runs, run) })
+	l.eachRun(uids, func(run []Message) { runs = append(runs, run) })
 	return slices.Concat(runs...)
 }
 
-// Replace returns the list without the messages that have some UIDs, and with others, which are ordered by
-// UID. Cost: a copy of the pages that change, and of the index of all.
-func (l List) Replace(uids UIDSet, with []Message) List {
+// Replace returns a new list that omits the messages in uids and adds the messages in with, which must be
+// sorted by UID.
+//
+// Cost: copies the changed pages and the page index.
+func (l MessageList) Replace(uids UIDSet, with []Message) MessageList {
 	if len(uids) == 0 && len(with) == 0 {
 		return l
 	}
-	next := List{make([]page, 0, len(l.pages)+1)}
+	next := MessageList{make([]page, 0, len(l.pages)+1)}
 	for k := 0; k < len(l.pages) || len(with) > 0; {
-		p, added := l.page(k), []Message(nil)
+		p, added := l.pageAt(k), []Message(nil)
 		if pageNumber(with) < pageNumber(p.messages) {
 			p = page{}
 		} else {
 			k++
 		}
 		added, with = cutPage(with, min(pageNumber(with), pageNumber(p.messages)))
-		next.push(p.replace(uids, added))
+		next.appendPage(p.replaceMessages(uids, added))
 	}
 	return next
 }
 
-func (p page) replace(uids UIDSet, with []Message) page {
-	if len(with) == 0 && !uids.meets(p.messages[0].UID, p.messages[len(p.messages)-1].UID) {
+func (p page) replaceMessages(uids UIDSet, with []Message) page {
+	if len(with) == 0 && !uids.intersects(p.messages[0].UID, p.messages[len(p.messages)-1].UID) {
 		return p
 	}
 	kept := slices.DeleteFunc(slices.Clone(p.messages), func(m Message) bool { return uids.Has(m.UID) })
@@ -184,22 +187,22 @@ func (p page) replace(uids UIDSet, with []Message) page {
 		sortByUID(messages)
 	}
 	if len(messages) < cap(messages)/2 {
-		messages = slices.Clone(messages) // frees the room of those that have gone
+		messages = slices.Clone(messages) // release the capacity left by removed messages
 	}
 	return pageOf(messages)
 }
 
-// Difference is a UID whose message is not the same in two lists.
-type Difference struct {
-	Old, New *Message // nil in a list that lacks it
-	Index    int      // of Old in its list
+// MessageDiff describes a message that differs between two lists.
+type MessageDiff struct {
+	Old, New *Message // nil if the message is absent from that list
+	Index    int      // index of Old in the old list
 }
 
-// Diff returns what differs in another list, in the order of UIDs. It skips the pages that both share.
-func (l List) Diff(next List) iter.Seq[Difference] {
-	return func(yield func(Difference) bool) {
+// Diff iterates over the differences between l and next in UID order. It skips pages that the lists share.
+func (l MessageList) Diff(next MessageList) iter.Seq[MessageDiff] {
+	return func(yield func(MessageDiff) bool) {
 		for i, j := 0, 0; i < len(l.pages) || j < len(next.pages); i, j = i+1, j+1 {
-			old, now := l.page(i), next.page(j).messages
+			old, now := l.pageAt(i), next.pageAt(j).messages
 			switch cmp.Compare(pageNumber(old.messages), pageNumber(now)) {
 			case -1:
 				now, j = nil, j-1
@@ -210,22 +213,22 @@ func (l List) Diff(next List) iter.Seq[Difference] {
 					continue
 				}
 			}
-			if !old.diff(now, yield) {
+			if !old.diffMessages(now, yield) {
 				return
 			}
 		}
 	}
 }
 
-// diff is Diff for one page. It returns false if yield did.
-func (p page) diff(now []Message, yield func(Difference) bool) bool {
-	for old := p.messages; len(old) > 0 || len(now) > 0; {
-		d := Difference{Index: p.start + len(p.messages) - len(old)}
-		if len(old) > 0 && (len(now) == 0 || old[0].UID <= now[0].UID) {
+// diffMessages yields the differences between a page and its next version. It returns false if yield did.
+func (p page) diffMessages(next []Message, yield func(MessageDiff) bool) bool {
+	for old := p.messages; len(old) > 0 || len(next) > 0; {
+		d := MessageDiff{Index: p.start + len(p.messages) - len(old)}
+		if len(old) > 0 && (len(next) == 0 || old[0].UID <= next[0].UID) {
 			d.Old, old = &old[0], old[1:]
 		}
-		if len(now) > 0 && (d.Old == nil || d.Old.UID == now[0].UID) {
-			d.New, now = &now[0], now[1:]
+		if len(next) > 0 && (d.Old == nil || d.Old.UID == next[0].UID) {
+			d.New, next = &next[0], next[1:]
 		}
 		if (d.Old == nil || d.New == nil || *d.Old != *d.New) && !yield(d) {
 			return false
@@ -234,15 +237,15 @@ func (p page) diff(now []Message, yield func(Difference) bool) bool {
 	return true
 }
 
-// find is List.Find for a slice that is ordered by UID.
-func find(messages []Message, uid UID) (int, bool) {
+// findUID is like MessageList.Find, but searches a slice sorted by UID.
+func findUID(messages []Message, uid UID) (int, bool) {
 	i := sort.Search(len(messages), func(i int) bool { return messages[i].UID >= uid })
 	return i, i < len(messages) && messages[i].UID == uid
 }
 
-// within returns the part of a slice, ordered by UID, that is in a range.
-func within(messages []Message, r Range) []Message {
-	from, _ := find(messages, r.First)
+// sliceInRange returns the subslice of messages, which must be sorted by UID, that lies in r.
+func sliceInRange(messages []Message, r UIDRange) []Message {
+	from, _ := findUID(messages, r.First)
 	messages = messages[from:]
 	return messages[:sort.Search(len(messages), func(i int) bool { return messages[i].UID > r.Last })]
 }

@@ -12,8 +12,9 @@ import (
 )
 
 // edges are UIDs at the ends of several pages, and of all UIDs.
-var edges = []UID{1, 2, pageUIDs - 1, pageUIDs, pageUIDs + 1, 2*pageUIDs - 1, 2 * pageUIDs, 5*pageUIDs + 7,
-	9 * pageUIDs, math.MaxUint32 - 1, math.MaxUint32}
+var edges = []UID{1, 2, uidsPerPage - 1, uidsPerPage, uidsPerPage + 1, 2*uidsPerPage - 1, 2 * uidsPerPage,
+	5*uidsPerPage + 7,
+	9 * uidsPerPage, math.MaxUint32 - 1, math.MaxUint32}
 
 func byUID(messages map[UID]Message) []Message {
 	list := slices.Collect(maps.Values(messages))
@@ -22,30 +23,31 @@ func byUID(messages map[UID]Message) []Message {
 }
 
 func mustEqual(t *rapid.T, what string, want, got any) {
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(View{}, List{}, page{}, Message{}),
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(View{}, MessageList{}, page{}, Message{}),
 		cmpopts.EquateEmpty()); diff != "" {
 		t.Fatalf("%s: -want +got:\n%s", what, diff)
 	}
 }
 
-// TestListAgreesWithAMap: after any changes a list answers as a map does, and older lists are the same.
+// TestListAgreesWithAMap compares a MessageList with a map after random changes, and checks that earlier
+// lists are unmodified.
 func TestListAgreesWithAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		list, model, edge := List{}, map[UID]Message{}, rapid.SampledFrom(edges)
+		list, model, edge := MessageList{}, map[UID]Message{}, rapid.SampledFrom(edges)
 		for range 6 {
-			var ranges []Range
+			var ranges []UIDRange
 			added := map[UID]Message{}
 			for _, uid := range rapid.SliceOfN(edge, 0, 4).Draw(t, "added") {
 				flags := rapid.SampledFrom([]Flags{"", Seen}).Draw(t, "flags")
 				added[uid] = Message{UID: uid, Size: 3, Flags: flags}
-				ranges = append(ranges, Range{First: uid, Last: uid})
+				ranges = append(ranges, UIDRange{First: uid, Last: uid})
 			}
-			if r := (Range{First: edge.Draw(t, "first"), Last: edge.Draw(t, "last")}); r.First <= r.Last {
+			if r := (UIDRange{First: edge.Draw(t, "first"), Last: edge.Draw(t, "last")}); r.First <= r.Last {
 				ranges = append(ranges, r)
 			}
 			uids, old, oldModel := Union(ranges), list, maps.Clone(model)
 			outside := func(m Message) bool { return !uids.Has(m.UID) }
-			mustEqual(t, "pick", slices.DeleteFunc(byUID(model), outside), list.pick(uids))
+			mustEqual(t, "pick", slices.DeleteFunc(byUID(model), outside), list.copyMessages(uids))
 			maps.DeleteFunc(model, func(uid UID, _ Message) bool { return uids.Has(uid) })
 			maps.Copy(model, added)
 			list = list.Replace(uids, byUID(added))
@@ -56,8 +58,8 @@ func TestListAgreesWithAMap(t *testing.T) {
 	})
 }
 
-func checkList(t *rapid.T, l List, want []Message) {
-	mustEqual(t, "pages", ListOf(want), l)
+func checkList(t *rapid.T, l MessageList, want []Message) {
+	mustEqual(t, "pages", NewMessageList(want), l)
 	for _, p := range l.pages {
 		mustEqual(t, "a page wastes memory", false, cap(p.messages) > 2*len(p.messages)+1)
 	}
@@ -73,10 +75,10 @@ func checkList(t *rapid.T, l List, want []Message) {
 	}
 }
 
-func differences(old, now map[UID]Message) (list []Difference) {
+func differences(old, now map[UID]Message) (list []MessageDiff) {
 	index := 0
 	for _, uid := range edges {
-		d := Difference{Index: index}
+		d := MessageDiff{Index: index}
 		if m, ok := now[uid]; ok {
 			d.New = &m
 		}
@@ -90,14 +92,14 @@ func differences(old, now map[UID]Message) (list []Difference) {
 	return list
 }
 
-// TestChangeCopiesOnlyItsPages: a new flag, an expunge and a new message copy one page each.
+// TestChangeCopiesOnlyItsPages checks that a flag change, an expunge and an append each copy one page.
 func TestChangeCopiesOnlyItsPages(t *testing.T) {
 	before := large().view
-	v := tail{
-		{Stamp: 1<<50 + 1, record: record{Changed: UIDSet{{First: 7, Last: 7}}, Op: Replace, Flags: "work"}},
-		{Stamp: 1<<50 + 2, record: record{Expunged: UIDSet{{First: 5000, Last: 5000}}}},
-		{Stamp: 1<<50 + 3, First: 100_001, last: 100_001, record: record{Entries: []entry{{Size: 1}}}},
-	}.replay(before)
+	v := logTail{
+		{Stamp: 1<<50 + 1, record: logRecord{Changed: UIDSet{{First: 7, Last: 7}}, Op: ReplaceFlags, Flags: "work"}},
+		{Stamp: 1<<50 + 2, record: logRecord{Expunged: UIDSet{{First: 5000, Last: 5000}}}},
+		{Stamp: 1<<50 + 3, First: 100_001, last: 100_001, record: logRecord{Entries: []messageEntry{{Size: 1}}}},
+	}.applyTo(before)
 	copied := 0
 	for i, p := range v.Messages.pages {
 		if &p.messages[0] != &before.Messages.pages[i].messages[0] {

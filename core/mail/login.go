@@ -18,17 +18,17 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// Names of passwords.
+// Names of the two passwords that every new user has.
 const (
-	Main     = "main"
-	Recovery = "recovery"
+	MainPassword     = "main"
+	RecoveryPassword = "recovery"
 )
 
 const passwordsMax = 32
 
-// newRoot gives a profile a new root before the old ones, and only two passwords. It returns the recovery
-// key.
-func (u *user) newRoot(ctx context.Context, p *profile, password string, old []byte) (string, error) {
+// generateRootKey prepends a new root key to the old root keys and replaces all of the profile's passwords
+// with the main password and a new recovery key, which it returns.
+func (u *user) generateRootKey(ctx context.Context, p *profile, password string, old []byte) (string, error) {
 	root := u.env.Secret(keySize)
 	public, err := u.config.Vault.PublicKey(root)
 	if err != nil {
@@ -40,18 +40,18 @@ func (u *user) newRoot(ctx context.Context, p *profile, password string, old []b
 	}
 	recovery, roots := strings.Join(groups, "-"), slices.Concat(root, old)
 	p.Public, p.Passwords = public, map[string][]byte{}
-	if err := u.addPassword(ctx, p, Main, password, roots); err != nil {
+	if err := u.addPassword(ctx, p, MainPassword, password, roots); err != nil {
 		return "", err
 	}
-	return recovery, u.addPassword(ctx, p, Recovery, recovery, roots)
+	return recovery, u.addPassword(ctx, p, RecoveryPassword, recovery, roots)
 }
 
-// addPassword encrypts the roots under a password.
+// addPassword stores the root keys in the profile, encrypted with a key derived from password.
 func (u *user) addPassword(ctx context.Context, p *profile, name, password string, roots []byte) error {
 	if password == "" || name == "" || len(name) > 64 || !utf8.ValidString(name) {
 		return fmt.Errorf("%w: a password must not be empty, and its name has 1 to 64 bytes", ErrInvalid)
 	}
-	key, err := u.config.Vault.Stretch(ctx, password, p.Salt)
+	key, err := u.config.Vault.DeriveKey(ctx, password, p.Salt)
 	if err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 	return nil
 }
 
-// rootsOf returns the roots if the cipher is that of a password of the profile; else nil.
-func (u *user) rootsOf(p *profile, c cipher.AEAD) []byte {
+// decryptRoots returns the root keys if c is the cipher of one of the profile's passwords, and nil otherwise.
+func (u *user) decryptRoots(p *profile, c cipher.AEAD) []byte {
 	for _, name := range slices.Sorted(maps.Keys(p.Passwords)) {
 		if v := p.Passwords[name]; len(v) > nonceSize && c != nil {
 			roots, err := c.Open(nil, v[:nonceSize], v[nonceSize:], []byte(u.name))
@@ -76,12 +76,12 @@ func (u *user) rootsOf(p *profile, c cipher.AEAD) []byte {
 	return nil
 }
 
-// UserID returns an id that is the same for a user's address and all its aliases.
+// UserID returns an identifier that is the same for a user's primary address and all aliases.
 //
 // Errors: ErrNoUser.
 func (s *Store) UserID(ctx context.Context, address string) (string, error) {
-	u, err := s.find(ctx, address)
-	if noBucket(err) {
+	u, err := s.findUser(ctx, address)
+	if isNoSuchBucket(err) {
 		return "", ErrNoUser
 	} else if err != nil {
 		return "", err
@@ -89,58 +89,59 @@ func (s *Store) UserID(ctx context.Context, address string) (string, error) {
 	return u.name, nil
 }
 
-// Login returns the account of an address or alias. Close it. A password that has logged in is remembered
-// with the account, so only its first login is slow.
+// Login authenticates a user by address or alias and returns their account, which the caller must close. The
+// key derived from an accepted password is cached in the account, so only the first login is slow.
 //
 // Errors: ErrPassword.
 func (s *Store) Login(ctx context.Context, address, password string) (*Account, error) {
-	u, err := s.find(ctx, address)
+	u, err := s.findUser(ctx, address)
 	var found [][]client.Item
-	if err == nil { // with the keys that new mail has
-		found, err = u.search(ctx, single(accountPartition, profileKey),
-			client.Search{PK: keysPartition, Reverse: true, Limit: 32}, single(accountPartition, treeKey))
+	if err == nil { // also prefetch the newest content keys, which recent mail uses
+		found, err = u.readBatch(ctx, itemSearch(accountPartition, profileKey),
+			client.Search{PK: keysPartition, Reverse: true, Limit: 32}, itemSearch(accountPartition, treeKey))
 	}
 	var p *profile
 	if err == nil {
-		p, err = u.setProfile(valueOf(found[0]...))
+		p, err = u.cacheProfile(valueOf(found[0]...))
 	}
-	if errors.Is(err, ErrNoUser) || errors.Is(err, errRemoved) || noBucket(err) {
-		// It takes as long as a wrong password, so that nobody learns which addresses exist.
-		if _, err = s.config.Vault.Stretch(ctx, password, make([]byte, 16)); err == nil {
+	if errors.Is(err, ErrNoUser) || errors.Is(err, errUserRemoved) || isNoSuchBucket(err) {
+		// Take as long as for a wrong password, so that timing does not reveal which addresses exist.
+		if _, err = s.config.Vault.DeriveKey(ctx, password, make([]byte, 16)); err == nil {
 			err = ErrPassword
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	a, err := u.login(ctx, p, password)
+	a, err := u.startSession(ctx, p, password)
 	if err != nil {
 		return nil, err
 	}
-	a.addWrapped(found[1])
-	if _, err := a.setTree(ctx, valueOf(found[2]...)); err != nil {
+	a.cacheWrappedKeys(found[1])
+	if _, err := a.cacheTree(ctx, valueOf(found[2]...)); err != nil {
 		a.Close()
 		return nil, err
 	}
 	return a, nil
 }
 
-// login checks a password, and begins a session of the user's account.
-func (u *user) login(ctx context.Context, p *profile, password string) (*Account, error) {
+// startSession verifies a password and starts a session on the user's account, creating the in-memory Account
+// if necessary.
+func (u *user) startSession(ctx context.Context, p *profile, password string) (*Account, error) {
 	u.lock.Lock()
 	var c cipher.AEAD
 	if u.account != nil {
-		c = u.account.passwords[u.account.hash(password)]
+		c = u.account.passwords[u.account.hashPassword(password)]
 	}
 	u.lock.Unlock()
 	if c == nil {
-		key, err := u.config.Vault.Stretch(ctx, password, p.Salt)
+		key, err := u.config.Vault.DeriveKey(ctx, password, p.Salt)
 		if err != nil {
 			return nil, err
 		}
 		c = u.config.Vault.Cipher(key)
 	}
-	roots := u.rootsOf(p, c)
+	roots := u.decryptRoots(p, c)
 	if roots == nil {
 		return nil, ErrPassword
 	}
@@ -155,37 +156,39 @@ func (u *user) login(ctx context.Context, p *profile, password string) (*Account
 		u.account = newAccount(u, p)
 	}
 	a := u.account
-	a.passwords[a.hash(password)] = c
-	a.learnRoots(roots)
+	a.passwords[a.hashPassword(password)] = c
+	a.updateRoots(roots)
 	a.sessions++
 	return a, nil
 }
 
-// learnRoots keeps the longest list of roots, which is the newest. The caller holds the lock.
-func (a *Account) learnRoots(roots []byte) {
+// updateRoots adopts roots if it is longer, and therefore newer, than the current list of root keys. The
+// caller must hold server.lock.
+func (a *Account) updateRoots(roots []byte) {
 	if len(roots) > len(a.roots) {
 		a.roots = roots
 	}
 }
 
-// hash returns the keyed hash by which a password is remembered.
-func (a *Account) hash(password string) string {
+// hashPassword returns the keyed hash that indexes a password in a.passwords.
+func (a *Account) hashPassword(password string) string {
 	h := hmac.New(sha256.New, a.hashKey)
 	h.Write([]byte(password))
 	return string(h.Sum(nil))
 }
 
-// Valid reports whether a password that logged in still would, without waiting. It turns false within about
-// a minute after the password or the user was removed. The session should end then.
-func (a *Account) Valid(password string) bool {
+// PasswordValid reports whether a password that was used to log in is still valid, without making a request.
+// It becomes false within about a minute after the password or the user is removed, and the caller should
+// then end the session.
+func (a *Account) PasswordValid(password string) bool {
 	a.lock.Lock()
-	p, c := a.profile, a.passwords[a.hash(password)]
+	p, c := a.profile, a.passwords[a.hashPassword(password)]
 	a.lock.Unlock()
-	return a.rootsOf(p, c) != nil
+	return a.decryptRoots(p, c) != nil
 }
 
-// refresh reads the profile, and learns a new root from it if a remembered password still holds.
-func (a *Account) refresh(ctx context.Context) error {
+// refreshProfile rereads the profile, and picks up a new root key if a cached password can still decrypt it.
+func (a *Account) refreshProfile(ctx context.Context) error {
 	p, err := a.readProfile(ctx)
 	if err != nil {
 		return err
@@ -193,13 +196,15 @@ func (a *Account) refresh(ctx context.Context) error {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	for _, hash := range slices.Sorted(maps.Keys(a.passwords)) {
-		a.learnRoots(a.rootsOf(p, a.passwords[hash]))
+		a.updateRoots(a.decryptRoots(p, a.passwords[hash]))
 	}
 	return nil
 }
 
-// changeSecrets changes the profile, with its roots. Errors: ErrPassword if they are others by now.
-func (a *Account) changeSecrets(ctx context.Context, change func(p *profile, roots []byte) error) error {
+// updateSecrets atomically modifies the profile, passing the account's root keys to change.
+//
+// Errors: ErrPassword if the root key has been rotated since the login.
+func (a *Account) updateSecrets(ctx context.Context, change func(p *profile, roots []byte) error) error {
 	a.lock.Lock()
 	roots := a.roots
 	a.lock.Unlock()
@@ -207,7 +212,7 @@ func (a *Account) changeSecrets(ctx context.Context, change func(p *profile, roo
 	if err != nil {
 		return err
 	}
-	return a.changeProfile(ctx, func(p *profile) error {
+	return a.updateProfile(ctx, func(p *profile) error {
 		if !bytes.Equal(p.Public, public) {
 			return fmt.Errorf("%w: the user has a new root; log in again", ErrPassword)
 		}
@@ -215,11 +220,12 @@ func (a *Account) changeSecrets(ctx context.Context, change func(p *profile, roo
 	})
 }
 
-// SetPassword adds or replaces the password with a name. An empty password removes it, unless it is the last.
+// SetPassword adds or replaces the named password. An empty password removes it, but the last password cannot
+// be removed.
 //
 // Errors: ErrInvalid, ErrLimit, ErrPassword.
 func (a *Account) SetPassword(ctx context.Context, name, password string) error {
-	return a.changeSecrets(ctx, func(p *profile, roots []byte) error {
+	return a.updateSecrets(ctx, func(p *profile, roots []byte) error {
 		switch {
 		case password != "":
 			return a.addPassword(ctx, p, name, password, roots)
@@ -233,40 +239,41 @@ func (a *Account) SetPassword(ctx context.Context, name, password string) error 
 	})
 }
 
-// Rekey replaces the user's root, and wraps all content keys to the new one. Only the given password is left,
-// as Main. It returns a new recovery key; with an error too, if that is valid already.
+// Rekey rotates the user's root key and rewraps all content keys to it. The given password becomes
+// MainPassword and all other passwords are revoked. It returns a new recovery key, even together with an
+// error if the rotation has already taken effect.
 //
-// The profile keeps the old roots: other servers may use the old public key for a minute longer.
+// The profile retains the old root keys, because other servers may use the old public key for another minute.
 func (a *Account) Rekey(ctx context.Context, password string) (recovery string, err error) {
 	var next *profile
-	err = a.changeSecrets(ctx, func(p *profile, roots []byte) (err error) {
-		recovery, err = a.newRoot(ctx, p, password, roots)
+	err = a.updateSecrets(ctx, func(p *profile, roots []byte) (err error) {
+		recovery, err = a.generateRootKey(ctx, p, password, roots)
 		next = p
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	session, err := a.login(ctx, next, password)
+	session, err := a.startSession(ctx, next, password)
 	if err != nil {
 		return recovery, err
 	}
 	defer session.Close()
-	return recovery, session.rewrap(ctx, next.Public)
+	return recovery, session.rewrapKeys(ctx, next.Public)
 }
 
-// rewrap wraps all content keys to a public key.
-func (a *Account) rewrap(ctx context.Context, public []byte) error {
-	found, err := a.search(ctx, client.Search{PK: keysPartition})
+// rewrapKeys re-encrypts all of the user's content keys to the given public key.
+func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
+	found, err := a.readBatch(ctx, client.Search{PK: keysPartition})
 	if err != nil {
 		return err
 	}
 	var list []client.Insertion
 	for _, item := range found[0] {
 		var id keyID
-		raw, _ := hex.DecodeString(item.SortKey) // unwrap fails for another name
+		raw, _ := hex.DecodeString(item.SortKey) // a malformed ID makes unwrapKey fail
 		copy(id[:], raw)
-		secret, err := a.unwrap(id, valueOf(item))
+		secret, err := a.unwrapKey(id, valueOf(item))
 		if err != nil {
 			return err
 		}

@@ -48,8 +48,8 @@ func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 func play(t *testing.T, story func(*scene)) {
 	t.Helper()
 	t.Parallel()
-	o := world.Sites(1, roundTrip)
-	o.Resting = true
+	o := world.ThreeZones(1, roundTrip)
+	o.PauseAntiEntropy = true
 	w, err := world.NewMail(o)
 	if err != nil {
 		t.Fatal(err)
@@ -148,8 +148,9 @@ func (s *scene) refused(what string, err, kind error) {
 
 func uids(first, last mail.UID) mail.UIDSet { return mail.UIDSet{{First: first, Last: last}} }
 
-// TestSites: what one site delivers, changes and moves, the others show.
-func TestSites(t *testing.T) {
+// TestChangesVisibleAcrossZones checks that deliveries, flag changes and moves in one zone are visible in the
+// others.
+func TestChangesVisibleAcrossZones(t *testing.T) {
 	play(t, func(s *scene) {
 		check(s.deliver(s.Stores[0], "one"))
 		check(s.deliver(s.Stores[1], "two"))
@@ -160,7 +161,7 @@ func TestSites(t *testing.T) {
 		before := other.View()
 		s.want("date", before.Messages.At(2).Date().Format(time.RFC3339), date.Format(time.RFC3339))
 
-		must(inbox.Store(s.ctx, uids(2, 9), mail.Add, mail.Seen))
+		must(inbox.Store(s.ctx, uids(2, 9), mail.AddFlags, mail.Seen))
 		after := must(other.Wait(s.ctx, before))
 		s.want("counts", []any{after.Unseen, after.Bytes, after.Keywords},
 			[]any{1, int64(11), []string{"old"}})
@@ -174,8 +175,8 @@ func TestSites(t *testing.T) {
 	})
 }
 
-// TestRead: any range of a message comes back, also across chunks and requests.
-func TestRead(t *testing.T) {
+// TestReadRanges checks that any byte range of a message can be read, including across chunks and requests.
+func TestReadRanges(t *testing.T) {
 	play(t, func(s *scene) {
 		const chunk = 256 << 10
 		text := make([]byte, 9*chunk+5)
@@ -192,7 +193,7 @@ func TestRead(t *testing.T) {
 	})
 }
 
-// TestRoundTrips: the operations take as many round trips as their documentation says, whatever their size.
+// TestRoundTrips checks that each operation takes its documented number of round trips, regardless of size.
 func TestRoundTrips(t *testing.T) {
 	play(t, func(s *scene) {
 		a, b := s.login(0), s.login(1)
@@ -217,7 +218,7 @@ func TestRoundTrips(t *testing.T) {
 			s.want("shown", shown, true)
 		})
 		rounds("copy 10,000", 3, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
-		for _, op := range []mail.Op{mail.Add, mail.Remove} {
+		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags} {
 			rounds("store", 1, func() { must(inbox.Store(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}
 		rounds("expunge", 1, func() { must(inbox.Expunge(s.ctx, uids(2, 2000))) })
@@ -227,10 +228,10 @@ func TestRoundTrips(t *testing.T) {
 		s.want("the same view", s.open(b, mail.Inbox).View().Messages.Slice(), inbox.View().Messages.Slice())
 		listAll := func(want int) func() {
 			return func() {
-				names, views, err := b.List(s.ctx, func(all []mail.Info) []mail.Info { return all })
+				names, views, err := b.List(s.ctx, func(all []mail.MailboxInfo) []mail.MailboxInfo { return all })
 				check(err)
 				s.want("mailboxes", len(names), want)
-				s.want("without a view", slices.IndexFunc(names, func(i mail.Info) bool {
+				s.want("without a view", slices.IndexFunc(names, func(i mail.MailboxInfo) bool {
 					return i.ID != 0 && views[i.ID] == nil
 				}), -1)
 			}

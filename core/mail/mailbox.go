@@ -12,148 +12,152 @@ import (
 )
 
 const (
-	// pollWait is how long one poll of an open mailbox waits; recentFor how long its view counts as recent.
-	pollWait  = 5 * time.Minute
-	recentFor = 10 * time.Minute
-	// rangesMax bounds the ranges of UIDs in one row.
+	// pollWait is the timeout of one long poll on an open mailbox. viewMaxAge is how long a view counts as
+	// recent.
+	pollWait   = 5 * time.Minute
+	viewMaxAge = 10 * time.Minute
+	// rangesMax is the maximum number of UID ranges in one log row.
 	rangesMax = 50_000
-	// keywordsMax bounds the keywords of a mailbox, and keywordMax the bytes of each.
-	keywordsMax = 64
-	keywordMax  = 100
+	// keywordsMax is the maximum number of keywords in a mailbox, and keywordLenMax is the maximum length of
+	// a keyword in bytes.
+	keywordsMax   = 64
+	keywordLenMax = 100
 )
 
-// Mailbox is an open mailbox. Sessions share it. After the mailbox was deleted its methods fail with
-// ErrNoMailbox. Safe for concurrent use.
+// Mailbox is an open mailbox, shared by all of the user's sessions on this server. Once the mailbox is
+// deleted, its methods return ErrNoMailbox. It is safe for concurrent use.
 type Mailbox struct {
 	*user
 	owner *Account
 	id    MailboxID
 
-	mutex        *rt.Mutex // guards the fields up to the empty line
+	mutex        *rt.Mutex // guards this group of fields
 	marker       string
-	listUntil    time.Duration // when to try polls again, if the marker is listed
-	rows         map[string]*row
-	pointer      pointer
+	listUntil    time.Duration // when to retry polling, if marker is listingMarker
+	rows         map[string]*logRow
+	pointer      checkpointPointer
 	pointerToken client.Token
 	base         *checkpoint
-	replayed     replayed
-	confirmed    bool // rows and base belong together
-	shown        bool // the view has them
+	lastReplay   replayResult
+	consistent   bool // rows and base form a consistent snapshot
+	published    bool // view reflects rows and base
 
-	// The server's lock guards the rest.
-	view          *View
-	changed       *rt.Future[struct{}] // is set when the view is replaced
-	weight        int                  // of the view's tail
-	begun, synced uint64               // the number of the last Sync that began to read, and that succeeded
-	current       time.Duration        // when the view was last known to be current
-	used          time.Duration
-	opened        int                // by so many sessions
-	unwatch       context.CancelFunc // nil while nobody has it open
-	offered       *row               // the last entries that this server has written, for adopt
-	written       *checkpoint        // by this server, until it is the base
-	checkpointing bool
-	deleted       bool
+	// The remaining fields are guarded by server.lock.
+	view                    *View
+	changed                 *rt.Future[struct{}] // set when view is replaced
+	tailWeight              int                  // weight of the log tail behind view
+	syncsStarted, syncsDone uint64               // sequence numbers of the last Sync to start and to succeed
+	currentAt               time.Duration        // when view was last known to be up to date
+	lastUsed                time.Duration
+	openCount               int                // number of sessions that have the mailbox open
+	stopWatcher             context.CancelFunc // cancels watchLog; nil until first opened
+	lastAppend              *logRow            // last claim committed by this server; see publishOwnAppend
+	ownCheckpoint           *checkpoint        // written by this server, kept until it becomes base
+	checkpointing           bool
+	deleted                 bool
 }
 
 func newMailbox(a *Account, id MailboxID) *Mailbox {
-	return &Mailbox{user: a.user, owner: a, id: id, mutex: rt.NewMutex(a.env), rows: map[string]*row{},
+	return &Mailbox{user: a.user, owner: a, id: id, mutex: rt.NewMutex(a.env), rows: map[string]*logRow{},
 		changed: rt.NewFuture[struct{}](a.env)}
 }
 
-// retain counts a session that has opened the mailbox. The first one starts the task that follows changes.
-func (m *Mailbox) retain() {
+// addSession counts a session that has opened the mailbox. The first session starts the watchLog task.
+func (m *Mailbox) addSession() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if m.opened++; m.opened == 1 && !m.deleted {
+	if m.openCount++; m.openCount == 1 && !m.deleted {
 		watcher := rt.NewGroup(m.env, m.env.Background())
-		m.unwatch = watcher.Cancel
-		watcher.Keep("mail watcher", m.watch)
+		m.stopWatcher = watcher.Cancel
+		watcher.Keep("mail watcher", m.watchLog)
 	}
 }
 
-// Close ends what one Open began.
+// Close releases the mailbox. Call it once for each successful Open.
 func (m *Mailbox) Close() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if m.opened, m.used = m.opened-1, m.env.Now(); m.opened == 0 && m.unwatch != nil {
-		m.unwatch()
+	if m.openCount, m.lastUsed = m.openCount-1, m.env.Now(); m.openCount == 0 && m.stopWatcher != nil {
+		m.stopWatcher()
 	}
 }
 
-// end tells all who use the mailbox that it was deleted. The caller holds the lock.
-func (m *Mailbox) end() {
-	m.deleted, m.owner.recount = true, true
-	if m.changed.Set(struct{}{}, nil); m.unwatch != nil {
-		m.unwatch()
+// markDeleted marks the mailbox as deleted, wakes its waiters and stops its watcher. The caller must hold
+// server.lock.
+func (m *Mailbox) markDeleted() {
+	m.deleted, m.owner.usageStale = true, true
+	if m.changed.Set(struct{}{}, nil); m.stopWatcher != nil {
+		m.stopWatcher()
 	}
 }
 
 // watchBackoff is the delay after consecutive failures to follow a mailbox.
 var watchBackoff = rt.Backoff{Min: time.Second / 2, Max: 30 * time.Second}
 
-// watch follows the changes made by all servers until ctx ends. Only persistent failures are reported.
-func (m *Mailbox) watch(ctx context.Context) error {
+// watchLog follows the changes made by all servers until ctx ends. Only persistent failures are reported.
+func (m *Mailbox) watchLog(ctx context.Context) error {
 	for pause := time.Duration(0); m.env.Sleep(ctx, pause) == nil; {
-		err := m.follow(ctx)
+		err := m.awaitChanges(ctx)
 		if pause = watchBackoff.Next(pause); err == nil {
 			pause = 0
 		} else if ctx.Err() == nil && pause > 10*time.Second {
-			m.report("follow a mailbox", err)
+			m.logFailure("follow a mailbox", err)
 		}
 	}
 	return nil
 }
 
-// follow waits for new rows, and shows them.
-func (m *Mailbox) follow(ctx context.Context) error {
+// awaitChanges long-polls once for new log rows and publishes the resulting view.
+func (m *Mailbox) awaitChanges(ctx context.Context) error {
 	if err := m.lockCurrent(ctx, false); err != nil {
 		return err
 	}
 	marker, began := m.marker, m.env.Now()
-	if m.mutex.Unlock(); marker == listed {
-		err := m.env.Sleep(ctx, listEvery)
+	if m.mutex.Unlock(); marker == listingMarker {
+		err := m.env.Sleep(ctx, listingInterval)
 		if err == nil {
 			_, err = m.Sync(ctx)
 		}
 		return err
 	}
-	news, failed := m.poll(ctx, marker, pollWait)
+	news, pollErr := m.pollRows(ctx, marker, pollWait)
 	if err := m.mutex.Lock(ctx); err != nil {
 		return err
 	}
 	defer m.mutex.Unlock()
 	switch {
-	case failed != nil:
-		m.confirmed = false
-		return failed
-	case m.marker != marker || !m.confirmed: // a Sync was faster; the next poll has what it missed
+	case pollErr != nil:
+		m.consistent = false
+		return pollErr
+	case m.marker != marker || !m.consistent: // a Sync ran concurrently; the next poll returns any rows it missed
 		return nil
 	}
-	if err := m.absorb(ctx, news); err != nil {
+	if err := m.mergePollResult(ctx, news); err != nil {
 		return err
 	}
-	return m.showAsOf(ctx, began)
+	return m.updateViewAsOf(ctx, began)
 }
 
-// showAsOf is show after a poll that began at a time.
-func (m *Mailbox) showAsOf(ctx context.Context, began time.Duration) error {
-	err := m.show(ctx)
+// updateViewAsOf calls updateView and, on success, records that the view was up to date at the time began.
+func (m *Mailbox) updateViewAsOf(ctx context.Context, began time.Duration) error {
+	err := m.updateView(ctx)
 	if err == nil {
 		m.lock.Lock()
-		m.current = max(m.current, began)
+		m.currentAt = max(m.currentAt, began)
 		m.lock.Unlock()
 	}
 	return err
 }
 
-// publish replaces the view, and starts a checkpoint if one is due. The caller holds the mutex.
-func (m *Mailbox) publish(v *View, weight int) {
-	m.shown = true
+// publishView replaces the view, wakes its waiters, and starts a background checkpoint if one is due. The
+// caller must hold m.mutex.
+func (m *Mailbox) publishView(v *View, weight int) {
+	m.published = true
 	due := weight >= checkpointWeight || weight > 1 && m.env.Buggify("mail early checkpoint", 0.2)
 	m.lock.Lock()
 	old, changed := m.view, m.changed
-	m.view, m.weight, m.changed = v, weight, rt.NewFuture[struct{}](m.env)
-	m.owner.recount = m.owner.recount || old != nil && old.Bytes != v.Bytes
+	m.view, m.tailWeight, m.changed = v, weight, rt.NewFuture[struct{}](m.env)
+	m.owner.usageStale = m.owner.usageStale || old != nil && old.Bytes != v.Bytes
 	due = due && !m.checkpointing
 	m.checkpointing = m.checkpointing || due
 	m.lock.Unlock()
@@ -161,13 +165,13 @@ func (m *Mailbox) publish(v *View, weight int) {
 	if !due {
 		return
 	}
-	m.background("checkpoint", func(ctx context.Context) error {
+	m.runInBackground("checkpoint", func(ctx context.Context) error {
 		defer func() {
 			m.lock.Lock()
 			defer m.lock.Unlock()
 			m.checkpointing = false
 		}()
-		if err := m.checkpoint(ctx); err != nil {
+		if err := m.writeCheckpoint(ctx); err != nil {
 			return err
 		}
 		_, err := m.Sync(ctx)
@@ -175,33 +179,35 @@ func (m *Mailbox) publish(v *View, weight int) {
 	})
 }
 
-// dropIfIdle frees the memory of a mailbox that nobody uses. Its next reader should find a short tail.
+// dropIfIdle evicts the mailbox from memory if it has been unused for mailboxIdle. It checkpoints a long log
+// tail, so that the next load is fast.
 func (m *Mailbox) dropIfIdle(ctx context.Context) error {
 	m.lock.Lock()
-	idle, weight := m.opened == 0 && m.env.Now()-m.used > mailboxIdle, m.weight
-	if idle && m.owner.boxes[m.id] == m {
-		delete(m.owner.boxes, m.id)
+	idle, weight := m.openCount == 0 && m.env.Now()-m.lastUsed > mailboxIdle, m.tailWeight
+	if idle && m.owner.mailboxes[m.id] == m {
+		delete(m.owner.mailboxes, m.id)
 	}
 	m.lock.Unlock()
 	if idle && weight >= idleCheckpointWeight {
-		return m.checkpoint(ctx)
+		return m.writeCheckpoint(ctx)
 	}
 	return nil
 }
 
-// lockCurrent takes the mutex, and makes the view current with the rows. With fresh it has all that was
-// acknowledged before the call. After an error the mutex is free.
+// lockCurrent acquires m.mutex and brings the view up to date with the cached rows. If fresh is true, it also
+// reads the log, so the view includes every write acknowledged before the call. On error, m.mutex is not
+// held.
 func (m *Mailbox) lockCurrent(ctx context.Context, fresh bool) error {
 	m.lock.Lock()
-	before := m.begun
+	before := m.syncsStarted
 	m.lock.Unlock()
 	if err := m.mutex.Lock(ctx); err != nil {
 		return err
 	}
 	m.lock.Lock()
 	deleted := m.deleted
-	if fresh = fresh && m.synced <= before; fresh { // else another caller has read for this one
-		m.begun++
+	if fresh = fresh && m.syncsDone <= before; fresh { // otherwise a concurrent caller's read covers this call
+		m.syncsStarted++
 	}
 	m.lock.Unlock()
 	var err error
@@ -209,12 +215,12 @@ func (m *Mailbox) lockCurrent(ctx context.Context, fresh bool) error {
 	case deleted:
 		err = ErrNoMailbox
 	case !fresh:
-		err = m.show(ctx)
+		err = m.updateView(ctx)
 	default:
-		m.confirmed = false
-		if err = m.showAsOf(ctx, m.env.Now()); err == nil {
+		m.consistent = false
+		if err = m.updateViewAsOf(ctx, m.env.Now()); err == nil {
 			m.lock.Lock()
-			m.synced = m.begun
+			m.syncsDone = m.syncsStarted
 			m.lock.Unlock()
 		}
 	}
@@ -224,14 +230,16 @@ func (m *Mailbox) lockCurrent(ctx context.Context, fresh bool) error {
 	return err
 }
 
-// View returns the newest view, without waiting. It is the same pointer until something changes.
+// View returns the latest view without making a request. The pointer stays the same until the mailbox
+// changes.
 func (m *Mailbox) View() *View {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	return m.view
 }
 
-// Sync returns a view that has all that was acknowledged before, at any server. Cost: one round trip.
+// Sync returns a view that includes every write acknowledged by any server before the call. Cost: one round
+// trip.
 func (m *Mailbox) Sync(ctx context.Context) (*View, error) {
 	if err := m.lockCurrent(ctx, true); err != nil {
 		return nil, err
@@ -240,18 +248,18 @@ func (m *Mailbox) Sync(ctx context.Context) (*View, error) {
 	return m.View(), nil
 }
 
-// recent returns a view that was current at most recentFor ago.
-func (m *Mailbox) recent(ctx context.Context) (*View, error) {
+// recentView returns a view that was up to date at most viewMaxAge ago.
+func (m *Mailbox) recentView(ctx context.Context) (*View, error) {
 	m.lock.Lock()
-	v, age := m.view, m.env.Now()-m.current
+	v, age := m.view, m.env.Now()-m.currentAt
 	m.lock.Unlock()
-	if age < recentFor {
+	if age < viewMaxAge {
 		return v, nil
 	}
 	return m.Sync(ctx)
 }
 
-// Wait waits until the newest view is another one than seen, and returns it. It costs no request.
+// Wait blocks until the latest view differs from seen, and returns it. It makes no request of its own.
 func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
 	for {
 		m.lock.Lock()
@@ -268,16 +276,17 @@ func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
 	}
 }
 
-// checkKeywords returns ErrLimit if a mailbox would have too many keywords with some flags, as far as known.
+// checkKeywords returns ErrLimit if a keyword in flags is too long, or if adding flags would exceed the
+// mailbox's keyword limit. The count is based on the cached view, if there is one.
 func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
-	names := flags.keywords()
-	if slices.ContainsFunc(names, func(name string) bool { return len(name) > keywordMax }) {
-		return fmt.Errorf("%w: a keyword has at most %d bytes", ErrLimit, keywordMax)
+	names := flags.keywordNames()
+	if slices.ContainsFunc(names, func(name string) bool { return len(name) > keywordLenMax }) {
+		return fmt.Errorf("%w: a keyword has at most %d bytes", ErrLimit, keywordLenMax)
 	} else if len(names) == 0 {
 		return nil
 	}
 	var have []string
-	if v := a.box(id).View(); v != nil {
+	if v := a.mailboxByID(id).View(); v != nil {
 		have = v.Keywords
 	}
 	if n := len(FlagsOf(slices.Concat(have, names)...).List()); n > max(keywordsMax, len(have)) {
@@ -286,78 +295,81 @@ func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
 	return nil
 }
 
-// affected returns the UIDs of a set whose flags an operation changes, and those that changed after a ModSeq.
-func (v *View) affected(uids UIDSet, op Op, flags Flags, unchangedSince uint64) (changed, modified UIDSet) {
+// affectedUIDs classifies the messages in uids for a STORE. modified holds the messages with a ModSeq above
+// unchangedSince, and changed holds the remaining messages whose flags the operation would alter.
+func (v *View) affectedUIDs(uids UIDSet, op FlagOp, flags Flags, unchangedSince uint64) (changed, modified UIDSet) {
 	from, differs := Flags("?"), false
-	v.Messages.each(uids, func(m *Message) {
+	v.Messages.eachMessage(uids, func(m *Message) {
 		if m.Flags != from {
 			from, differs = m.Flags, m.Flags.Apply(op, flags) != m.Flags
 		}
 		if m.ModSeq > unchangedSince {
-			modified = modified.Add(m.UID)
+			modified = modified.AddVersion(m.UID)
 		} else if differs {
-			changed = changed.Add(m.UID)
+			changed = changed.AddVersion(m.UID)
 		}
 	})
 	return changed, modified
 }
 
-// change writes a record for each part of a set of UIDs, which it picks from the current view.
-func (m *Mailbox) change(ctx context.Context, pick func(*View) UIDSet, of func(UIDSet) record) (*View,
+// logChanges selects UIDs from the current view with pick, logs one record for every rangesMax ranges, and
+// returns the resulting view.
+func (m *Mailbox) logChanges(ctx context.Context, pick func(*View) UIDSet, newRecord func(UIDSet) logRecord) (*View,
 	error) {
 	if err := m.lockCurrent(ctx, false); err != nil {
 		return nil, err
 	}
 	defer m.mutex.Unlock()
 	for part := range slices.Chunk(pick(m.View()), rangesMax) {
-		if err := m.log(ctx, of(part)); err != nil {
+		if err := m.logChange(ctx, newRecord(part)); err != nil {
 			return nil, err
 		}
 	}
-	if err := m.show(ctx); err != nil {
+	if err := m.updateView(ctx); err != nil {
 		return nil, err
 	}
 	return m.View(), nil
 }
 
-// Store changes the flags of the messages with some UIDs; others in the set are ignored. The view that it
-// returns has the change. Messages that keep their flags keep their ModSeq.
+// Store changes the flags of the messages in uids, ignoring UIDs that do not exist, and returns a view that
+// includes the change. A message whose flags do not change keeps its ModSeq.
 //
-// Errors: ErrLimit. Cost: one round trip, for any number of messages.
-func (m *Mailbox) Store(ctx context.Context, uids UIDSet, op Op, flags Flags) (*View, error) {
-	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != Remove {
+// Errors: ErrLimit. Cost: one round trip, regardless of the number of messages.
+func (m *Mailbox) Store(ctx context.Context, uids UIDSet, op FlagOp, flags Flags) (*View, error) {
+	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != RemoveFlags {
 		return nil, err
 	}
-	return m.change(ctx, func(v *View) UIDSet {
-		changed, _ := v.affected(uids, op, flags, ^uint64(0))
+	return m.logChanges(ctx, func(v *View) UIDSet {
+		changed, _ := v.affectedUIDs(uids, op, flags, ^uint64(0))
 		return changed
-	}, func(part UIDSet) record { return record{Changed: part, Op: op, Flags: flags} })
+	}, func(part UIDSet) logRecord { return logRecord{Changed: part, Op: op, Flags: flags} })
 }
 
-// StoreIf is Store for the messages whose ModSeq is at most unchangedSince. It also returns the others. Of
-// two calls for one message and ModSeq only one changes it, at whichever servers.
+// StoreIf is a conditional Store (UNCHANGEDSINCE, RFC 7162). It changes only messages with a ModSeq of at
+// most unchangedSince, and returns the others as modified. Of two calls for the same message and ModSeq, only
+// one changes it, even on different servers.
 //
 // Errors: ErrLimit. Cost: four round trips.
-func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op Op, flags Flags, unchangedSince uint64) (
+func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op FlagOp, flags Flags, unchangedSince uint64) (
 	v *View, modified UIDSet, err error) {
-	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != Remove {
+	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != RemoveFlags {
 		return nil, nil, err
 	}
-	err = m.retry(ctx, func(int) error {
+	err = m.retryOnConflict(ctx, func(int) error {
 		if err := m.lockCurrent(ctx, true); err != nil {
 			return err
 		}
 		defer m.mutex.Unlock()
 		var changed UIDSet
 		var err error
-		if changed, modified = m.View().affected(uids, op, flags, unchangedSince); len(changed) > rangesMax {
+		if changed, modified = m.View().affectedUIDs(uids, op, flags, unchangedSince); len(changed) > rangesMax {
 			return fmt.Errorf("%w: a conditional change has at most %d ranges of UIDs", ErrLimit, rangesMax)
 		} else if len(changed) > 0 {
-			key := fmt.Sprintf("%s%014x", conditionalPrefix, m.View().conditional)
-			err = m.logAt(ctx, key, record{Changed: changed, Op: op, Flags: flags})
+			key := fmt.Sprintf("%s%014x", conditionalPrefix, m.View().lastConditional)
+			err = m.logChangeAt(ctx, key, logRecord{Changed: changed, Op: op, Flags: flags})
 		}
-		if m.env.Sometimes("mail conditional changes collided", errors.Is(err, errCollision)); err == nil {
-			err = m.show(ctx)
+		if m.env.Sometimes("mail conditional changes collided", errors.Is(err, errConflict)); err == nil {
+			err = m.updateView(ctx)
 		}
 		v = m.View()
 		return err
@@ -365,10 +377,10 @@ func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op Op, flags Flags, 
 	return v, modified, err
 }
 
-// Expunge removes the messages with some UIDs, whatever their flags are. Cost: one round trip.
+// Expunge removes the messages in uids, regardless of their flags. Cost: one round trip.
 func (m *Mailbox) Expunge(ctx context.Context, uids UIDSet) (*View, error) {
-	return m.change(ctx, func(v *View) (present UIDSet) {
-		v.Messages.each(uids, func(m *Message) { present = present.Add(m.UID) })
+	return m.logChanges(ctx, func(v *View) (present UIDSet) {
+		v.Messages.eachMessage(uids, func(m *Message) { present = present.AddVersion(m.UID) })
 		return present
-	}, func(part UIDSet) record { return record{Expunged: part} })
+	}, func(part UIDSet) logRecord { return logRecord{Expunged: part} })
 }

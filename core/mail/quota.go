@@ -9,37 +9,38 @@ import (
 	"granary/core/lib/codec"
 )
 
-// usageFor is how long a server believes the usage, as long as that leaves room.
-const usageFor = 10 * time.Minute
+// usageTTL is how long a server trusts its cached usage, provided that it is within the quota.
+const usageTTL = 10 * time.Minute
 
-// usage is the row by which a server without the user's keys knows how full the account is. It adds the
-// sizes of the later rows of INBOX.
-type usage struct {
+// usageRow is the stored, unencrypted size of an account. A server without the user's keys estimates the
+// current usage by adding the sizes of the INBOX claims from InboxNext onward.
+type usageRow struct {
 	Bytes     int64 `cbor:"1,keyasint"`
 	InboxNext UID   `cbor:"2,keyasint"`
 }
 
-// Usage returns the bytes of all messages, and the quota; 0: none. It reads all mailboxes.
+// Usage returns the total size of all messages and the quota, in bytes. A zero quota means unlimited. It
+// reads every mailbox.
 func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	a.lock.Lock()
-	a.recount, quota = false, a.profile.Quota
+	a.usageStale, quota = false, a.profile.Quota
 	a.lock.Unlock()
 	defer func() {
 		a.lock.Lock()
 		defer a.lock.Unlock()
-		if a.recount = a.recount || err != nil; err == nil {
-			a.usage, a.usageUntil = used, a.env.Now()+usageFor
+		if a.usageStale = a.usageStale || err != nil; err == nil {
+			a.usage, a.usageExpiry = used, a.env.Now()+usageTTL
 		}
 	}()
-	found, err := a.search(ctx, single(accountPartition, usageKey))
+	found, err := a.readBatch(ctx, itemSearch(accountPartition, usageKey))
 	if err != nil {
 		return 0, 0, err
 	}
-	boxes, views, err := a.readAll(ctx)
+	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	var row usage
+	var row usageRow
 	for i, v := range views {
 		if row.Bytes += v.Bytes; boxes[i].ID == inboxID {
 			row.InboxNext = v.UIDNext
@@ -47,23 +48,24 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	}
 	value, err := codec.Seal(kindUsage, 1, row)
 	if err == nil && quota > 0 && string(value) != string(valueOf(found[0]...)) {
-		_, err = a.insert(ctx, accountPartition, usageKey, tokenOf(found[0]), value)
+		_, err = a.insertItem(ctx, accountPartition, usageKey, tokenOf(found[0]), value)
 	}
 	return row.Bytes, quota, err
 }
 
-// readAll returns all mailboxes, with a fresh view of each.
-func (a *Account) readAll(ctx context.Context) ([]Info, []*View, error) {
+// syncAllMailboxes returns all of the account's mailboxes, with an up-to-date view of each.
+func (a *Account) syncAllMailboxes(ctx context.Context) ([]MailboxInfo, []*View, error) {
 	t, err := a.readTree(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	views, err := a.Status(ctx, t.mailboxes())
-	return t.mailboxes(), views, err
+	views, err := a.Status(ctx, t.existingMailboxes())
+	return t.existingMailboxes(), views, err
 }
 
-// readUsage returns the bytes of all messages: exactly if the user is logged in, else by the row. That also
-// serves if a mailbox cannot be read, such as by keys from before a Rekey: it must not hold up new mail.
+// readUsage returns the total size of the user's messages. The result is exact if the user is logged in, and
+// otherwise estimated from the usageRow. The estimate is also used if a mailbox is unreadable, for example
+// with keys from before a Rekey, because that must not block delivery.
 func (u *user) readUsage(ctx context.Context) (int64, error) {
 	u.lock.Lock()
 	a := u.account
@@ -73,13 +75,13 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 			return used, nil
 		}
 	}
-	found, err := u.search(ctx, single(accountPartition, usageKey))
+	found, err := u.readBatch(ctx, itemSearch(accountPartition, usageKey))
 	if err != nil {
 		return 0, err
 	}
-	stored, err := load[usage](valueOf(found[0]...), kindUsage)
+	stored, err := decodePlain[usageRow](valueOf(found[0]...), kindUsage)
 	if err == nil {
-		found, err = u.search(ctx, client.Search{PK: partitionOf(inboxID), Prefix: claimPrefix,
+		found, err = u.readBatch(ctx, client.Search{PK: partitionOf(inboxID), Prefix: claimPrefix,
 			Start: claimKey(stored.InboxNext, "")})
 	}
 	if err != nil {
@@ -94,19 +96,20 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 	}
 	u.lock.Lock()
 	defer u.lock.Unlock()
-	u.usage, u.usageUntil = stored.Bytes, u.env.Now()+usageFor
+	u.usage, u.usageExpiry = stored.Bytes, u.env.Now()+usageTTL
 	return stored.Bytes, nil
 }
 
-// checkQuota returns ErrQuota if the user has no room for more bytes. It refuses only by a fresh count. It
-// may miss what other servers have added in the last minutes.
+// checkQuota returns ErrQuota if storing more bytes would exceed the user's quota. It always recomputes the
+// usage before rejecting, but may accept based on a cached value that misses recent additions by other
+// servers.
 func (u *user) checkQuota(ctx context.Context, more int64) error {
 	p, err := u.recentProfile(ctx)
 	if err != nil || p.Quota == 0 {
 		return err
 	}
 	u.lock.Lock()
-	used, until := u.usage, u.usageUntil
+	used, until := u.usage, u.usageExpiry
 	u.lock.Unlock()
 	if u.env.Now() >= until || used+more > p.Quota {
 		if used, err = u.readUsage(ctx); err != nil {
@@ -123,6 +126,6 @@ func (u *user) addUsage(bytes int64) {
 	u.lock.Lock()
 	defer u.lock.Unlock()
 	if u.usage += bytes; u.account != nil {
-		u.account.recount = true
+		u.account.usageStale = true
 	}
 }

@@ -7,61 +7,64 @@ import (
 	"strings"
 )
 
-// tail is the rows with a record that a checkpoint does not have, ordered by stamp. The state of a mailbox is
-// a pure function of the checkpoint and its tail. So servers that have read the same show the same.
-type tail []*row
+// logTail holds the committed log rows that a checkpoint does not incorporate, sorted by timestamp. A
+// mailbox's state is a pure function of its checkpoint and tail, so servers that have read the same rows
+// expose the same state.
+type logTail []*logRow
 
-// tailOf returns the tail of a checkpoint among rows.
-func tailOf(base *checkpoint, rows map[string]*row) tail {
-	return slices.DeleteFunc(slices.SortedFunc(maps.Values(rows), func(a, b *row) int {
+// tailOf selects and sorts the committed rows that base does not incorporate.
+func tailOf(base *checkpoint, rows map[string]*logRow) logTail {
+	return slices.DeleteFunc(slices.SortedFunc(maps.Values(rows), func(a, b *logRow) int {
 		return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), strings.Compare(a.key, b.key))
-	}), func(r *row) bool { return r.Stamp == 0 || base.folded[r.key] == r.Stamp })
+	}), func(r *logRow) bool { return r.Stamp == 0 || base.folded[r.key] == r.Stamp })
 }
 
-// high returns the greatest stamp of a checkpoint and its tail.
-func (t tail) high(base *checkpoint) uint64 {
+// highestStamp returns the highest timestamp in the checkpoint and the tail.
+func (t logTail) highestStamp(base *checkpoint) uint64 {
 	if len(t) == 0 {
 		return base.view.HighestModSeq
 	}
 	return max(base.view.HighestModSeq, t[len(t)-1].Stamp)
 }
 
-// extends reports whether a tail begins with all rows of another.
-func (t tail) extends(start tail) bool {
-	return len(t) >= len(start) && slices.EqualFunc(t[:len(start)], start, func(a, b *row) bool {
+// hasPrefix reports whether t begins with the rows of prefix.
+func (t logTail) hasPrefix(prefix logTail) bool {
+	return len(t) >= len(prefix) && slices.EqualFunc(t[:len(prefix)], prefix, func(a, b *logRow) bool {
 		return a.Stamp == b.Stamp && a.key == b.key
 	})
 }
 
-// replay returns the state after the tail, from that before it. It copies only the messages that rows name.
-func (t tail) replay(before *View) *View {
+// applyTo replays the tail on top of a view and returns the resulting view. It copies only the messages that
+// the rows affect.
+func (t logTail) applyTo(before *View) *View {
 	if len(t) == 0 {
 		return before
 	}
 	v := *before
 	v.HighestModSeq = max(v.HighestModSeq, t[len(t)-1].Stamp)
-	var ranges []Range
+	var ranges []UIDRange
 	for _, r := range t {
-		ranges = append(append(ranges, r.uids()...), r.record.Touched...)
+		ranges = append(append(ranges, r.affectedRanges()...), r.record.Touched...)
 		if v.UIDNext = max(v.UIDNext, r.last+1); r.record.Forgotten {
-			v.forgotten = max(v.forgotten, r.Stamp)
+			v.expungeHorizon = max(v.expungeHorizon, r.Stamp)
 		}
 		if strings.HasPrefix(r.key, conditionalPrefix) {
-			v.conditional = max(v.conditional, r.Stamp)
+			v.lastConditional = max(v.lastConditional, r.Stamp)
 		}
 	}
-	named := Union(ranges)
-	messages, gone := t.change(t.addEntries(v.Messages.pick(named)))
-	expunged := append(v.expunged.pick(named), gone...)
+	affected := Union(ranges)
+	messages, gone := t.applyChanges(t.addEntries(v.Messages.copyMessages(affected)))
+	expunged := append(v.expunged.copyMessages(affected), gone...)
 	sortByUID(expunged)
-	v.Messages = v.Messages.Replace(named, t.touch(messages))
-	v.expunged = v.expunged.Replace(named, t.touch(expunged))
-	v.count()
+	v.Messages = v.Messages.Replace(affected, t.applyTouches(messages))
+	v.expunged = v.expunged.Replace(affected, t.applyTouches(expunged))
+	v.computeTotals()
 	return &v
 }
 
-// addEntries adds the messages of the tail to some. Slices of messages are ordered by UID, here and below.
-func (t tail) addEntries(messages []Message) []Message {
+// addEntries adds the tail's new messages to messages. Here and in the functions below, message slices are
+// sorted by UID.
+func (t logTail) addEntries(messages []Message) []Message {
 	n := len(messages)
 	for _, r := range t {
 		messages = slices.Grow(messages, len(r.record.Entries))
@@ -75,12 +78,12 @@ func (t tail) addEntries(messages []Message) []Message {
 	return messages
 }
 
-// change applies the changes of flags and the expunges, in place.
-func (t tail) change(messages []Message) (kept, gone []Message) {
+// applyChanges applies the tail's flag changes and expunges to messages, in place.
+func (t logTail) applyChanges(messages []Message) (kept, expunged []Message) {
 	expungedAt := map[UID]uint64{}
 	for _, r := range t {
 		from, to := Flags("?"), Flags("")
-		each(messages, r.record.Changed, func(m *Message) {
+		eachInSet(messages, r.record.Changed, func(m *Message) {
 			if m.Flags != from {
 				from, to = m.Flags, m.Flags.Apply(r.record.Op, r.record.Flags)
 			}
@@ -88,7 +91,7 @@ func (t tail) change(messages []Message) (kept, gone []Message) {
 				m.Flags, m.ModSeq = to, max(m.ModSeq, r.Stamp)
 			}
 		})
-		each(messages, r.record.Expunged, func(m *Message) {
+		eachInSet(messages, r.record.Expunged, func(m *Message) {
 			expungedAt[m.UID] = cmp.Or(expungedAt[m.UID], r.Stamp)
 		})
 	}
@@ -101,32 +104,32 @@ func (t tail) change(messages []Message) (kept, gone []Message) {
 			kept = append(kept, m)
 		} else {
 			m.ModSeq = max(m.ModSeq, stamp)
-			gone = append(gone, m)
+			expunged = append(expunged, m)
 		}
 	}
-	return kept, gone
+	return kept, expunged
 }
 
-// touch raises the MODSEQ of the messages whose late changes were repeated, in place.
-func (t tail) touch(messages []Message) []Message {
+// applyTouches raises, in place, the MODSEQ of the messages whose late changes were reannounced.
+func (t logTail) applyTouches(messages []Message) []Message {
 	for _, r := range t {
-		each(messages, r.record.Touched, func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) })
+		eachInSet(messages, r.record.Touched, func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) })
 	}
 	return messages
 }
 
-// each calls f for the messages that are in a set.
-func each(messages []Message, uids UIDSet, f func(*Message)) {
+// eachInSet calls f for each message whose UID is in uids.
+func eachInSet(messages []Message, uids UIDSet, f func(*Message)) {
 	for _, r := range uids {
-		part := within(messages, r)
+		part := sliceInRange(messages, r)
 		for i := range part {
 			f(&part[i])
 		}
 	}
 }
 
-// weight says how much work it is to read and replay a tail, in rows.
-func (t tail) weight() int {
+// replayWeight estimates the cost of reading and replaying the tail, in units of one simple row.
+func (t logTail) replayWeight() int {
 	entries, changed := 0, 0
 	for _, r := range t {
 		entries += len(r.record.Entries)
@@ -137,11 +140,11 @@ func (t tail) weight() int {
 	return len(t) + entries/20 + changed/1000
 }
 
-// uids returns the UIDs of the messages that a row adds, changes or expunges, in any order.
-func (r *row) uids() []Range {
+// affectedRanges returns the unsorted UID ranges of the messages that the row adds, changes or expunges.
+func (r *logRow) affectedRanges() []UIDRange {
 	list := slices.Concat(r.record.Changed, r.record.Expunged)
 	if n := len(r.record.Entries); n > 0 {
-		list = append(list, Range{First: r.First, Last: r.First + UID(n) - 1})
+		list = append(list, UIDRange{First: r.First, Last: r.First + UID(n) - 1})
 	}
 	return list
 }

@@ -11,12 +11,12 @@ import (
 	"granary/core/lib/codec"
 )
 
-// The sort keys of a mailbox's rows begin so.
+// Sort keys and sort key prefixes in a mailbox's K2V partition.
 const (
-	changePrefix      = "c" // then the stamp, and random digits
-	claimPrefix       = "m" // then the last UID of the claim, and random digits
+	changePrefix      = "c" // followed by the timestamp and a random suffix
+	claimPrefix       = "m" // followed by the claim's last UID and a random suffix
 	pointerKey        = "s"
-	conditionalPrefix = "u" // then the stamp of the conditional change before
+	conditionalPrefix = "u" // followed by the previous conditional change's timestamp
 )
 
 func partitionOf(id MailboxID) string { return fmt.Sprintf("box/%d", id) }
@@ -25,90 +25,98 @@ func claimKey(last UID, random string) string {
 	return fmt.Sprintf("%s%08x%s", claimPrefix, last, random)
 }
 
-// row is an item of a mailbox. One server writes it. A change is written once. A claim is written twice:
-// pending, and then left or with entries.
-type row struct {
-	// First is the first UID of a claim. The key has the last.
+// logRow is one K2V item in a mailbox's operation log. Each row has a single writer. A change is written
+// once. A UID claim is written twice: first as pending, and then as either committed with entries or
+// abandoned.
+type logRow struct {
+	// First is the first UID of a claim. The last UID is part of the sort key.
 	First UID `cbor:"1,keyasint,omitempty"`
-	// Since is the time of a pending claim, in Unix seconds; else 0.
+	// Since is the creation time of a pending claim in Unix seconds, and 0 for any other row.
 	Since int64 `cbor:"2,keyasint,omitempty"`
-	// Stamp orders the records, and is their MODSEQ: about the time in microseconds, and above Prev. Prev is
-	// the greatest stamp that the writer knew. Both are 0 in a claim without entries.
+	// Stamp is the timestamp that orders the row in the log and serves as its MODSEQ. It approximates Unix
+	// microseconds and always exceeds Prev, the highest timestamp that the writer had seen. Both are 0 in a
+	// claim without entries.
 	Stamp  uint64 `cbor:"3,keyasint,omitempty"`
 	Prev   uint64 `cbor:"4,keyasint,omitempty"`
-	Bytes  int64  `cbor:"5,keyasint,omitempty"` // of the entries, for the quota
-	Sealed []byte `cbor:"6,keyasint,omitempty"` // the record
+	Bytes  int64  `cbor:"5,keyasint,omitempty"` // total size of the entries, for the quota
+	Sealed []byte `cbor:"6,keyasint,omitempty"` // the encrypted logRecord
 
 	key    string
 	token  client.Token
 	last   UID
-	record record
-	seen   time.Duration // when this server read it
+	record logRecord
+	readAt time.Duration // when this server read the row
 }
 
-// record is the encrypted part of a row: what happens to the mailbox.
-type record struct {
-	// Entries are new messages, from row.First on. They may be fewer than the claim has UIDs.
-	Entries []entry `cbor:"1,keyasint,omitempty"`
-	// Op and Flags change the flags of the messages in Changed.
+// logRecord is the encrypted payload of a log row: the operation to apply to the mailbox.
+type logRecord struct {
+	// Entries are new messages, with consecutive UIDs starting at logRow.First. A claim may have fewer
+	// entries than UIDs.
+	Entries []messageEntry `cbor:"1,keyasint,omitempty"`
+	// Op and Flags describe a flag change to the messages in Changed.
 	Changed  UIDSet `cbor:"2,keyasint,omitempty"`
-	Op       Op     `cbor:"3,keyasint,omitempty"`
+	Op       FlagOp `cbor:"3,keyasint,omitempty"`
 	Flags    Flags  `cbor:"4,keyasint,omitempty"`
 	Expunged UIDSet `cbor:"5,keyasint,omitempty"`
 
-	// Skipped has UIDs that the writer has passed without a message. One that comes later needs a new UID.
+	// Skipped lists UIDs that the writer skipped because it saw no message for them. A message that later
+	// appears with such a UID must be assigned a new UID.
 	Skipped UIDSet `cbor:"6,keyasint,omitempty"`
-	// Missing is the least stamp that the writer has passed without its row; 0: none.
+	// Missing is the lowest timestamp for which the writer proceeded without having seen the row, or 0.
 	Missing uint64 `cbor:"7,keyasint,omitempty"`
-	// Repeats has the stamps of late rows, and Touched their messages, which get this row's stamp as MODSEQ.
-	// That counts only over the checkpoint Base.
+	// Repeats lists the timestamps of the late rows that this record reannounces. Touched lists their
+	// messages, which receive this row's timestamp as their MODSEQ. The repair is valid only relative to the
+	// checkpoint with the ID Base.
 	Repeats []uint64 `cbor:"8,keyasint,omitempty"`
 	Touched UIDSet   `cbor:"9,keyasint,omitempty"`
 	Base    uint64   `cbor:"10,keyasint,omitempty"`
-	// Forgotten says that a late row has overtaken expunges that the checkpoint no longer lists.
+	// Forgotten is true if a late row predates expunges that the checkpoint no longer lists.
 	Forgotten bool `cbor:"11,keyasint,omitempty"`
 }
 
-// entry is a message without its UID.
-type entry struct {
+// messageEntry is the log's representation of a new message. Its UID is implied by its position in the claim.
+type messageEntry struct {
 	_     struct{} `cbor:",toarray"`
 	Blob  BlobID
 	Size  uint32
-	Date  date
+	Date  packedDate
 	Flags Flags
 }
 
-func entriesOf(list []Message) []entry {
-	entries := make([]entry, len(list))
+func entriesOf(list []Message) []messageEntry {
+	entries := make([]messageEntry, len(list))
 	for i, m := range list {
-		entries[i] = entry{Blob: m.Blob, Size: m.Size, Date: m.date, Flags: m.Flags}
+		entries[i] = messageEntry{Blob: m.Blob, Size: m.Size, Date: m.date, Flags: m.Flags}
 	}
 	return entries
 }
 
-// pointer is the row that names the checkpoint. Conditional writes replace it.
-type pointer struct {
-	ID    uint64 `cbor:"1,keyasint"` // 0: there is none yet
-	Size  int64  `cbor:"2,keyasint"` // of its object
-	Stamp uint64 `cbor:"3,keyasint"` // the greatest in it
-	// Clean says that a write quorum has deleted the rows that the checkpoint lists.
+// checkpointPointer is the K2V item that identifies a mailbox's current checkpoint. It is updated only by
+// conditional writes.
+type checkpointPointer struct {
+	ID    uint64 `cbor:"1,keyasint"` // 0 before the first checkpoint
+	Size  int64  `cbor:"2,keyasint"` // size of the S3 object
+	Stamp uint64 `cbor:"3,keyasint"` // highest timestamp in the checkpoint
+	// Clean is true once the rows that the checkpoint lists have been deleted on a write quorum.
 	Clean bool `cbor:"4,keyasint,omitempty"`
 }
 
-func (r *row) isClaim() bool { return strings.HasPrefix(r.key, claimPrefix) }
-func (r *row) pending() bool { return r.Since != 0 }
+func (r *logRow) isClaim() bool   { return strings.HasPrefix(r.key, claimPrefix) }
+func (r *logRow) isPending() bool { return r.Since != 0 }
 
-// place is where a record may be opened. It covers the fields that are not encrypted.
-func (r *row) place(id MailboxID) string {
+// sealLocation returns the associated data for the row's encrypted record. It authenticates the row's key,
+// first UID and timestamps.
+func (r *logRow) sealLocation(id MailboxID) string {
 	return fmt.Sprintf("%s/%s %d %d %d", partitionOf(id), r.key, r.First, r.Stamp, r.Prev)
 }
 
-// decodeRow returns the row of an item, without its record. A deleted one has only its key and UIDs.
-func decodeRow(item client.Item) (*row, error) {
-	r := &row{}
-	for _, value := range item.Values { // a write that was repeated leaves several
-		if value != nil && r.Stamp == 0 && (r.First == 0 || r.pending()) {
-			decoded, err := load[row](value, kindRow)
+// decodeRow decodes a K2V item as a log row, leaving its record encrypted. For a tombstone, only the key, the
+// token and a claim's last UID are set.
+func decodeRow(item client.Item) (*logRow, error) {
+	r := &logRow{}
+	for _, value := range item.Values { // a retried write leaves concurrent values
+		if value != nil && r.Stamp == 0 && (r.First == 0 || r.isPending()) {
+			decoded, err := decodePlain[logRow](value, kindRow)
 			if r = &decoded; err != nil {
 				return nil, fmt.Errorf("row %s: %w", item.SortKey, err)
 			}
@@ -124,19 +132,21 @@ func decodeRow(item client.Item) (*row, error) {
 
 func stampAt(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 1)) }
 
-// stamp gives a row a stamp above prev. The random part keeps the stamps of two servers apart.
-func (s *server) stamp(r *row, prev uint64) {
+// assignStamp gives the row a timestamp above prev. A random offset makes equal timestamps on different
+// servers unlikely.
+func (s *server) assignStamp(r *logRow, prev uint64) {
 	r.Prev, r.Stamp = prev, max(stampAt(s.env.Wall()), prev+1)+s.env.Rand("mail").Uint64N(1000)
 }
 
-func (s *server) randomDigits() string { return hex.EncodeToString(s.env.Secret(8)) }
+func (s *server) randomSuffix() string { return hex.EncodeToString(s.env.Secret(8)) }
 
-// write stores a row of a mailbox, in place of what its token covers. A conditional one must be new.
+// writeRow encrypts and stores a log row, superseding the values covered by its causality token. A
+// conditional change is written only if its key is unused.
 //
-// Errors: errCollision for a conditional row.
-func (u *user) write(ctx context.Context, id MailboxID, r *row) (err error) {
+// Errors: errConflict, for a conditional change.
+func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error) {
 	if r.Stamp != 0 {
-		if r.Sealed, err = u.sealValue(ctx, r.place(id), r.record); err != nil {
+		if r.Sealed, err = u.sealValue(ctx, r.sealLocation(id), r.record); err != nil {
 			return err
 		}
 	}
@@ -144,9 +154,9 @@ func (u *user) write(ctx context.Context, id MailboxID, r *row) (err error) {
 	if r.Sealed = nil; err != nil {
 		return err
 	}
-	insert := u.insert
+	insert := u.insertItem
 	if strings.HasPrefix(r.key, conditionalPrefix) {
-		insert = u.swap
+		insert = u.compareAndSwap
 	}
 	token, err := insert(ctx, partitionOf(id), r.key, r.token, value)
 	if err == nil {

@@ -12,62 +12,66 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// poll returns the rows that are new to a marker, from a read quorum. It waits for some up to a time.
-func (m *Mailbox) poll(ctx context.Context, marker string, wait time.Duration) (client.News, error) {
-	ctx, cancel := m.env.WithTimeout(ctx, wait+requestMax)
+// pollRows returns the log rows written since marker, read from a quorum. If there are none, it long-polls
+// for up to wait.
+func (m *Mailbox) pollRows(ctx context.Context, marker string, wait time.Duration) (client.RangeChanges, error) {
+	ctx, cancel := m.env.WithTimeout(ctx, wait+requestTimeout)
 	defer cancel()
 	news, err := m.k2v.PollRange(ctx, client.Search{PK: partitionOf(m.id)}, marker, wait)
-	if errors.Is(err, client.ErrNothingNew) {
-		return client.News{Marker: marker}, nil
+	if errors.Is(err, client.ErrNotModified) {
+		return client.RangeChanges{Marker: marker}, nil
 	}
 	return news, err
 }
 
-// listed is the marker of a mailbox that is read whole each time, every listEvery while it is open. K2V
-// refuses to poll tens of thousands of recent rows while the node that wrote them is down.
+// listingMarker replaces the poll marker of a mailbox that has fallen back to listing its whole log, which it
+// does every listingInterval while it is open. The fallback is needed because K2V rejects a poll over tens of
+// thousands of recent rows while the node that wrote them is down.
 const (
-	listed    = "listed"
-	listEvery = 10 * time.Second
+	listingMarker   = "listed"
+	listingInterval = 10 * time.Second
 )
 
-// fetch is poll from the mailbox's marker. The caller holds the mutex, here and in the rest of this file.
-func (m *Mailbox) fetch(ctx context.Context, wait time.Duration) (client.News, error) {
-	if m.marker != listed {
-		news, err := m.poll(ctx, m.marker, wait)
+// fetchRows polls from the mailbox's marker, or lists the whole log if K2V rejects the poll. The caller must
+// hold m.mutex, as for the other methods in the rest of this file.
+func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.RangeChanges, error) {
+	if m.marker != listingMarker {
+		news, err := m.pollRows(ctx, m.marker, wait)
 		if !hasCode(err, "InvalidRequest") {
 			return news, err
 		}
-		m.marker, m.rows, m.shown, m.listUntil = listed, map[string]*row{}, false, m.env.Now()+recentFor
+		m.marker, m.rows, m.published, m.listUntil = listingMarker, map[string]*logRow{}, false, m.env.Now()+viewMaxAge
 	} else if m.env.Now() > m.listUntil {
-		return client.News{}, client.ErrMarkerExpired
+		return client.RangeChanges{}, client.ErrMarkerExpired
 	}
 	if err := m.env.Sleep(ctx, wait/4); err != nil {
-		return client.News{}, err
+		return client.RangeChanges{}, err
 	}
 	pk := partitionOf(m.id)
-	rows, err := m.search(ctx, client.Search{PK: pk, End: pointerKey},
+	rows, err := m.readBatch(ctx, client.Search{PK: pk, End: pointerKey},
 		client.Search{PK: pk, Prefix: conditionalPrefix})
 	if err != nil {
-		return client.News{}, err
+		return client.RangeChanges{}, err
 	}
-	last, err := m.search(ctx, single(pk, pointerKey)) // its checkpoint has all that was deleted before
-	return client.News{Items: slices.Concat(append(rows, last...)...), Marker: listed}, err
+	last, err := m.readBatch(ctx, itemSearch(pk, pointerKey)) // read last, so its checkpoint covers all deleted rows
+	return client.RangeChanges{Items: slices.Concat(append(rows, last...)...), Marker: listingMarker}, err
 }
 
-// absorb takes the answer of a poll.
+// mergePollResult merges the result of a poll into the cached rows and checkpoint pointer.
 //
-// Rows and pointer are not read atomically. So after a deletion, or a new pointer, one more poll must show
-// that nothing else has changed: the deleted rows may be in a checkpoint that this answer does not name.
-func (m *Mailbox) absorb(ctx context.Context, news client.News) (err error) {
-	var rows []*row
+// The rows and the pointer are not read atomically, so deleted rows may belong to a checkpoint that the
+// result does not reference yet. After a deletion or a pointer change, the state counts as consistent only
+// once a further poll shows neither.
+func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges) (err error) {
+	var rows []*logRow
 	var sealed [][]byte
 	p, token := m.pointer, m.pointerToken
 	for _, item := range news.Items {
 		if item.SortKey == pointerKey {
-			p, err = load[pointer](valueOf(item), kindPointer)
+			p, err = decodePlain[checkpointPointer](valueOf(item), kindPointer)
 			token = item.Token
 		} else if valueOf(item) != nil {
-			var r *row
+			var r *logRow
 			if r, err = decodeRow(item); err == nil {
 				rows, sealed = append(rows, r), append(sealed, r.Sealed)
 			}
@@ -84,197 +88,206 @@ func (m *Mailbox) absorb(ctx context.Context, news client.News) (err error) {
 			return err
 		}
 	}
-	if m.confirmed = !news.More && p.ID == m.pointer.ID; !m.confirmed && news.Marker == listed {
-		m.rows, m.shown = map[string]*row{}, false // a list has no deletions
+	if m.consistent = !news.More && p.ID == m.pointer.ID; !m.consistent && news.Marker == listingMarker {
+		m.rows, m.published = map[string]*logRow{}, false // a listing does not report deletions
 	}
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
 	for _, item := range news.Items {
 		if valueOf(item) == nil {
 			delete(m.rows, item.SortKey)
-			m.confirmed = false
+			m.consistent = false
 		}
 	}
 	top := UID(0)
 	for _, r := range rows {
 		old := m.rows[r.key]
-		m.shown = m.shown && (r.Stamp == 0 || old != nil && old.Stamp == r.Stamp)
-		if top = max(top, r.last); old == nil || r.Stamp != 0 || old.pending() && !r.pending() {
+		m.published = m.published && (r.Stamp == 0 || old != nil && old.Stamp == r.Stamp)
+		if top = max(top, r.last); old == nil || r.Stamp != 0 || old.isPending() && !r.isPending() {
 			m.rows[r.key] = r
 		}
 	}
-	m.appender(m.id).learnTop(top)
+	m.appenderFor(m.id).observeUID(top)
 	return nil
 }
 
-// openRow decrypts the record of a row.
-func (m *Mailbox) openRow(ctx context.Context, r *row) (err error) {
-	if r.seen = m.env.Now(); r.Stamp != 0 {
-		err = m.owner.openValue(ctx, r.place(m.id), r.Sealed, &r.record)
+// openRow decrypts a log row's record and notes when the row was read.
+func (m *Mailbox) openRow(ctx context.Context, r *logRow) (err error) {
+	if r.readAt = m.env.Now(); r.Stamp != 0 {
+		err = m.owner.openValue(ctx, r.sealLocation(m.id), r.Sealed, &r.record)
 	}
 	r.Sealed = nil
 	return err
 }
 
-// read polls once, and meanwhile loads the checkpoint that the last poll has named.
-func (m *Mailbox) read(ctx context.Context, wait time.Duration) error {
+// readLog polls once. Concurrently, it loads the checkpoint referenced by the previous poll, if that is not
+// loaded yet.
+func (m *Mailbox) readLog(ctx context.Context, wait time.Duration) error {
 	p, base := m.pointer, m.base
-	loaded := func() error { return nil }
+	waitLoad := func() error { return nil }
 	if base == nil || base.id != p.ID {
-		loaded = m.start(ctx, func(ctx context.Context) (err error) {
+		waitLoad = m.runAsync(ctx, func(ctx context.Context) (err error) {
 			base, err = m.loadCheckpoint(ctx, p)
 			return err
 		})
 	}
-	m.confirmed = false
-	news, err := m.fetch(ctx, wait)
-	failed := loaded()
+	m.consistent = false
+	news, err := m.fetchRows(ctx, wait)
+	loadErr := waitLoad()
 	if errors.Is(err, client.ErrMarkerExpired) {
 		m.env.Sometimes("mail marker expired", true)
-		m.marker, m.rows, m.shown = "", map[string]*row{}, false
+		m.marker, m.rows, m.published = "", map[string]*logRow{}, false
 		return nil
 	} else if err == nil {
-		err = m.absorb(ctx, news)
+		err = m.mergePollResult(ctx, news)
 	}
-	if failed == nil && base != m.base {
-		m.base, m.shown = base, false
+	if loadErr == nil && base != m.base {
+		m.base, m.published = base, false
 	}
-	if s3client.Absent(failed) && m.pointer.ID != p.ID { // the next checkpoint has replaced it
+	if s3client.IsNotFound(loadErr) && m.pointer.ID != p.ID { // a newer checkpoint has replaced it
 		m.env.Sometimes("mail checkpoint replaced while it was read", true)
-		failed = nil
-	} else if s3client.Absent(failed) {
-		failed = fmt.Errorf("read the checkpoint: %w", failed)
+		loadErr = nil
+	} else if s3client.IsNotFound(loadErr) {
+		loadErr = fmt.Errorf("read the checkpoint: %w", loadErr)
 	}
-	m.confirmed = m.confirmed && failed == nil
-	return errors.Join(err, failed)
+	m.consistent = m.consistent && loadErr == nil
+	return errors.Join(err, loadErr)
 }
 
-// confirm polls until rows and checkpoint belong together.
-func (m *Mailbox) confirm(ctx context.Context) error {
-	for !m.confirmed {
-		if err := m.read(ctx, 0); err != nil {
+// readUntilConsistent polls until the cached rows and the checkpoint form a consistent snapshot.
+func (m *Mailbox) readUntilConsistent(ctx context.Context) error {
+	for !m.consistent {
+		if err := m.readLog(ctx, 0); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// show makes the view current with the rows. It first writes what other servers must know of that view.
-func (m *Mailbox) show(ctx context.Context) error {
+// updateView publishes a view of the cached rows, after writing any repair rows that other servers need in
+// order to agree with that view.
+func (m *Mailbox) updateView(ctx context.Context) error {
 	for range 100 {
-		if err := m.confirm(ctx); err != nil || m.shown {
+		if err := m.readUntilConsistent(ctx); err != nil || m.published {
 			return err
 		}
-		if err := m.step(ctx, tailOf(m.base, m.rows)); err != nil {
+		if err := m.repairOrPublish(ctx, tailOf(m.base, m.rows)); err != nil {
 			return err
 		}
 	}
 	return errors.New("the mailbox changes too fast at several servers; try again later")
 }
 
-// step does the next thing that a tail needs, or publishes its view.
-func (m *Mailbox) step(ctx context.Context, t tail) error {
-	if gaps, missing := t.gaps(m.base), t.missing(m.base); len(gaps) > 0 || missing != 0 {
-		if m.awaited(gaps) {
-			return m.read(ctx, time.Second)
+// repairOrPublish performs the next repair that the log tail requires, or publishes its view if no repair is
+// needed.
+func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
+	if gaps, missing := t.unrecordedGaps(m.base), t.missingStamp(m.base); len(gaps) > 0 || missing != 0 {
+		if m.hasPendingClaim(gaps) {
+			return m.readLog(ctx, time.Second)
 		}
 		m.env.Sometimes("mail UIDs skipped", len(gaps) > 0)
 		m.env.Sometimes("mail stamp missing", missing != 0)
-		return m.log(ctx, record{Skipped: gaps, Missing: missing})
+		return m.logChange(ctx, logRecord{Skipped: gaps, Missing: missing})
 	}
-	if rec := t.repetition(m.base); len(rec.Repeats) > 0 {
+	if rec := t.reannouncement(m.base); len(rec.Repeats) > 0 {
 		m.env.Sometimes("mail late change repeated", true)
-		return m.log(ctx, rec)
+		return m.logChange(ctx, rec)
 	}
-	v := m.replay(t)
+	v := m.replayTail(t)
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
-		return m.refile(ctx, min(len(late), batchMax))
+		return m.renumberLateMessages(ctx, min(len(late), claimBatchMax))
 	}
-	m.replayed = replayed{m.base, t, v}
-	m.publish(v, t.weight())
+	m.lastReplay = replayResult{m.base, t, v}
+	m.publishView(v, t.replayWeight())
 	return nil
 }
 
-// replayed is the result of a replay.
-type replayed struct {
+// replayResult caches the view produced by replaying a log tail on a checkpoint.
+type replayResult struct {
 	base *checkpoint
-	tail tail
+	tail logTail
 	view *View
 }
 
-// replay returns the state after a tail. Mostly it can go on from the last one.
-func (m *Mailbox) replay(t tail) *View {
-	if last := m.replayed; last.base == m.base && t.extends(last.tail) {
-		return t[len(last.tail):].replay(last.view)
+// replayTail returns the view after applying t to the checkpoint. It usually continues incrementally from the
+// previous replay.
+func (m *Mailbox) replayTail(t logTail) *View {
+	if last := m.lastReplay; last.base == m.base && t.hasPrefix(last.tail) {
+		return t[len(last.tail):].applyTo(last.view)
 	}
-	return t.replay(m.base.view)
+	return t.applyTo(m.base.view)
 }
 
-// adopt shows the entries that this server has just written, if they follow the view. That saves the Sync of
-// a session that appends to its open mailbox.
-func (m *Mailbox) adopt(ctx context.Context) {
+// publishOwnAppend adds the messages that this server has just appended to the view, if they directly follow
+// it in the log. This saves a Sync when a session appends to its open mailbox.
+func (m *Mailbox) publishOwnAppend(ctx context.Context) {
 	m.lock.Lock()
-	r := m.offered
-	m.offered = nil
+	r := m.lastAppend
+	m.lastAppend = nil
 	m.lock.Unlock()
 	if r == nil || m.lockCurrent(ctx, false) != nil {
 		return
 	}
 	defer m.mutex.Unlock()
-	if v := m.View(); r.First == v.UIDNext && r.floor() == v.HighestModSeq {
-		m.rows[r.key], m.shown = r, false
-		_ = m.show(ctx) // the next reader meets the error, if it lasts
+	if v := m.View(); r.First == v.UIDNext && r.stampFloor() == v.HighestModSeq {
+		m.rows[r.key], m.published = r, false
+		_ = m.updateView(ctx) // a persistent error surfaces on the next read
 	}
 }
 
-// awaited reports whether a claim of some UIDs is pending, and may yet be settled in time.
-func (m *Mailbox) awaited(uids UIDSet) bool {
+// hasPendingClaim reports whether a claim that starts or ends in uids is pending and was first read less than
+// claimWait ago.
+func (m *Mailbox) hasPendingClaim(uids UIDSet) bool {
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		r := m.rows[key]
-		if r.pending() && m.env.Now()-r.seen < claimWait && (uids.Has(r.First) || uids.Has(r.last)) {
+		if r.isPending() && m.env.Now()-r.readAt < claimWait && (uids.Has(r.First) || uids.Has(r.last)) {
 			return true
 		}
 	}
 	return false
 }
 
-// log writes a change above all rows that the server knows.
-func (m *Mailbox) log(ctx context.Context, rec record) error { return m.logAt(ctx, "", rec) }
+// logChange appends a change to the log, with a timestamp above all rows that this server has seen.
+func (m *Mailbox) logChange(ctx context.Context, rec logRecord) error {
+	return m.logChangeAt(ctx, "", rec)
+}
 
-// logAt is log under a key; empty: that of a plain change.
-func (m *Mailbox) logAt(ctx context.Context, key string, rec record) error {
-	r := &row{key: key, record: rec}
-	if m.stamp(r, tailOf(m.base, m.rows).high(m.base)); key == "" {
-		r.key = fmt.Sprintf("%s%014x%s", changePrefix, r.Stamp, m.randomDigits())
+// logChangeAt is like logChange but writes the row under the given sort key. An empty key generates the key
+// of an unconditional change.
+func (m *Mailbox) logChangeAt(ctx context.Context, key string, rec logRecord) error {
+	r := &logRow{key: key, record: rec}
+	if m.assignStamp(r, tailOf(m.base, m.rows).highestStamp(m.base)); key == "" {
+		r.key = fmt.Sprintf("%s%014x%s", changePrefix, r.Stamp, m.randomSuffix())
 	}
-	if err := m.write(ctx, m.id, r); err != nil {
+	if err := m.writeRow(ctx, m.id, r); err != nil {
 		return err
 	}
-	m.rows[r.key], m.shown = r, false
+	m.rows[r.key], m.published = r, false
 	return nil
 }
 
-// refile gives up to n late messages new UIDs, and expunges their old ones in the same row. Another server
-// may be doing that, too. So it claims first, and then waits for the claims below its own.
-func (m *Mailbox) refile(ctx context.Context, n int) error {
-	a := m.appender(m.id)
-	r, _, err := a.claim(ctx, n)
+// renumberLateMessages assigns new UIDs to up to n late messages and expunges their old UIDs in the same log
+// row. Another server may be doing the same, so it claims the UIDs first and then waits for all lower claims
+// before it decides which messages are still late.
+func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
+	a := m.appenderFor(m.id)
+	r, _, err := a.claimUIDs(ctx, n)
 	if err != nil {
 		return err
 	}
-	m.confirmed = false
-	for err = m.confirm(ctx); err == nil && m.awaited(UIDSet{{First: 1, Last: r.First - 1}}); {
-		if err = m.read(ctx, time.Second); err == nil {
-			err = m.confirm(ctx)
+	m.consistent = false
+	for err = m.readUntilConsistent(ctx); err == nil && m.hasPendingClaim(UIDSet{{First: 1, Last: r.First - 1}}); {
+		if err = m.readLog(ctx, time.Second); err == nil {
+			err = m.readUntilConsistent(ctx)
 		}
 	}
 	var prev uint64
 	if err == nil {
 		t := tailOf(m.base, m.rows)
-		late := t.lateMessages(m.base, m.replay(t))
+		late := t.lateMessages(m.base, m.replayTail(t))
 		late = late[:min(n, len(late))]
-		r.record, prev = record{Entries: entriesOf(late), Expunged: uidsOf(late)}, t.high(m.base)
+		r.record, prev = logRecord{Entries: entriesOf(late), Expunged: uidsOf(late)}, t.highestStamp(m.base)
 	}
-	m.confirmed = false
-	return errors.Join(err, a.settle(ctx, r, prev))
+	m.consistent = false
+	return errors.Join(err, a.finishClaim(ctx, r, prev))
 }

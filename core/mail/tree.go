@@ -12,7 +12,8 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// Inbox is the name of the mailbox that mail is delivered to. Separator divides the names of mailboxes.
+// Inbox is the name of the mailbox that receives delivered mail. Separator is the hierarchy delimiter in
+// mailbox names.
 const (
 	Inbox     = "INBOX"
 	Separator = "/"
@@ -21,51 +22,52 @@ const (
 const (
 	inboxID      MailboxID = 1
 	mailboxesMax           = 5000
-	nameMax                = 1000      // bytes
-	treeMax                = 128 << 10 // bytes, encrypted: K2V's limit for a conditional write
+	nameLenMax             = 1000      // bytes
+	treeSizeMax            = 128 << 10 // encrypted bytes; K2V's limit for a conditional write
 )
 
-// MailboxID names a mailbox for good.
+// MailboxID is the permanent identifier of a mailbox within an account.
 type MailboxID uint64
 
-// Info describes a name in the tree of mailboxes. Names are UTF-8; "inbox" in any case is Inbox.
-type Info struct {
+// MailboxInfo describes a name in the mailbox hierarchy. Names are UTF-8, and Inbox is case-insensitive.
+type MailboxInfo struct {
 	Name        string    `cbor:"1,keyasint"`
-	ID          MailboxID `cbor:"2,keyasint,omitempty"` // stays when the mailbox is renamed
-	UIDValidity uint32    `cbor:"3,keyasint,omitempty"` // 0: the name is only subscribed, no mailbox has it
+	ID          MailboxID `cbor:"2,keyasint,omitempty"` // unchanged by a rename
+	UIDValidity uint32    `cbor:"3,keyasint,omitempty"` // 0 for a subscribed name without a mailbox
 	Subscribed  bool      `cbor:"4,keyasint,omitempty"`
-	Use         string    `cbor:"5,keyasint,omitempty"` // such as \Sent (RFC 6154); may be empty
+	SpecialUse  string    `cbor:"5,keyasint,omitempty"` // for example \Sent (RFC 6154); may be empty
 }
 
-// tree has the names of a user's mailboxes. It is one row, which conditional writes replace.
-type tree struct {
-	Version      uint64           `cbor:"1,keyasint"` // counts the changes
-	Names        []Info           `cbor:"2,keyasint"` // ordered
+// mailboxTree is a user's mailbox hierarchy. It is stored as a single K2V item and updated by conditional
+// writes.
+type mailboxTree struct {
+	Version      uint64           `cbor:"1,keyasint"` // incremented by every update
+	Names        []MailboxInfo    `cbor:"2,keyasint"` // sorted by name
 	Deleted      []deletedMailbox `cbor:"3,keyasint,omitempty"`
 	LastID       MailboxID        `cbor:"4,keyasint"`
 	LastValidity uint32           `cbor:"5,keyasint"`
 
-	now int64 // Unix seconds, during a change
+	now int64 // time of the update in progress, in Unix seconds
 }
 
-// deletedMailbox can be restored until the sweep removes it.
+// deletedMailbox is a deleted mailbox that can be restored until garbage collection purges it.
 type deletedMailbox struct {
-	Info Info  `cbor:"1,keyasint"`
-	At   int64 `cbor:"2,keyasint"` // Unix seconds
+	Info MailboxInfo `cbor:"1,keyasint"`
+	At   int64       `cbor:"2,keyasint"` // Unix seconds
 }
 
-// firstTree is the tree of a user who has changed nothing.
-func firstTree(created int64) *tree {
-	t := &tree{now: created}
-	t.add(Inbox, "").Subscribed = true
+// initialTree returns the default mailbox tree of a user who has never modified it.
+func initialTree(created int64) *mailboxTree {
+	t := &mailboxTree{now: created}
+	t.createMailbox(Inbox, "").Subscribed = true
 	for _, name := range []string{"Archive", "Drafts", "Junk", "Sent", "Trash"} {
-		t.add(name, `\`+name).Subscribed = true
+		t.createMailbox(name, `\`+name).Subscribed = true
 	}
 	return t
 }
 
-// normal returns a name with INBOX in upper case.
-func normal(name string) string {
+// normalizeName converts a leading INBOX component of a mailbox name to upper case.
+func normalizeName(name string) string {
 	if first, _, _ := strings.Cut(name, Separator); len(first) == len(Inbox) &&
 		strings.EqualFold(first, Inbox) {
 		return Inbox + name[len(first):]
@@ -74,93 +76,97 @@ func normal(name string) string {
 }
 
 func checkName(name string) error {
-	if len(name) > nameMax || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) ||
+	if len(name) > nameLenMax || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) ||
 		slices.Contains(strings.Split(name, Separator), "") {
-		return fmt.Errorf("%w name: want up to %d bytes of text, and no empty level", ErrInvalid, nameMax)
+		return fmt.Errorf("%w name: want up to %d bytes of text, and no empty level", ErrInvalid, nameLenMax)
 	}
 	return nil
 }
 
-func (t *tree) index(name string) (int, bool) {
-	return slices.BinarySearchFunc(t.Names, name, func(i Info, name string) int {
+func (t *mailboxTree) findName(name string) (int, bool) {
+	return slices.BinarySearchFunc(t.Names, name, func(i MailboxInfo, name string) int {
 		return strings.Compare(i.Name, name)
 	})
 }
 
-// mailbox returns the mailbox with a name. Errors: ErrNoMailbox. Errors have no names, since they are logged.
-func (t *tree) mailbox(name string) (Info, error) {
-	if i, ok := t.index(name); ok && t.Names[i].ID != 0 {
+// lookupMailbox returns the named mailbox, or ErrNoMailbox. Errors never include mailbox names, because
+// errors are logged and the names are confidential.
+func (t *mailboxTree) lookupMailbox(name string) (MailboxInfo, error) {
+	if i, ok := t.findName(name); ok && t.Names[i].ID != 0 {
 		return t.Names[i], nil
 	}
-	return Info{}, ErrNoMailbox
+	return MailboxInfo{}, ErrNoMailbox
 }
 
-// mailboxes returns the names that have a mailbox.
-func (t *tree) mailboxes() []Info {
-	return slices.DeleteFunc(slices.Clone(t.Names), func(i Info) bool { return i.ID == 0 })
+// existingMailboxes returns the entries that have a mailbox, omitting names that are only subscribed.
+func (t *mailboxTree) existingMailboxes() []MailboxInfo {
+	return slices.DeleteFunc(slices.Clone(t.Names), func(i MailboxInfo) bool { return i.ID == 0 })
 }
 
-// at returns the place of a name, which it adds if necessary. The pointer is valid until the next call.
-func (t *tree) at(name string) *Info {
-	i, ok := t.index(name)
+// ensureName returns the tree's entry for name, inserting one if necessary. The pointer is valid until the
+// next call.
+func (t *mailboxTree) ensureName(name string) *MailboxInfo {
+	i, ok := t.findName(name)
 	if !ok {
-		t.Names = slices.Insert(t.Names, i, Info{Name: name})
+		t.Names = slices.Insert(t.Names, i, MailboxInfo{Name: name})
 	}
 	return &t.Names[i]
 }
 
-// nextValidity returns a UIDVALIDITY above all that the user has had.
-func (t *tree) nextValidity() uint32 {
+// nextValidity allocates a UIDVALIDITY higher than any previously used in the account.
+func (t *mailboxTree) nextValidity() uint32 {
 	t.LastValidity = max(t.LastValidity+1, uint32(t.now))
 	return t.LastValidity
 }
 
-// add makes a mailbox under a free name.
-func (t *tree) add(name, use string) *Info {
+// createMailbox creates a mailbox under a name that must be unused.
+func (t *mailboxTree) createMailbox(name, use string) *MailboxInfo {
 	t.LastID++
-	i := t.at(name)
-	i.ID, i.UIDValidity, i.Use = t.LastID, t.nextValidity(), use
+	i := t.ensureName(name)
+	i.ID, i.UIDValidity, i.SpecialUse = t.LastID, t.nextValidity(), use
 	return i
 }
 
-// put gives a mailbox a free name, and makes missing parents. A subscription stays with its name.
-func (t *tree) put(name string, box Info) error {
+// linkMailbox attaches box to an unused name, or creates a new mailbox if box.ID is 0. It also creates
+// missing parents. A subscription belongs to the name and does not move with the mailbox.
+func (t *mailboxTree) linkMailbox(name string, box MailboxInfo) error {
 	if err := checkName(name); err != nil {
 		return err
-	} else if _, err := t.mailbox(name); err == nil {
+	} else if _, err := t.lookupMailbox(name); err == nil {
 		return fmt.Errorf("the mailbox %w", ErrExists)
 	}
 	for i := range name {
-		if strings.HasPrefix(name[i:], Separator) && t.at(name[:i]).ID == 0 {
-			t.add(name[:i], "")
+		if strings.HasPrefix(name[i:], Separator) && t.ensureName(name[:i]).ID == 0 {
+			t.createMailbox(name[:i], "")
 		}
 	}
 	if box.ID == 0 {
-		t.add(name, box.Use)
+		t.createMailbox(name, box.SpecialUse)
 	} else {
-		i := t.at(name)
-		i.ID, i.UIDValidity, i.Use = box.ID, box.UIDValidity, box.Use
+		i := t.ensureName(name)
+		i.ID, i.UIDValidity, i.SpecialUse = box.ID, box.UIDValidity, box.SpecialUse
 	}
 	return nil
 }
 
-// unlink takes the mailbox from a name.
-func (t *tree) unlink(name string) {
-	i := t.at(name)
-	*i = Info{Name: name, Subscribed: i.Subscribed}
+// unlinkMailbox detaches the mailbox from a name, keeping the name's subscription.
+func (t *mailboxTree) unlinkMailbox(name string) {
+	i := t.ensureName(name)
+	*i = MailboxInfo{Name: name, Subscribed: i.Subscribed}
 }
 
-// decodeTree returns the tree that a row has.
-func (a *Account) decodeTree(ctx context.Context, value []byte) (*tree, error) {
+// decodeTree decrypts the stored mailbox tree. A nil value decodes to the initial tree.
+func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, error) {
 	if value == nil {
-		return firstTree(a.created), nil
+		return initialTree(a.created), nil
 	}
-	t := &tree{}
+	t := &mailboxTree{}
 	return t, a.openValue(ctx, treeKey, value, t)
 }
 
-// setTree notes a value of the row, ends the open mailboxes that it has deleted, and returns the newest tree.
-func (a *Account) setTree(ctx context.Context, value []byte) (*tree, error) {
+// cacheTree decodes a stored mailbox tree and caches it unless a newer version is cached. It marks in-memory
+// mailboxes that are no longer in the tree as deleted, and returns the newest tree.
+func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, error) {
 	t, err := a.decodeTree(ctx, value)
 	if err != nil {
 		return nil, err
@@ -175,31 +181,31 @@ func (a *Account) setTree(ctx context.Context, value []byte) (*tree, error) {
 	for _, i := range t.Names {
 		live[i.ID] = true
 	}
-	for _, id := range slices.Sorted(maps.Keys(a.boxes)) {
+	for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
 		if !live[id] {
-			a.boxes[id].end()
-			delete(a.boxes, id)
+			a.mailboxes[id].markDeleted()
+			delete(a.mailboxes, id)
 		}
 	}
 	return t, nil
 }
 
-func (a *Account) readTree(ctx context.Context) (*tree, error) {
-	found, err := a.search(ctx, single(accountPartition, treeKey))
+func (a *Account) readTree(ctx context.Context) (*mailboxTree, error) {
+	found, err := a.readBatch(ctx, itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return nil, err
 	}
-	return a.setTree(ctx, valueOf(found[0]...))
+	return a.cacheTree(ctx, valueOf(found[0]...))
 }
 
-// changeTree changes the tree atomically. Cost: four round trips.
-func (a *Account) changeTree(ctx context.Context, change func(*tree) error) error {
+// updateTree atomically modifies the mailbox tree. Cost: four round trips.
+func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) error) error {
 	if err := a.treeMutex.Lock(ctx); err != nil {
 		return err
 	}
 	defer a.treeMutex.Unlock()
 	var value client.Value
-	err := a.update(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
+	err := a.updateItem(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
 		t, err := a.decodeTree(ctx, old)
 		if err != nil {
 			return nil, err
@@ -208,21 +214,21 @@ func (a *Account) changeTree(ctx context.Context, change func(*tree) error) erro
 		if err := change(t); err != nil {
 			return nil, err
 		}
-		t.Names = slices.DeleteFunc(t.Names, func(i Info) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.sealValue(ctx, treeKey, t); len(t.Names) > mailboxesMax || len(value) > treeMax {
+		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
+		if value, err = a.sealValue(ctx, treeKey, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		}
 		return value, err
 	})
 	if err == nil {
-		_, err = a.setTree(ctx, value)
+		_, err = a.cacheTree(ctx, value)
 	}
 	return err
 }
 
-// Mailboxes reads the tree, ordered by name. Create makes missing parents, but Delete leaves children: so a
-// parent may be missing. Cost: one round trip.
-func (a *Account) Mailboxes(ctx context.Context) ([]Info, error) {
+// Mailboxes returns the mailbox hierarchy, sorted by name. A parent may be missing: Create adds missing
+// parents, but Delete does not remove children. Cost: one round trip.
+func (a *Account) Mailboxes(ctx context.Context) ([]MailboxInfo, error) {
 	t, err := a.readTree(ctx)
 	if err != nil {
 		return nil, err
@@ -230,54 +236,54 @@ func (a *Account) Mailboxes(ctx context.Context) ([]Info, error) {
 	return slices.Clone(t.Names), nil
 }
 
-// Create adds a mailbox. Errors: ErrExists, ErrInvalid, ErrLimit.
-func (a *Account) Create(ctx context.Context, name, use string) (info Info, err error) {
-	name = normal(strings.TrimSuffix(name, Separator))
-	err = a.changeTree(ctx, func(t *tree) error {
-		err := t.put(name, Info{Use: use})
-		info, _ = t.mailbox(name)
+// Create creates a mailbox with an optional special-use attribute. Errors: ErrExists, ErrInvalid, ErrLimit.
+func (a *Account) Create(ctx context.Context, name, use string) (info MailboxInfo, err error) {
+	name = normalizeName(strings.TrimSuffix(name, Separator))
+	err = a.updateTree(ctx, func(t *mailboxTree) error {
+		err := t.linkMailbox(name, MailboxInfo{SpecialUse: use})
+		info, _ = t.lookupMailbox(name)
 		return err
 	})
 	return info, err
 }
 
-// Delete deletes a mailbox with its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
+// Delete deletes a mailbox and its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
 func (a *Account) Delete(ctx context.Context, name string) error {
-	if name = normal(name); name == Inbox {
+	if name = normalizeName(name); name == Inbox {
 		return fmt.Errorf("%w: INBOX cannot be deleted", ErrInvalid)
 	}
-	return a.changeTree(ctx, func(t *tree) error {
-		box, err := t.mailbox(name)
+	return a.updateTree(ctx, func(t *mailboxTree) error {
+		box, err := t.lookupMailbox(name)
 		t.Deleted = append(t.Deleted, deletedMailbox{box, t.now})
-		t.unlink(name)
+		t.unlinkMailbox(name)
 		return err
 	})
 }
 
-// Rename renames a mailbox and its children. For Inbox it moves the messages to a new mailbox.
+// Rename renames a mailbox and its children. Renaming Inbox moves its messages to a new mailbox instead.
 //
 // Errors: ErrNoMailbox, ErrExists, ErrInvalid, ErrLimit.
 func (a *Account) Rename(ctx context.Context, from, to string) error {
-	from, to = normal(from), normal(strings.TrimSuffix(to, Separator))
+	from, to = normalizeName(from), normalizeName(strings.TrimSuffix(to, Separator))
 	if from == Inbox {
 		return a.moveInbox(ctx, to)
 	} else if strings.HasPrefix(to, from+Separator) {
 		return fmt.Errorf("%w: a mailbox cannot become its own child", ErrInvalid)
 	}
-	return a.changeTree(ctx, func(t *tree) error {
-		moved := slices.DeleteFunc(t.mailboxes(), func(i Info) bool {
+	return a.updateTree(ctx, func(t *mailboxTree) error {
+		moved := slices.DeleteFunc(t.existingMailboxes(), func(i MailboxInfo) bool {
 			return !strings.HasPrefix(i.Name+Separator, from+Separator)
 		})
 		if len(moved) == 0 {
 			return ErrNoMailbox
-		} else if _, err := t.mailbox(to); err == nil {
+		} else if _, err := t.lookupMailbox(to); err == nil {
 			return fmt.Errorf("the mailbox %w", ErrExists)
 		}
 		for _, box := range moved {
-			t.unlink(box.Name)
+			t.unlinkMailbox(box.Name)
 		}
 		for _, box := range moved {
-			if err := t.put(to+box.Name[len(from):], box); err != nil {
+			if err := t.linkMailbox(to+box.Name[len(from):], box); err != nil {
 				return err
 			}
 		}
@@ -299,23 +305,25 @@ func (a *Account) moveInbox(ctx context.Context, to string) error {
 	return err
 }
 
-// Subscribe sets whether a name is subscribed. Errors: ErrNoMailbox if on, and no mailbox has the name.
+// Subscribe subscribes to or unsubscribes from a mailbox name.
+//
+// Errors: ErrNoMailbox when subscribing to a name that has no mailbox.
 func (a *Account) Subscribe(ctx context.Context, name string, on bool) error {
-	return a.changeTree(ctx, func(t *tree) error {
-		if _, err := t.mailbox(normal(name)); err != nil && on {
+	return a.updateTree(ctx, func(t *mailboxTree) error {
+		if _, err := t.lookupMailbox(normalizeName(name)); err != nil && on {
 			return err
 		}
-		t.at(normal(name)).Subscribed = on
+		t.ensureName(normalizeName(name)).Subscribed = on
 		return nil
 	})
 }
 
-// Invalidate gives every mailbox a new UIDVALIDITY, so that clients fetch all again. That is necessary after
-// the store went back to a backup: it may then give a UID a second time.
-func (a *Account) Invalidate(ctx context.Context) error {
-	return a.changeTree(ctx, func(t *tree) error {
-		for _, box := range t.mailboxes() {
-			t.at(box.Name).UIDValidity = t.nextValidity()
+// ResetUIDValidity gives every mailbox a new UIDVALIDITY, which makes clients discard their caches. This is
+// required after the store is restored from a backup, because UIDs may then be reused.
+func (a *Account) ResetUIDValidity(ctx context.Context) error {
+	return a.updateTree(ctx, func(t *mailboxTree) error {
+		for _, box := range t.existingMailboxes() {
+			t.ensureName(box.Name).UIDValidity = t.nextValidity()
 		}
 		return nil
 	})

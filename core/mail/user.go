@@ -12,86 +12,88 @@ import (
 	"granary/core/rt"
 )
 
-// The partition of a user's own rows, and their keys.
+// The K2V partition that holds a user's account-level items, and their sort keys.
 const (
 	accountPartition = "account"
 	profileKey       = "user"
 	treeKey          = "tree"
 	usageKey         = "usage"
-	sweptKey         = "swept"
+	lastGCKey        = "swept"
 )
 
-// profile is the row of a user. It never changes in memory.
+// profile is a user's stored account record. A cached profile is immutable.
 type profile struct {
 	Address   string            `cbor:"1,keyasint"`
 	Created   int64             `cbor:"2,keyasint"` // Unix seconds
 	Quota     int64             `cbor:"3,keyasint,omitempty"`
-	Public    []byte            `cbor:"4,keyasint"` // of the newest root
-	Salt      []byte            `cbor:"5,keyasint"` // of all passwords, so that a login stretches once
-	Passwords map[string][]byte `cbor:"6,keyasint"` // by name: all roots, newest first, encrypted
+	Public    []byte            `cbor:"4,keyasint"` // public key of the newest root key
+	Salt      []byte            `cbor:"5,keyasint"` // shared by all passwords, so a login derives only one key
+	Passwords map[string][]byte `cbor:"6,keyasint"` // by password name: the encrypted root keys, newest first
 }
 
-// user is a bucket of mail as a server knows it without a password. It can write, and read nothing.
+// user is a server's state for one user's bucket that needs no password. It can add encrypted mail but cannot
+// decrypt any.
 type user struct {
 	*bucket
 	keyMutex *rt.Mutex // guards ownKey
 	ownKey   *contentKey
 
-	// The server's lock guards the rest.
-	profile      *profile
-	profileUntil time.Duration
-	usage        int64 // bytes, estimated
-	usageUntil   time.Duration
-	appenders    map[MailboxID]*appender
-	account      *Account // nil while nobody is logged in
-	used         time.Duration
+	// The remaining fields are guarded by server.lock.
+	profile       *profile
+	profileExpiry time.Duration
+	usage         int64 // estimated size of all messages, in bytes
+	usageExpiry   time.Duration
+	appenders     map[MailboxID]*appender
+	account       *Account // nil while the user is not logged in
+	lastActive    time.Duration
 }
 
-func (s *server) user(name string) *user {
+func (s *server) userByBucket(name string) *user {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	u := s.users[name]
 	if u == nil {
-		u = &user{bucket: s.bucket(name), keyMutex: rt.NewMutex(s.env), appenders: map[MailboxID]*appender{}}
+		u = &user{bucket: s.newBucket(name), keyMutex: rt.NewMutex(s.env), appenders: map[MailboxID]*appender{}}
 		s.users[name] = u
 	}
-	u.used = s.env.Now()
+	u.lastActive = s.env.Now()
 	return u
 }
 
-// errRemoved means that a user's bucket has no profile. The address may belong to a new user by now.
-var errRemoved = errors.New("the user was removed a moment ago; try again in a minute")
+// errUserRemoved means that the user's bucket has no profile. The address may since have been assigned to a
+// new user.
+var errUserRemoved = errors.New("the user was removed a moment ago; try again in a minute")
 
-// readProfile reads the profile from the store. Errors: errRemoved.
+// readProfile reads the user's profile from the store and caches it. Errors: errUserRemoved.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
-	found, err := u.search(ctx, single(accountPartition, profileKey))
-	if noBucket(err) {
-		return u.setProfile(nil)
+	found, err := u.readBatch(ctx, itemSearch(accountPartition, profileKey))
+	if isNoSuchBucket(err) {
+		return u.cacheProfile(nil)
 	} else if err != nil {
 		return nil, err
 	}
-	return u.setProfile(valueOf(found[0]...))
+	return u.cacheProfile(valueOf(found[0]...))
 }
 
-// setProfile notes the present value of the profile. Errors: errRemoved.
-func (u *user) setProfile(value []byte) (*profile, error) {
-	p, err := load[profile](value, kindProfile)
+// cacheProfile decodes and caches the stored profile. Errors: errUserRemoved if value is nil.
+func (u *user) cacheProfile(value []byte) (*profile, error) {
+	p, err := decodePlain[profile](value, kindProfile)
 	if err != nil {
 		return nil, err
 	}
 	u.lock.Lock()
 	defer u.lock.Unlock()
-	if u.profile, u.profileUntil = &p, u.env.Now()+cacheFor; value == nil {
-		u.profileUntil = 0
-		return nil, errRemoved
+	if u.profile, u.profileExpiry = &p, u.env.Now()+cacheTTL; value == nil {
+		u.profileExpiry = 0
+		return nil, errUserRemoved
 	}
 	return &p, nil
 }
 
-// recentProfile returns a profile that was read at most cacheFor ago.
+// recentProfile returns the cached profile, rereading it if it is older than cacheTTL.
 func (u *user) recentProfile(ctx context.Context) (*profile, error) {
 	u.lock.Lock()
-	p, until := u.profile, u.profileUntil
+	p, until := u.profile, u.profileExpiry
 	u.lock.Unlock()
 	if u.env.Now() < until {
 		return p, nil
@@ -99,13 +101,13 @@ func (u *user) recentProfile(ctx context.Context) (*profile, error) {
 	return u.readProfile(ctx)
 }
 
-// changeProfile changes the profile atomically.
-func (u *user) changeProfile(ctx context.Context, change func(*profile) error) error {
+// updateProfile atomically modifies the user's profile.
+func (u *user) updateProfile(ctx context.Context, change func(*profile) error) error {
 	var value []byte
-	err := u.update(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
-		p, err := load[profile](old, kindProfile)
+	err := u.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
+		p, err := decodePlain[profile](old, kindProfile)
 		if old == nil {
-			return nil, errRemoved
+			return nil, errUserRemoved
 		} else if err == nil {
 			err = change(&p)
 		}
@@ -115,29 +117,30 @@ func (u *user) changeProfile(ctx context.Context, change func(*profile) error) e
 		return value, err
 	})
 	if err == nil {
-		_, err = u.setProfile(value)
+		_, err = u.cacheProfile(value)
 	}
 	return err
 }
 
-// destroy deletes the bucket with all that is in it. The index of K2V lags, so it may take several passes.
-func (u *user) destroy(ctx context.Context) error {
-	return u.retry(ctx, func(attempt int) error {
-		err := u.empty(ctx)
+// destroyBucket deletes the user's bucket and its contents. The K2V index is eventually consistent, so
+// emptying the bucket may take several passes.
+func (u *user) destroyBucket(ctx context.Context) error {
+	return u.retryOnConflict(ctx, func(attempt int) error {
+		err := u.emptyBucket(ctx)
 		if err == nil {
 			err = u.s3.DeleteBucket(ctx)
 		}
 		if hasCode(err, "BucketNotEmpty") && u.env.Sleep(ctx, time.Second) == nil {
-			return errCollision
-		} else if noBucket(err) {
+			return errConflict
+		} else if isNoSuchBucket(err) {
 			return nil
 		}
 		return err
 	})
 }
 
-// empty deletes the profile, the partitions that the index lists, and all objects.
-func (u *user) empty(ctx context.Context) error {
+// emptyBucket deletes the profile, every K2V partition listed in the index, and all objects.
+func (u *user) emptyBucket(ctx context.Context) error {
 	list := []client.Deletion{{PK: accountPartition}}
 	for start, more := "", true; more; {
 		index, err := u.k2v.ReadIndex(ctx, client.Search{Start: start})
@@ -156,33 +159,35 @@ func (u *user) empty(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return u.eachObject(ctx, "", u.env.Wall().Add(skewMax), u.deleteObject)
+	return u.eachObject(ctx, "", u.env.Wall().Add(clockSkewMax), u.deleteObject)
 }
 
-// Recipient can add mail to a user's INBOX, and read none.
+// Recipient can deliver mail to a user's INBOX but cannot read any.
 type Recipient struct{ user *user }
 
-// Recipient finds the user of an address or alias; name+anything@domain is name@domain, unless it is an
-// address itself. Errors: ErrNoUser, ErrQuota.
+// Recipient looks up the user who owns an address or alias. A subaddress name+detail@domain resolves to
+// name@domain unless it is registered itself.
+//
+// Errors: ErrNoUser, ErrQuota.
 func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, error) {
-	u, err := s.findDetailed(ctx, address)
+	u, err := s.findSubaddress(ctx, address)
 	if err == nil {
 		err = u.checkQuota(ctx, 1)
 	}
 	if err != nil {
 		return nil, err
 	}
-	u.appender(inboxID).wake() // it reads the greatest UID while the message is on its way
+	u.appenderFor(inboxID).startWorker() // prefetch the highest UID while the message is being received
 	return &Recipient{u}, nil
 }
 
-// findDetailed is find for an address that may have a detail behind a + (RFC 5233).
-func (s *server) findDetailed(ctx context.Context, address string) (*user, error) {
-	u, err := s.find(ctx, address)
+// findSubaddress is like findUser but also accepts a subaddress of the form name+detail@domain (RFC 5233).
+func (s *server) findSubaddress(ctx context.Context, address string) (*user, error) {
+	u, err := s.findUser(ctx, address)
 	name, domain, _ := strings.Cut(address, "@")
 	name, _, detail := strings.Cut(name, "+")
 	if detail && errors.Is(err, ErrNoUser) {
-		return s.find(ctx, name+"@"+domain)
+		return s.findUser(ctx, name+"@"+domain)
 	} else if err != nil || s.config.Bucket == "" {
 		return u, err
 	}
@@ -194,8 +199,8 @@ func (s *server) findDetailed(ctx context.Context, address string) (*user, error
 	return u, err
 }
 
-// Deliver adds a message, byte for byte, to INBOX. Errors: ErrTooBig, ErrQuota; see Reply.
+// Deliver adds a message to INBOX, unmodified. Errors: ErrTooBig, ErrQuota; see SMTPReply.
 func (r *Recipient) Deliver(ctx context.Context, message []byte) error {
-	_, err := r.user.append(ctx, inboxID, []NewMessage{{Bytes: message}}, nothing)
+	_, err := r.user.appendMessages(ctx, inboxID, []NewMessage{{Bytes: message}}, noop)
 	return err
 }

@@ -10,9 +10,9 @@ import (
 )
 
 func drawSet(t *rapid.T, name string) (set UIDSet, members []UID) {
-	var ranges []Range
+	var ranges []UIDRange
 	for _, first := range rapid.SliceOfN(rapid.Uint32Range(1, 20), 0, 6).Draw(t, name) {
-		r := Range{First: UID(first), Last: UID(first + rapid.Uint32Range(0, 4).Draw(t, "length"))}
+		r := UIDRange{First: UID(first), Last: UID(first + rapid.Uint32Range(0, 4).Draw(t, "length"))}
 		for ranges = append(ranges, r); r.First <= r.Last; r.First++ {
 			members = append(members, r.First)
 		}
@@ -20,7 +20,7 @@ func drawSet(t *rapid.T, name string) (set UIDSet, members []UID) {
 	return Union(ranges), members
 }
 
-// TestUIDSet: union and difference agree with those of plain lists, and give the shortest form.
+// TestUIDSet compares union and difference with plain lists, and checks that results are in canonical form.
 func TestUIDSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, inA := drawSet(t, "a")
@@ -30,10 +30,10 @@ func TestUIDSet(t *testing.T) {
 			if a.Has(uid) != slices.Contains(inA, uid) {
 				t.Fatalf("%v has %d: %v", a, uid, a.Has(uid))
 			} else if a.Has(uid) && !slices.Contains(inB, uid) {
-				want = want.Add(uid)
+				want = want.AddVersion(uid)
 			}
 		}
-		if got := without(a, b); !slices.Equal(got, want) {
+		if got := subtractUIDs(a, b); !slices.Equal(got, want) {
 			t.Fatalf("%v without %v: %v, want %v", a, b, got, want)
 		}
 	})
@@ -43,9 +43,9 @@ func TestFlags(t *testing.T) {
 	flags := FlagsOf("work", `\SEEN`, "$Junk", `\answered`, "Work")
 	for got, want := range map[Flags]Flags{
 		flags:                                `\Answered \Seen $Junk work`,
-		flags.Apply(Add, `\Draft WORK`):      `\Answered \Seen \Draft $Junk work`,
-		flags.Apply(Remove, `\Seen $junk x`): `\Answered work`,
-		flags.Apply(Replace, ""):             "",
+		flags.Apply(AddFlags, `\Draft WORK`): `\Answered \Seen \Draft $Junk work`,
+		flags.Apply(RemoveFlags, `\Seen $junk x`): `\Answered work`,
+		flags.Apply(ReplaceFlags, ""):             "",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -57,11 +57,11 @@ func TestFlags(t *testing.T) {
 //
 //fuzz:others
 func FuzzCheckpoint(f *testing.F) {
-	v := &View{UIDNext: 10, HighestModSeq: 99, forgotten: 3, conditional: 7,
-		Messages: ListOf([]Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}}),
-		expunged: ListOf([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
-	v.count()
-	seed, err := newCheckpoint(1, v, []foldedRow{{Key: "m9", Token: "t", Stamp: 4}}).encode()
+	v := &View{UIDNext: 10, HighestModSeq: 99, expungeHorizon: 3, lastConditional: 7,
+		Messages: NewMessageList([]Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}}),
+		expunged: NewMessageList([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
+	v.computeTotals()
+	seed, err := newCheckpoint(1, v, []foldedRow{{Key: "m9", Token: "t", Stamp: 4}}).marshal()
 	if c, failed := decodeCheckpoint(1, seed); errors.Join(err, failed) != nil ||
 		!reflect.DeepEqual(c.view, v) {
 		f.Fatalf("%+v came back as %+v: %v, %v", v, c, err, failed)
@@ -72,7 +72,7 @@ func FuzzCheckpoint(f *testing.F) {
 		if errors.Is(err, ErrDamaged) {
 			return
 		}
-		data, err = c.encode()
+		data, err = c.marshal()
 		again, failed := decodeCheckpoint(1, data)
 		if errors.Join(err, failed) != nil || !reflect.DeepEqual(again.view, c.view) {
 			t.Fatalf("%+v came back as %+v: %v, %v", c.view, again, err, failed)
@@ -80,22 +80,22 @@ func FuzzCheckpoint(f *testing.F) {
 	})
 }
 
-// TestReplayInSteps: a replay that goes on from an earlier one ends as one from the checkpoint does.
+// TestReplayInSteps checks that an incremental replay gives the same view as a replay from the checkpoint.
 func TestReplayInSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var rows tail
+		var rows logTail
 		next := UID(1)
 		for stamp := range rapid.Uint64Range(1, 12).Draw(t, "rows") {
-			r := &row{Stamp: stamp + 2}
+			r := &logRow{Stamp: stamp + 2}
 			set, _ := drawSet(t, "UIDs")
-			set = without(set, UIDSet{{First: next, Last: 100}}) // a writer names only what it knows
+			set = subtractUIDs(set, UIDSet{{First: next, Last: 100}}) // a writer names only what it knows
 			switch rapid.IntRange(0, 3).Draw(t, "kind") {
 			case 0:
-				r.First, r.last, r.record.Entries = next, next+4, make([]entry, 4)
+				r.First, r.last, r.record.Entries = next, next+4, make([]messageEntry, 4)
 				next += 5
 			case 1:
-				r.record = record{Changed: set,
-					Op:    rapid.SampledFrom([]Op{Add, Remove, Replace}).Draw(t, "op"),
+				r.record = logRecord{Changed: set,
+					Op:    rapid.SampledFrom([]FlagOp{AddFlags, RemoveFlags, ReplaceFlags}).Draw(t, "op"),
 					Flags: rapid.SampledFrom([]Flags{Seen, "a", "a b"}).Draw(t, "flags")}
 			case 2:
 				r.record.Expunged = set
@@ -107,8 +107,8 @@ func TestReplayInSteps(t *testing.T) {
 		empty := &View{UIDNext: 1}
 		v := empty
 		for step := range slices.Chunk(rows, rapid.IntRange(1, len(rows)).Draw(t, "step")) {
-			v = step.replay(v)
+			v = step.applyTo(v)
 		}
-		mustEqual(t, "the state", rows.replay(empty), v)
+		mustEqual(t, "the state", rows.applyTo(empty), v)
 	})
 }

@@ -5,71 +5,72 @@ import (
 	"time"
 )
 
-// Message is what a view knows of a message.
+// Message is the per-mailbox metadata of a message, as held in a View.
 type Message struct {
 	UID    UID
 	Size   uint32 // bytes
 	ModSeq uint64 // below 2^53
 	Blob   BlobID
 	Flags  Flags
-	date   date
+	date   packedDate
 }
 
-// date is a time in Unix seconds, and in its lowest 12 bits the minutes by which its zone is ahead of UTC.
-type date int64
+// packedDate holds Unix seconds in its upper bits, and the UTC offset in minutes plus zoneBias in its lowest
+// 12 bits.
+type packedDate int64
 
 const zoneBias = 1 << 11
 
-func dateOf(t time.Time) date {
+func dateOf(t time.Time) packedDate {
 	_, offset := t.Zone()
-	return date(t.Unix()<<12 | int64(offset/60+zoneBias)&(1<<12-1))
+	return packedDate(t.Unix()<<12 | int64(offset/60+zoneBias)&(1<<12-1))
 }
 
-// Date returns the internal date, with its zone.
+// Date returns the message's IMAP internal date, with its time zone.
 func (m *Message) Date() time.Time {
 	zone := time.FixedZone("", 60*(int(m.date&(1<<12-1))-zoneBias))
 	return time.Unix(int64(m.date>>12), 0).UTC().In(zone)
 }
 
 func uidsOf(list []Message) UIDSet {
-	ranges := make([]Range, len(list))
+	ranges := make([]UIDRange, len(list))
 	for i, m := range list {
-		ranges[i] = Range{First: m.UID, Last: m.UID}
+		ranges[i] = UIDRange{First: m.UID, Last: m.UID}
 	}
 	return slices.Clone(Union(ranges))
 }
 
-// View is a state of a mailbox. It never changes, and sessions share it. In a later view of the same Mailbox
-// new messages have UIDs from UIDNext on.
+// View is an immutable snapshot of a mailbox, shared between sessions. Any message added in a later view of
+// the same Mailbox has a UID of at least UIDNext.
 type View struct {
-	Messages      List
+	Messages      MessageList
 	UIDNext       UID
 	HighestModSeq uint64   // at least 1
-	Keywords      []string // that messages have, sorted
-	Bytes         int64    // of all messages
-	Unseen        int      // messages without Seen
+	Keywords      []string // keywords in use, sorted
+	Bytes         int64    // total size of the messages
+	Unseen        int      // number of messages without the Seen flag
 
-	expunged    List   // ModSeq says when. They can be restored
-	forgotten   uint64 // a client below this ModSeq may lack an expunge that is not listed any more
-	conditional uint64 // the stamp of the last conditional change
+	expunged        MessageList // restorable messages; ModSeq is the time of the expunge
+	expungeHorizon  uint64      // expunges up to this ModSeq may no longer be listed
+	lastConditional uint64      // timestamp of the last conditional change
 }
 
-// Vanished returns the UIDs that were expunged after a ModSeq. For a very old one it returns all UIDs below
-// UIDNext that no message has (RFC 7162 §3.2.6).
+// Vanished returns the UIDs expunged after the given ModSeq. If that ModSeq predates the retained expunge
+// history, it returns every unused UID below UIDNext (RFC 7162 §3.2.6).
 func (v *View) Vanished(since uint64) (set UIDSet) {
-	if since < v.forgotten {
-		return without(UIDSet{{First: 1, Last: v.UIDNext - 1}}, uidsOf(v.Messages.Slice()))
+	if since < v.expungeHorizon {
+		return subtractUIDs(UIDSet{{First: 1, Last: v.UIDNext - 1}}, uidsOf(v.Messages.Slice()))
 	}
 	for _, m := range v.expunged.All() {
 		if m.ModSeq > since {
-			set = set.Add(m.UID)
+			set = set.AddVersion(m.UID)
 		}
 	}
 	return set
 }
 
-// keeps reports whether the view has a message, or has expunged it after a ModSeq.
-func (v *View) keeps(m Message, since uint64) bool {
+// retainsMessage reports whether m is present in the view or was expunged after the given ModSeq.
+func (v *View) retainsMessage(m Message, since uint64) bool {
 	if i, ok := v.Messages.Find(m.UID); ok {
 		return v.Messages.At(i).Blob == m.Blob
 	}
@@ -77,11 +78,11 @@ func (v *View) keeps(m Message, since uint64) bool {
 	return ok && v.expunged.At(i).Blob == m.Blob && v.expunged.At(i).ModSeq > since
 }
 
-// stored returns a copy of the messages, and then of the expunged ones.
-func (v *View) stored() []Message { return append(v.Messages.Slice(), v.expunged.Slice()...) }
+// storedMessages returns a copy of the live messages followed by the expunged messages.
+func (v *View) storedMessages() []Message { return append(v.Messages.Slice(), v.expunged.Slice()...) }
 
-// count sets Keywords, Bytes and Unseen.
-func (v *View) count() {
+// computeTotals sets Keywords, Bytes and Unseen from the view's pages.
+func (v *View) computeTotals() {
 	var names []string
 	known := map[Flags]bool{}
 	v.Bytes, v.Unseen = 0, 0
@@ -93,5 +94,5 @@ func (v *View) count() {
 			}
 		}
 	}
-	v.Keywords = FlagsOf(names...).keywords()
+	v.Keywords = FlagsOf(names...).keywordNames()
 }

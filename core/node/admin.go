@@ -7,7 +7,8 @@ import (
 	"granary/core/service/verify"
 )
 
-// composeAdmin adds the parts that answer operators.
+// composeAdmin creates the components behind the admin API: the health monitor, the verifier and the restart
+// permits.
 func (n *Node) composeAdmin(c Config) {
 	env := n.Env()
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks,
@@ -18,28 +19,29 @@ func (n *Node) composeAdmin(c Config) {
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart})
 }
 
-// room returns a function that says why the node can take no more data: its capacity, or what disk says if it
-// is not nil.
-func (n *Node) room(disk func() error) func() error {
+// freeSpaceCheck returns a function that fails if the node cannot accept more data. It checks the node's
+// capacity first, and then calls disk if that is not nil.
+func (n *Node) freeSpaceCheck(disk func() error) func() error {
 	return func() error {
-		if err := n.health.Room(); err != nil || disk == nil {
+		if err := n.health.CheckSpace(); err != nil || disk == nil {
 			return err
 		}
 		return disk()
 	}
 }
 
-// Admin returns the node's admin API. c has what the process around the node knows; Admin adds the rest.
+// Admin returns the node's admin API. The caller sets the process-level fields of c, and Admin fills in the
+// node's components.
 func (n *Node) Admin(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
-	c.Blocks, c.Rows, c.Objects, c.Garbage = n.blocks, n.tables, n.objects, n.objects.Garbage
-	c.Usage, c.Webhooks, c.Copies = n.quotas, n.notify, n.copier
+	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
+	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	return admin.New(c)
 }
 
-// Health returns how full the nodes are.
+// Health returns the monitor of the nodes' space usage and replica health.
 func (n *Node) Health() *health.Monitor { return n.health }
 
-// Verifier returns the verifications of objects.
+// Verifier returns the component that reads and compares the replicas of objects.
 func (n *Node) Verifier() *verify.Verifier { return n.verifier }

@@ -24,30 +24,30 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Stopped is a node that does not run, to be checked.
-type Stopped struct {
+// OfflineChecker checks the metadata store and blocks of a stopped node for corruption.
+type OfflineChecker struct {
 	Env rt.Env
 	KV  kv.Reader
-	// Disk has the blocks; nil: they are not checked.
+	// Disk holds the blocks. If nil, blocks are not checked.
 	Disk block.Disk
-	// Content reads every block and compares it with its hash.
+	// Content enables reading every block and verifying it against its hash.
 	Content bool
-	// Leaks makes a fault of each reference whose owner is not on this node. That is right where every node
-	// has all buckets.
+	// Leaks reports a fault for each block reference whose owner is not on this node. This is valid only if
+	// every node stores all buckets.
 	Leaks bool
 }
 
-// FaultsMax bounds the faults that a Report names; it counts all.
+// FaultsMax limits the faults that a Report lists. The report still counts all of them.
 const FaultsMax = 1000
 
-// Report is the result of Check.
+// Report is the result of OfflineChecker.Check.
 type Report struct {
-	Records int64 // in the store, including Merkle nodes and the node's own
+	Records int64 // all records, including Merkle tree nodes and local state
 	Rows    []TableRows
 	Blocks  block.Inventory
-	Faults  []string // the first FaultsMax
-	Faulty  int64    // number of all faults
-	// RowsMissing is true if rows have vanished, so that reads would take them for absent.
+	Faults  []string // the first FaultsMax faults
+	Faulty  int64    // total number of faults
+	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
 }
 
@@ -57,8 +57,8 @@ type TableRows struct {
 	Rows  int64
 }
 
-// Fault adds a fault.
-func (r *Report) Fault(format string, args ...any) {
+// AddFault records a fault, formatted as by fmt.Errorf.
+func (r *Report) AddFault(format string, args ...any) {
 	err := fmt.Errorf(format, args...)
 	r.RowsMissing = r.RowsMissing || errors.Is(err, merkle.ErrRowsMissing)
 	if r.Faulty++; r.Faulty <= FaultsMax {
@@ -66,43 +66,43 @@ func (r *Report) Fault(format string, args ...any) {
 	}
 }
 
-// Check reads the whole store and returns its faults:
-//   - a record that no package knows, or that cannot be decoded;
-//   - a row that contradicts itself, its key, or its parts;
-//   - Merkle nodes, and counts of items, that do not match the rows;
-//   - a block without its file, or with other bytes.
+// Check reads the whole store and reports these faults:
+//   - a record that no package recognizes, or that cannot be decoded;
+//   - a row that is inconsistent with itself, its key or its parts;
+//   - Merkle tree nodes and K2V item counts that do not match the rows;
+//   - a block with a missing or corrupt file.
 //
-// What crashes leave behind by design is counted, and no fault; see block.Inventory.
+// Expected leftovers from crashes are counted, but are not faults; see block.Inventory.
 //
-// The node must not run, or must not write meanwhile.
+// The node must be stopped, or at least must not write during the check.
 //
-// Errors: of ctx, and of a disk that cannot be listed. The report then has the faults found before.
-// Cost: a read of the whole store, several times; and of all blocks, if Content is set.
-func (s Stopped) Check(ctx context.Context) (*Report, error) {
+// Errors: context errors, and failure to list a disk. The report then holds the faults found so far.
+// Cost: several reads of the whole store, plus a read of all blocks if Content is set.
+func (s OfflineChecker) Check(ctx context.Context) (*Report, error) {
 	report := &Report{}
 	rows := registerTables()
-	s.records(report)
-	for id, n := range replica.Check(s.KV, &rows.registry, report.Fault) {
+	s.checkRecords(report)
+	for id, n := range replica.Check(s.KV, &rows.registry, report.AddFault) {
 		if n > 0 {
 			report.Rows = append(report.Rows, TableRows{rows.registry.Name(replica.ID(id)), n})
 		}
 	}
-	rows.items.Check(s.KV, report.Fault)
+	rows.items.Check(s.KV, report.AddFault)
 	if s.Disk == nil {
 		return report, ctx.Err()
 	}
 	checker := block.Checker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
-		Fault: report.Fault}
+		Fault: report.AddFault}
 	if s.Leaks {
-		checker.Owned = func(ref block.Ref) bool { return rows.objects.Owned(s.KV, ref) }
+		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContent(s.KV, ref) }
 	}
 	var err error
 	report.Blocks, err = checker.Run(ctx)
 	return report, err
 }
 
-// records checks all records except rows.
-func (s Stopped) records(report *Report) {
+// checkRecords validates all records other than table rows, using each package's record checker.
+func (s OfflineChecker) checkRecords(report *Report) {
 	s.KV.Ascend(nil, nil, func(key, value []byte) bool {
 		report.Records++
 		if key[0] >= rowkey.First {
@@ -114,21 +114,21 @@ func (s Stopped) records(report *Report) {
 			health.CheckRecord, verify.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
-				report.Fault("record %.160q: %w", key, err)
+				report.AddFault("record %.160q: %w", key, err)
 			}
 			if known {
 				return true
 			}
 		}
-		report.Fault("record %.160q: no part of this program knows it", key)
+		report.AddFault("record %.160q: no part of this program knows it", key)
 		return true
 	})
 	if s.KV.Get(keyStore) == nil && report.Records > 0 {
-		report.Fault("the store has no identity")
+		report.AddFault("the store has no identity")
 	}
 }
 
-// checkRecord checks a record of this package. known is false if another package wrote it.
+// checkRecord validates a record of this package. known is false if the key belongs to another package.
 func checkRecord(key, value []byte) (known bool, err error) {
 	switch {
 	case bytes.Equal(key, keyCeiling):
@@ -138,7 +138,7 @@ func checkRecord(key, value []byte) (known bool, err error) {
 		return true, err
 	case bytes.Equal(key, keyStore):
 		id, err := codec.Load[storeIdentity](value, kindStore)
-		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.Forget) {
+		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.NeedsBlockCheck) {
 			err = errors.New("without a store id, or of a store that was never started")
 		}
 		return true, err

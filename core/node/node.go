@@ -1,6 +1,5 @@
-// Package node composes one node of the cluster out of the packages of core: everything that the product
-// does, given a runtime, a transport, a store and a disk. The simulator's world and the production daemon
-// build it alike.
+// Package node assembles a complete cluster node from the packages under core, given a runtime, a transport,
+// a metadata store and a disk. The simulator and the production daemon build their nodes the same way.
 package node
 
 import (
@@ -45,7 +44,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Local keys of this package.
+// Keys of this package's records in the local metadata store.
 var (
 	keyCeiling = []byte("\x01node/hlc ceiling")
 	keyStore   = []byte("\x01node/store")
@@ -53,105 +52,109 @@ var (
 
 var kindStore = codec.Register(0x02, 1, "store identity")
 
-// storeIdentity identifies a node's local store, so that a lost or restored store can be told from the one
-// that voted.
+// storeIdentity identifies a node's local store, so that peers can distinguish a replaced or restored store
+// from the one that took part in earlier quorums.
 type storeIdentity struct {
 	ID   []byte `cbor:"1,keyasint"` // 16 random bytes
 	Boot uint64 `cbor:"2,keyasint"` // number of starts
-	// Nonce is random, and new at each start.
+	// Nonce is a random value that changes at every start.
 	Nonce uint64 `cbor:"3,keyasint,omitempty"`
-	// Base is the number of commits at the first start since the store was trusted last.
+	// Base is the commit count at the first start since the store was last trusted.
 	Base uint64 `cbor:"5,keyasint,omitempty"`
-	// Forget says that the store was rolled back, and that its records of blocks are not yet compared with
-	// the disk.
-	Forget bool `cbor:"4,keyasint,omitempty"`
+	// NeedsBlockCheck is set if the store was rolled back and its block records have not yet been reconciled
+	// with the disk.
+	NeedsBlockCheck bool `cbor:"4,keyasint,omitempty"`
 }
 
-// Config has what a node needs.
+// Config holds the dependencies and settings of a Node.
 type Config struct {
-	Env       rt.Env
-	Transport rpc.Transport
-	KV        kv.Store
-	Disk      block.Disk
-	Spool     block.Spool
-	Identity  rpc.Identity // the node's own seed; its key is Env.Self
-	Name      string       // for people
-	Addr      string       // where peers reach this node; empty: Transport.Addr
-	Region    string       // of the S3 endpoint
-	Domains   []string     // roots of virtual-host style names
-	SigV2     auth.SigV2   // what S3 clients may sign by Signature Version 2
-	Sites     []string     // domains of web sites, as web.Config has them
-	Reserved  []string     // host names under which no web site is served, as web.Config has them
-	SiteURL   string       // as s3.Config has it
-	Compress  bool         // compress blocks
-	ValueMax  int          // of one K2V value, in bytes; 0: k2v.ValueMax
-	RPC       *rpc.Config  // nil: rpc.DefaultConfig
-	Room      func() error // as table.Config has it; nil: there is always room for metadata
-	Audit     audit.Sink   // of the requests of S3 and K2V clients; nil: none
-	// Program is what this node runs. Only simulations have another level than membership.LevelMax.
+	Env            rt.Env
+	Transport      rpc.Transport
+	KV             kv.Store
+	Disk           block.Disk
+	Spool          block.Spool
+	Identity       rpc.Identity // the node's key seed; its public key is Env.Self
+	Name           string       // human-readable name
+	Addr           string       // address advertised to peers; defaults to Transport.Addr
+	Region         string       // region of the S3 endpoint
+	Domains        []string     // base domains for virtual-hosted-style requests
+	SigV2          auth.SigV2   // S3 requests that may use Signature Version 2
+	WebsiteDomains []string     // see web.Config.Domains
+	ReservedHosts  []string     // see web.Config.Reserved
+	WebsiteURL     string       // see s3.Config.WebsiteURL
+	Compress       bool         // compress blocks
+	ValueMax       int          // maximum size of a K2V value in bytes; 0 means k2v.ValueMax
+	RPC            *rpc.Config  // nil means rpc.DefaultConfig
+	CheckFreeSpace func() error // fails if the metadata disk is full; may be nil
+	Audit          audit.Sink   // audit log for client requests; may be nil
+	// Program is the version and feature level of this node. The level is membership.LevelMax except in
+	// simulations.
 	Program membership.Program
-	// Encrypted says that KV and Disk encrypt what they store.
+	// Encrypted is set if KV and Disk encrypt data at rest.
 	Encrypted bool
-	Rates     *limit.Rates // of each client; nil: no limit
-	// Outbound reaches servers outside of the cluster.
+	Rates     *limit.ClientRates // per-client rate limits; nil means no limit
+	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
 	Outbound outbound.Client
-	// BucketsMax is as s3.Config has it.
+	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
 	BucketsMax int
-	// GC says when garbage is collected; zero: never.
+	// GC configures garbage collection. The zero value disables it.
 	GC table.GC
-	// LifecycleDay is the day that lifecycle rules count in. It must be the same on all nodes.
+	// LifecycleDay is the length of a day in lifecycle rules. It must be the same on all nodes.
 	LifecycleDay lifecycle.Day
-	// RemoveDelay is how long a block stays after its last reference is gone; 0: as block.Config says.
+	// RemoveDelay is how long a block is kept after its last reference is removed. 0 selects the default of
+	// block.Config.
 	RemoveDelay time.Duration
-	// RolledBack is called when peers have seen a newer state of the store. By then the store has a new
-	// identity, and the node answers nothing. The caller stops the node and opens it again. nil: the node
-	// stays as it is.
-	RolledBack func(error)
-	// Restart is as restart.Config has it.
+	// OnRollback is called when peers report having seen a newer state of this node's store. By then the
+	// store has a new identity and the node no longer serves requests. The caller must stop the node and open
+	// it again. If nil, the node stays in that state.
+	OnRollback func(error)
+	// Restart restarts the node's process; see restart.Config.
 	Restart func()
 }
 
-// Node is a running node. Open makes it, Start lets it serve, Stop ends it.
+// Node is one node of a cluster, with all its components. Create it with Open, then call Start to begin
+// serving and Stop to shut it down.
 type Node struct {
-	env       rt.Env
-	kv        *counted
-	end       func(error)
-	group     *rt.Group
-	clock     *hlc.Clock
-	endpoint  *rpc.Endpoint
-	cluster   *membership.Cluster
-	quorum    *quorum.Engine
-	tables    *table.Tables
-	registers *paxos.Registers
-	mover     *rebalance.Mover
-	blocks    *block.Store
-	buckets   *bucket.Store
-	objects   *object.Store
-	items     *k2v.Store
-	quotas    *quota.Keeper
-	jobs      *job.Registry
-	expiry    *expiration.Worker
-	notify    *notification.Worker
-	copier    *replication.Worker
-	health    *health.Monitor
-	verifier  *verify.Verifier
-	permits   *restart.Permits
-	s3        http.Handler
-	k2v       http.Handler
-	s3Config  s3.Config
-	k2vConfig k2vapi.Config
-	web       *web.Handler
-	store     storeIdentity
+	env        rt.Env
+	kv         *countingStore
+	onRollback func(error)
+	group      *rt.Group
+	clock      *hlc.Clock
+	endpoint   *rpc.Endpoint
+	cluster    *membership.Cluster
+	quorum     *quorum.Engine
+	tables     *table.Tables
+	registers  *paxos.Registers
+	rebalancer *rebalance.Mover
+	blocks     *block.Store
+	buckets    *bucket.Store
+	objects    *object.Store
+	items      *k2v.Store
+	quotas     *quota.Enforcer
+	jobs       *job.Registry
+	expirer    *expiration.Worker
+	notifier   *notification.Worker
+	replicator *replication.Worker
+	health     *health.Monitor
+	verifier   *verify.Verifier
+	permits    *restart.Permits
+	s3         http.Handler
+	k2v        http.Handler
+	s3Config   s3.Config
+	k2vConfig  k2vapi.Config
+	web        *web.Handler
+	storeID    storeIdentity
 }
 
-// Open loads a node's state and composes it. It opens no connection and starts no task that reaches outside.
+// Open loads a node's state and assembles its components. It opens no connections and starts no task that
+// contacts other nodes.
 //
-// Errors: of the store; codec.ErrCorrupt if a record of the node is damaged.
+// Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n := &Node{env: c.Env, kv: &counted{Store: c.KV}, end: c.RolledBack,
+	n := &Node{env: c.Env, kv: &countingStore{Store: c.KV}, onRollback: c.OnRollback,
 		group: rt.NewGroup(c.Env, c.Env.Background())}
-	if n.end == nil {
-		n.end = func(error) {}
+	if n.onRollback == nil {
+		n.onRollback = func(error) {}
 	}
 	var ceiling hlc.Stamp
 	err := c.KV.View(func(r kv.Reader) (err error) {
@@ -160,7 +163,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 		n.kv.commits.Store(commitsOf(r))
 		if raw := r.Get(keyStore); raw != nil {
-			n.store, err = codec.Load[storeIdentity](raw, kindStore)
+			n.storeID, err = codec.Load[storeIdentity](raw, kindStore)
 		}
 		return err
 	})
@@ -178,15 +181,15 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.cluster, err = membership.Open(membership.Config{Env: c.Env, Store: n.kv, Clock: n.clock,
 		Group: n.group, Identity: c.Identity,
 		Self:    membership.Member{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
-		StoreID: n.store.ID, Incarnation: n.incarnation, Base: n.store.Base, Kept: c.KV,
-		RolledBack: n.rolledBack, Program: c.Program, Stored: n.stored})
+		StoreID: n.storeID.ID, Incarnation: n.currentIncarnation, BaseSeq: n.storeID.Base, UncountedStore: c.KV,
+		OnRollback: n.handleRollback, Program: c.Program, StoredBytes: n.storedBytes})
 	if err != nil {
 		return nil, err
 	}
-	if err := n.compose(c); err != nil {
+	if err := n.composeComponents(c); err != nil {
 		return n, err
 	}
-	if err := n.forget(ctx, c.Disk); err != nil {
+	if err := n.dropMissingBlocks(ctx, c.Disk); err != nil {
 		return n, err
 	}
 	if err := n.blocks.Prepare(); err != nil {
@@ -195,19 +198,19 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, n.tables.Prepare(ctx)
 }
 
-func (n *Node) compose(c Config) error {
+func (n *Node) composeComponents(c Config) error {
 	cfg := rpc.DefaultConfig()
 	if c.RPC != nil {
 		cfg = *c.RPC
 	}
-	cfg.Clock = heard{n.clock}
+	cfg.Clock = rpcClock{n.clock}
 	cfg.Feature = uint32(c.Program.Level)
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
 	n.endpoint = rpc.New(c.Env, c.Transport, cfg)
 	hooks := n.cluster.Hooks()
-	hooks.Piggyback, hooks.OnPiggyback = n.piggyback, n.onPiggyback
+	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
 	n.endpoint.SetHooks(hooks)
 	c.Transport.Admit(n.cluster.Admits)
 	n.quorum = quorum.New(c.Env, n.group)
@@ -217,59 +220,60 @@ func (n *Node) compose(c Config) error {
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
 		Quorum:   n.quorum,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
-		Room: n.room(c.Room), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
+		CheckSpace: n.freeSpaceCheck(c.CheckFreeSpace), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
 		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
-		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool, Room: n.room(nil)})
+		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool,
+		CheckSpace: n.freeSpaceCheck(nil)})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay})
-	n.mover = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
+	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
 		Registers: n.registers, Blocks: n.blocks, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
-		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.store.ID,
+		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
 	env := n.Env()
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
-		Objects: contents{n.objects, n.items}})
+		Objects: bucketContents{n.objects, n.items}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
-	n.expiry = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
+	n.expirer = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
-	n.notify = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
+	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
-	n.copier = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
+	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
 	n.composeAdmin(c)
 	documents := intake.NewBudget(c.Env)
-	n.s3Config = s3.Config{Env: env, Objects: s3.Over(n.objects), Buckets: n.buckets, Region: c.Region,
-		SigV2: c.SigV2, Domain: c.Domains, SiteURL: c.SiteURL, Ready: n.Ready, Documents: documents,
+	n.s3Config = s3.Config{Env: env, Objects: s3.NewObjects(n.objects), Buckets: n.buckets, Region: c.Region,
+		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay}
 	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
-		Domains: c.Sites, Reserved: c.Reserved, Rates: c.Rates, Audit: c.Audit})
+		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
 }
 
-// stored returns the bytes of the objects and uploads that this node has.
-func (n *Node) stored() (sum uint64, err error) {
+// storedBytes returns the total size of the objects and multipart uploads that this node holds.
+func (n *Node) storedBytes() (sum uint64, err error) {
 	all, err := n.buckets.All()
 	for i := 0; i < len(all) && err == nil; i++ {
 		var u object.Usage
-		u, _, err = n.objects.UsageHere(all[i].ID)
+		u, _, err = n.objects.LocalUsage(all[i].ID)
 		sum += uint64(u.Bytes + u.UploadBytes)
 	}
 	return sum, err
 }
 
-// rows are the tables of every node.
-type rows struct {
+// tableSet holds the table definitions that every node registers.
+type tableSet struct {
 	registry replica.Registry
 	objects  *object.Rows
 	blocks   *block.Rows
@@ -277,8 +281,8 @@ type rows struct {
 	items    *k2v.Rows
 }
 
-func registerTables() *rows {
-	r := &rows{}
+func registerTables() *tableSet {
+	r := &tableSet{}
 	r.buckets = bucket.RegisterTables(&r.registry)
 	r.objects = object.RegisterTables(&r.registry, r.buckets)
 	r.blocks = block.RegisterTables(&r.registry)
@@ -286,52 +290,54 @@ func registerTables() *rows {
 	return r
 }
 
-// contents has the two kinds of data that a bucket may hold.
-type contents struct {
+// bucketContents combines the two kinds of data that a bucket can hold, S3 objects and K2V items, for bucket
+// deletion.
+type bucketContents struct {
 	objects *object.Store
 	items   *k2v.Store
 }
 
-// Empty implements bucket.Objects.
-func (c contents) Empty(ctx context.Context, b bucket.BucketID) (bool, error) {
-	if empty, err := c.objects.Empty(ctx, b); err != nil || !empty {
+// IsEmpty implements bucket.Objects.
+func (c bucketContents) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
+	if empty, err := c.objects.IsEmpty(ctx, b); err != nil || !empty {
 		return false, err
 	}
 	return c.items.Empty(ctx, b)
 }
 
 // AbortUploads implements bucket.Objects.
-func (c contents) AbortUploads(ctx context.Context, b bucket.BucketID) error {
+func (c bucketContents) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 	return c.objects.AbortUploads(ctx, b)
 }
 
-// heard is the clock for stamps of messages.
-type heard struct{ *hlc.Clock }
+// rpcClock adapts the hybrid logical clock to rpc.Clock, which timestamps messages.
+type rpcClock struct{ *hlc.Clock }
 
 // Merge implements rpc.Clock.
-func (h heard) Merge(s hlc.Stamp) { h.Hear(s) }
+func (h rpcClock) Merge(s hlc.Stamp) { h.MergeBounded(s) }
 
-// countBoot counts a start of the store. At the first one, it gives the store an identity.
+// countBoot increments the store's boot count and draws a new nonce. On the first start it also assigns the
+// store ID.
 func (n *Node) countBoot(ctx context.Context) error {
-	if len(n.store.ID) == 0 {
-		n.store.ID = n.env.Secret(16)
+	if len(n.storeID.ID) == 0 {
+		n.storeID.ID = n.env.Secret(16)
 	}
-	n.store.Boot++
-	n.store.Nonce = binary.BigEndian.Uint64(n.env.Secret(8))
-	return n.storeIdentity(ctx)
+	n.storeID.Boot++
+	n.storeID.Nonce = binary.BigEndian.Uint64(n.env.Secret(8))
+	return n.saveStoreIdentity(ctx)
 }
 
-// storeIdentity writes the identity of the store, and marks the store as unverified.
-func (n *Node) storeIdentity(ctx context.Context) error {
+// saveStoreIdentity persists the store's identity and marks the store as unverified.
+func (n *Node) saveStoreIdentity(ctx context.Context) error {
 	err := n.kv.Store.Update(ctx, func(w kv.Writer) error {
-		trusted, err := membership.Started(w, n.env.Self())
+		trusted, err := membership.MarkUnverified(w, n.env.Self())
 		if trusted {
-			n.store.Base = commitsOf(w)
+			n.storeID.Base = commitsOf(w)
 		}
 		if err != nil {
 			return err
 		}
-		sealed, err := codec.Seal(kindStore, 1, n.store)
+		sealed, err := codec.Seal(kindStore, 1, n.storeID)
 		if err == nil {
 			w.Put(keyStore, sealed)
 		}
@@ -348,24 +354,24 @@ func (n *Node) storeCeiling(ctx context.Context, ceiling hlc.Stamp) error {
 	return n.kv.Store.Update(ctx, func(w kv.Writer) error { w.Put(keyCeiling, raw); return nil })
 }
 
-// Start connects the node with its peers, and starts its background work.
+// Start connects the node to its peers and starts its background work.
 func (n *Node) Start() {
 	n.cluster.Start(n.endpoint, n.registers)
 	n.endpoint.Start()
 	n.tables.Start()
 	n.blocks.Start()
-	n.mover.Start()
+	n.rebalancer.Start()
 	n.buckets.Start()
 	n.objects.Start()
 	n.items.Start()
-	n.expiry.Start(n.group)
-	n.notify.Start(n.group)
-	n.copier.Start(n.group)
+	n.expirer.Start(n.group)
+	n.notifier.Start(n.group)
+	n.replicator.Start(n.group)
 	n.health.Start(n.group)
 	n.verifier.Start(n.group)
 	n.group.Keep("renew clock", n.renewClock)
 	n.group.Go("announce", func(ctx context.Context) error {
-		if err := n.cluster.Update(ctx); err != nil && !errors.Is(err, context.Canceled) {
+		if err := n.cluster.AnnounceSelf(ctx); err != nil && !errors.Is(err, context.Canceled) {
 			n.env.Warn("the node's address could not be announced", "err", err)
 		}
 		return nil
@@ -373,7 +379,7 @@ func (n *Node) Start() {
 }
 
 func (n *Node) renewClock(ctx context.Context) error {
-	for n.env.Sleep(ctx, hlc.RenewEvery) == nil {
+	for n.env.Sleep(ctx, hlc.RenewInterval) == nil {
 		if err := n.clock.Renew(ctx); err != nil && ctx.Err() == nil {
 			n.env.Error("the clock's ceiling could not be stored", "err", err)
 		}
@@ -381,9 +387,9 @@ func (n *Node) renewClock(ctx context.Context) error {
 	return nil
 }
 
-// Stop stops the node. Background writes may finish until ctx ends; then all work is cancelled.
+// Stop shuts the node down. It waits for background writes until ctx is done, and then cancels all work.
 func (n *Node) Stop(ctx context.Context) {
-	for n.quorum.Background() > 0 && n.env.Sleep(ctx, 10*time.Millisecond) == nil {
+	for n.quorum.BackgroundCalls() > 0 && n.env.Sleep(ctx, 10*time.Millisecond) == nil {
 	}
 	n.group.Cancel()
 	if err := n.endpoint.Close(); err != nil {
@@ -392,35 +398,35 @@ func (n *Node) Stop(ctx context.Context) {
 	n.group.Wait()
 }
 
-// clusterTime is an environment whose wall clock is corrected when a majority of the storage nodes says that
-// it is off by more than hlc.SkewMax. It decides when signatures, keys and tokens end, so that no node with a
-// wrong clock accepts them longer.
-type clusterTime struct {
+// clusterTimeEnv is an rt.Env whose wall clock is corrected if a majority of the storage nodes report that it
+// is off by more than hlc.SkewMax. Signatures, access keys and tokens expire by this clock, so that a node
+// with a wrong clock does not accept them for too long.
+type clusterTimeEnv struct {
 	rt.Env
 	clock *hlc.Clock
 }
 
 // Wall implements rt.Env.
-func (t clusterTime) Wall() time.Time { return t.clock.Wall().Time() }
+func (t clusterTimeEnv) Wall() time.Time { return t.clock.Wall().Time() }
 
-// Env returns the node's environment for endpoints: its wall clock is that of the cluster.
-func (n *Node) Env() rt.Env { return clusterTime{n.env, n.clock} }
+// Env returns the environment for the node's endpoints, which uses the cluster-corrected wall clock.
+func (n *Node) Env() rt.Env { return clusterTimeEnv{n.env, n.clock} }
 
-// Ready returns nil if the node can serve requests, else the reason.
+// Ready returns nil if the node can serve requests, and otherwise an error with the reason.
 func (n *Node) Ready() error {
-	if why := n.cluster.Missing(); why != "" {
+	if why := n.cluster.NotReadyReason(); why != "" {
 		return fmt.Errorf("%w: %s", membership.ErrNotReady, why)
 	}
 	return nil
 }
 
-// Serving returns nil if the node serves requests now: it is ready, and has compared its buckets and access
-// keys with a quorum of the storage nodes in the last seconds. Else it returns the reason.
+// Serving returns nil if the node is ready and has synchronized its buckets and access keys with a quorum of
+// the storage nodes within the last few seconds. Otherwise it returns an error with the reason.
 func (n *Node) Serving() error {
 	if err := n.Ready(); err != nil {
 		return err
 	}
-	return n.tables.FreshFor(0)
+	return n.tables.CheckLease(0)
 }
 
 // S3 returns the S3 endpoint.
@@ -429,45 +435,45 @@ func (n *Node) S3() http.Handler { return n.s3 }
 // K2V returns the K2V endpoint.
 func (n *Node) K2V() http.Handler { return n.k2v }
 
-// Internal returns new S3 and K2V endpoints for a service in the node's own process. They lack what is meant
-// for clients outside: rates, the bound on the buckets of a key, and the audit of each request.
+// Internal returns new S3 and K2V endpoints for services in the node's own process. They omit the protections
+// against external clients: rate limits, the limit on buckets per key, K2V quotas and the audit log.
 func (n *Node) Internal() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
 	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
 	k.Rates, k.Audit = nil, nil
-	k.Quotas = nil // mail writes items to delete messages, which must work at a full quota
+	k.Quotas = nil // deleting mail writes K2V items, which must work even at a full quota
 	return s3.New(s), k2vapi.New(k)
 }
 
-// Web returns the endpoint that serves buckets as web sites.
+// Web returns the endpoint for static website hosting.
 func (n *Node) Web() *web.Handler { return n.web }
 
-// Items returns the K2V items, as this node sees them.
+// Items returns the node's K2V store.
 func (n *Node) Items() *k2v.Store { return n.items }
 
-// Cluster returns the node's membership.
+// Cluster returns the node's view of the cluster's membership and layout.
 func (n *Node) Cluster() *membership.Cluster { return n.cluster }
 
-// Tables returns the replicated rows.
+// Tables returns the replicated metadata tables.
 func (n *Node) Tables() *table.Tables { return n.tables }
 
-// Blocks returns the node's blocks.
+// Blocks returns the node's block store.
 func (n *Node) Blocks() *block.Store { return n.blocks }
 
-// Objects returns the objects, as this node sees them.
+// Objects returns the node's object store.
 func (n *Node) Objects() *object.Store { return n.objects }
 
-// Quotas returns the quotas, and how full buckets are.
-func (n *Node) Quotas() *quota.Keeper { return n.quotas }
+// Quotas returns the component that tracks bucket usage and enforces quotas.
+func (n *Node) Quotas() *quota.Enforcer { return n.quotas }
 
-// Notify returns the job that tells webhooks of changes.
-func (n *Node) Notify() *notification.Worker { return n.notify }
+// Notifier returns the worker that delivers event notifications.
+func (n *Node) Notifier() *notification.Worker { return n.notifier }
 
-// Copier copies buckets to other stores.
-func (n *Node) Copier() *replication.Worker { return n.copier }
+// Replicator returns the worker for bucket replication.
+func (n *Node) Replicator() *replication.Worker { return n.replicator }
 
-// Jobs returns the node's background work.
+// Jobs returns the registry of the node's background jobs.
 func (n *Node) Jobs() *job.Registry { return n.jobs }
 
-// Buckets returns the buckets and keys, as this node sees them.
+// Buckets returns the node's store of buckets and access keys.
 func (n *Node) Buckets() *bucket.Store { return n.buckets }

@@ -9,17 +9,18 @@ import (
 	"granary/core/rt"
 )
 
-// piggyback is the state that the node's pings carry.
+// piggyback is the node state that is attached to RPC pings.
 type piggyback struct {
-	Rows  []byte                 `cbor:"1,keyasint,omitempty"` // table.Tables Heartbeat; in answers only
+	Rows  []byte                 `cbor:"1,keyasint,omitempty"` // heartbeat of table.Tables; only in ping responses
 	Store membership.Incarnation `cbor:"2,keyasint"`
 	Disks membership.DiskState   `cbor:"3,keyasint,omitempty"`
 }
 
-// piggyback implements rpc.Hooks.
-func (n *Node) piggyback(answer bool) []byte {
+// encodePiggyback returns the state to attach to a ping or its response. It is the Piggyback hook of
+// rpc.Hooks.
+func (n *Node) encodePiggyback(isResponse bool) []byte {
 	state := piggyback{Store: n.cluster.Heartbeat(), Disks: n.cluster.Disks(n.env.Self())}
-	if answer {
+	if isResponse {
 		state.Rows = n.tables.Heartbeat()
 	}
 	raw, err := codec.Marshal(state)
@@ -29,13 +30,13 @@ func (n *Node) piggyback(answer bool) []byte {
 	return raw
 }
 
-// onPiggyback implements rpc.Hooks.
+// onPiggyback applies the state that a peer attached to a ping. It is the OnPiggyback hook of rpc.Hooks.
 func (n *Node) onPiggyback(from rt.NodeID, raw []byte, asked time.Duration) {
-	var said piggyback
-	if codec.Unmarshal(raw, &said) != nil {
+	var state piggyback
+	if codec.Unmarshal(raw, &state) != nil {
 		return
 	}
-	n.cluster.OnHeartbeat(from, said.Store)
-	n.cluster.NoteDisks(from, said.Disks)
-	n.tables.OnHeartbeat(from, said.Rows, asked)
+	n.cluster.OnHeartbeat(from, state.Store)
+	n.cluster.NoteDisks(from, state.Disks)
+	n.tables.OnHeartbeat(from, state.Rows, asked)
 }

@@ -13,22 +13,22 @@ import (
 	"granary/core/store/block"
 )
 
-// keyCommits is the key of the store's number of updates.
+// keyCommits is the key under which the store's commit count is kept.
 var keyCommits = []byte("\x01node/commits")
 
-// counted is a store that counts its updates, in the updates themselves. Peers that have heard of a greater
-// count know that the store was rolled back.
-type counted struct {
+// countingStore is a kv.Store that increments a commit count within each update. A peer that has seen a
+// higher count can conclude that the store was rolled back.
+type countingStore struct {
 	kv.Store
-	commits atomic.Uint64 // durable
+	commits atomic.Uint64 // count of the last durable commit
 }
 
-// Update implements kv.Store. An update that writes nothing does not count.
-func (s *counted) Update(ctx context.Context, f func(kv.Writer) error) error {
+// Update implements kv.Store. Updates without writes are not counted.
+func (s *countingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	var n uint64
 	err := s.Store.Update(ctx, func(w kv.Writer) error {
-		noting := &notingWriter{Writer: w}
-		if err := f(noting); err != nil || !noting.wrote {
+		tracker := &trackingWriter{Writer: w}
+		if err := f(tracker); err != nil || !tracker.wrote {
 			return err
 		}
 		n = commitsOf(w) + 1
@@ -38,26 +38,26 @@ func (s *counted) Update(ctx context.Context, f func(kv.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	for was := s.commits.Load(); was < n && !s.commits.CompareAndSwap(was, n); {
-		was = s.commits.Load()
+	for current := s.commits.Load(); current < n && !s.commits.CompareAndSwap(current, n); {
+		current = s.commits.Load()
 	}
 	return nil
 }
 
-// notingWriter notes whether anything is written.
-type notingWriter struct {
+// trackingWriter is a kv.Writer that records whether any write occurred.
+type trackingWriter struct {
 	kv.Writer
 	wrote bool
 }
 
 // Put implements kv.Writer.
-func (w *notingWriter) Put(key, value []byte) { w.wrote = true; w.Writer.Put(key, value) }
+func (w *trackingWriter) Put(key, value []byte) { w.wrote = true; w.Writer.Put(key, value) }
 
 // Delete implements kv.Writer.
-func (w *notingWriter) Delete(key []byte) { w.wrote = true; w.Writer.Delete(key) }
+func (w *trackingWriter) Delete(key []byte) { w.wrote = true; w.Writer.Delete(key) }
 
-// commitsOf returns the number of updates that a store has counted. It is 0 if the count is damaged, so that
-// the store counts as rolled back.
+// commitsOf returns a store's commit count. It returns 0 if the record is corrupt, so that the store is
+// treated as rolled back.
 func commitsOf(r kv.Reader) uint64 {
 	if raw := r.Get(keyCommits); len(raw) == 8 {
 		return binary.BigEndian.Uint64(raw)
@@ -65,57 +65,58 @@ func commitsOf(r kv.Reader) uint64 {
 	return 0
 }
 
-// StoreOf returns the present incarnation of a store, as its node may have told peers.
+// ReadIncarnation returns a store's current incarnation, which its node may have announced to peers.
 //
 // Errors: codec.ErrCorrupt.
-func StoreOf(r kv.Reader) (is membership.Incarnation, err error) {
+func ReadIncarnation(r kv.Reader) (inc membership.Incarnation, err error) {
 	raw := r.Get(keyStore)
 	if raw == nil {
-		return is, nil
+		return inc, nil
 	}
 	s, err := codec.Load[storeIdentity](raw, kindStore)
 	if err != nil {
-		return is, fmt.Errorf("store identity: %w", err)
+		return inc, fmt.Errorf("store identity: %w", err)
 	}
 	return membership.Incarnation{Store: s.ID, Boot: s.Boot, Nonce: s.Nonce, Seq: commitsOf(r)}, nil
 }
 
-// incarnation returns what pings say of the store.
-func (n *Node) incarnation() membership.Incarnation {
-	return membership.Incarnation{Store: n.store.ID, Boot: n.store.Boot, Nonce: n.store.Nonce,
+// currentIncarnation returns the incarnation of the store that the node announces in pings.
+func (n *Node) currentIncarnation() membership.Incarnation {
+	return membership.Incarnation{Store: n.storeID.ID, Boot: n.storeID.Boot, Nonce: n.storeID.Nonce,
 		Seq: n.kv.commits.Load()}
 }
 
-// rolledBack gives the store a new identity, and asks for the node to be opened again. It then has a
-// replacement store, which copies its data from other nodes.
-func (n *Node) rolledBack(why error) {
+// handleRollback gives a rolled-back store a new identity and asks the caller to reopen the node. Peers then
+// treat the store as a replacement, which resyncs its data from them.
+func (n *Node) handleRollback(cause error) {
 	n.env.Error("the store was rolled back: it gets a new identity; start the node again", "err",
-		why)
+		cause)
 	n.group.Go("renew store", func(ctx context.Context) error {
-		sealed, err := codec.Seal(kindStore, 1, storeIdentity{ID: n.env.Secret(16), Forget: true})
+		sealed, err := codec.Seal(kindStore, 1, storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true})
 		if err == nil {
 			err = n.kv.Store.Update(ctx, func(w kv.Writer) error {
 				w.Put(keyStore, sealed)
-				_, err := membership.Started(w, n.env.Self()) // from now on it answers nothing
+				_, err := membership.MarkUnverified(w, n.env.Self()) // the store serves no requests from here on
 				return err
 			})
 		}
 		if err == nil {
-			why = fmt.Errorf("%w; it has a new identity now: start the node again", why)
+			cause = fmt.Errorf("%w; it has a new identity now: start the node again", cause)
 		}
-		n.end(errors.Join(why, err))
+		n.onRollback(errors.Join(cause, err))
 		return nil
 	})
 }
 
-// forget deletes the records of blocks that are not on the disk, if the store was rolled back.
-func (n *Node) forget(ctx context.Context, disk block.Disk) error {
-	if !n.store.Forget {
+// dropMissingBlocks deletes the records of blocks that are missing from the disk, if the store was rolled
+// back.
+func (n *Node) dropMissingBlocks(ctx context.Context, disk block.Disk) error {
+	if !n.storeID.NeedsBlockCheck {
 		return nil
 	}
-	if _, err := block.Forget(ctx, n.kv, disk); err != nil {
+	if _, err := block.ForgetMissing(ctx, n.kv, disk); err != nil {
 		return err
 	}
-	n.store.Forget = false
-	return n.storeIdentity(ctx)
+	n.storeID.NeedsBlockCheck = false
+	return n.saveStoreIdentity(ctx)
 }

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// AddDurations returns a+b, saturated to the range of a Duration. Use it wherever an operand is not bounded
-// by the code: a reading of another node's clock, the time until a client's date, or a caller's timeout.
+// AddDurations returns a+b, saturating instead of overflowing. Use it wherever an operand is not bounded by
+// the code, such as a reading of another node's clock, the time until a client-supplied date, or a caller's
+// timeout.
 func AddDurations(a, b time.Duration) time.Duration {
 	sum := a + b
 	switch {

@@ -10,78 +10,82 @@ import (
 	"time"
 )
 
-// NodeID names a node. It is the node's Ed25519 public key, to which its connections are pinned. The zero
-// value names no node.
+// NodeID identifies a node. It is the node's Ed25519 public key, to which its connections are pinned. The
+// zero value is not the ID of any node.
 type NodeID [32]byte
 
 var idEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// String returns the id in 52 lower-case base32 characters.
+// String returns the ID as 52 lower-case base32 characters.
 func (n NodeID) String() string { return idEncoding.EncodeToString(n[:]) }
 
-// Short returns the first 8 characters of String, which tell nodes apart in a log.
+// Short returns the first 8 characters of String, which are enough to distinguish nodes in a log.
 func (n NodeID) Short() string { return n.String()[:8] }
 
-// Compare orders ids by their bytes.
+// Compare orders node IDs bytewise.
 func (n NodeID) Compare(o NodeID) int { return bytes.Compare(n[:], o[:]) }
 
-// IsZero reports whether n names no node.
+// IsZero reports whether n is the zero NodeID.
 func (n NodeID) IsZero() bool { return n == NodeID{} }
 
-// ErrTimeout is returned by the timed waits of this package (Waiter.ParkFor, Queue.GetFor) when their
-// duration ends before the context.
+// ErrTimeout is returned by Waiter.ParkFor and Queue.GetFor when their timeout expires before the context is
+// done.
 var ErrTimeout = errors.New("rt: wait timed out")
 
-// Forever is the nil context, which never ends. A wait with it ends only by its event, or with the node.
+// Forever is a nil context, which is never cancelled. A wait with it ends only when the awaited event occurs
+// or the node stops.
 var Forever context.Context
 
-// Abandoned reports whether a request's client is gone: the context was cancelled, and not because the node
-// stops.
+// Abandoned reports whether the client has abandoned a request: its context was cancelled, and not by a
+// shutdown of the node.
 func Abandoned(env Env, request context.Context) bool {
 	return errors.Is(request.Err(), context.Canceled) && env.Background().Err() == nil
 }
 
-// Jitter returns a random duration from half of mean to one and a half, so that nodes do not act together.
+// Jitter returns a random duration in [mean/2, 3*mean/2), so that periodic work on different nodes does not
+// synchronize.
 func Jitter(r *rand.Rand, mean time.Duration) time.Duration {
 	return mean/2 + time.Duration(r.Int64N(int64(mean)))
 }
 
-// Env is one node's access to time, randomness, tasks and waiting. The package documentation has the rules.
+// Env gives one node access to time, randomness, tasks and blocking. See the package documentation for the
+// rules of use.
 type Env interface {
-	// Self is the node's own id.
+	// Self returns the ID of this node.
 	Self() NodeID
 
 	// Now reads the node's monotonic clock. It is never negative, and never decreases while the node runs.
 	// Its origin is arbitrary, and differs after each start.
 	Now() time.Duration
-	// Wall is the node's wall clock in UTC. It may be wrong, and may jump in either direction.
+	// Wall returns the node's wall clock time in UTC. It may be wrong, and may jump in either direction.
 	Wall() time.Time
-	// Rand returns the node's random stream with a name, safe for concurrent use. Streams are independent:
-	// draws from one do not affect another. They are predictable; for keys and tokens use Secret.
+	// Rand returns the node's named random stream, which is safe for concurrent use. Streams are independent:
+	// drawing from one does not affect another. They are predictable, so use Secret for keys and tokens.
 	Rand(stream string) *rand.Rand
 	// Secret returns n unpredictable bytes.
 	Secret(n int) []byte
 
-	// Sleep waits for d. It returns early, with the context's error, when ctx ends.
+	// Sleep blocks for d. If ctx is done first, it returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
-	// Background returns the context that ends when the node stops.
+	// Background returns the node's root context, which is cancelled when the node stops.
 	Background() context.Context
-	// WithCancel returns a child of ctx that ends when cancel is called or ctx ends.
+	// WithCancel returns a child of ctx that is done when cancel is called or ctx is done.
 	WithCancel(ctx context.Context) (context.Context, context.CancelFunc)
-	// WithTimeout is WithCancel whose child also ends after d of monotonic time, with
-	// context.DeadlineExceeded. The child's Deadline is on the monotonic clock; use Remaining to read it.
+	// WithTimeout is like WithCancel, but the child also expires with context.DeadlineExceeded after d of
+	// monotonic time. Its deadline is on the monotonic clock; use Remaining to read it.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
-	// Remaining is the time until ctx's deadline; ok is false if it has none.
+	// Remaining returns the time until ctx's deadline. ok is false if ctx has no deadline.
 	Remaining(ctx context.Context) (d time.Duration, ok bool)
 
-	// Charge accounts for a computation over the given bytes, which the task has just made. In the simulator
-	// it waits for as long as that takes on the node's processors. In production the time has already passed,
-	// and it does nothing. Do not call it under a Locker.
+	// Charge accounts for the CPU time of a computation that the task has just performed over the given
+	// number of bytes. The simulator blocks for as long as the computation would take on the node's
+	// processors. In production the time has already passed, so Charge is a no-op. Do not call it while
+	// holding a Locker.
 	Charge(w Work, bytes int)
 
-	// Spawn starts f as a task of the node. Only this package calls it. Other code uses a Group.
+	// Spawn starts f as a task of the node. Only this package may call it; other code uses a Group.
 	Spawn(name string, f func())
-	// NewLock returns a lock for short sections.
+	// NewLock returns a lock for short critical sections.
 	NewLock() Locker
 	// NewWaiter returns a Waiter without a token.
 	NewWaiter() Waiter
@@ -91,56 +95,59 @@ type Env interface {
 	Logger
 	Meter
 
-	// Buggify reports whether the code shall show a rare but legal behaviour here. p is the probability if
-	// the run has enabled the site. It is always false in production.
+	// Buggify reports whether the caller should inject a rare but legal behaviour at this point. p is the
+	// probability, provided that the simulation run has enabled the named fault point. In production the
+	// result is always false.
+	//
 	// Source: FoundationDB.
 	Buggify(name string, p float64) bool
-	// Sometimes records that a rare state was reached (cond true). No-op in production.
+	// Sometimes records that the named rare state was reached, if cond is true. It is a no-op in production.
 	Sometimes(name string, cond bool)
-	// Always asserts a property that must hold. In production a violation is logged and counted; in the
-	// simulator it fails the run. If a violation must stop the node, panic with Broken instead.
+	// Always asserts that cond holds. In production a violation is logged and counted; in the simulator it
+	// fails the run. If a violation must stop the node, panic with Broken instead.
 	Always(cond bool, what string)
 }
 
-// Work is a kind of computation that takes long enough for Env.Charge.
+// Work is a kind of CPU-intensive computation whose time is accounted for by Env.Charge.
 type Work uint8
 
-// The kinds of Work, and how many there are.
+// The kinds of Work. NumWorkKinds is their count.
 const (
-	MD5    Work = iota // of content, for its ETag
-	SHA256             // of content, for its signature
-	BLAKE3             // of a block
-	Zstd               // compression of a block; decompression takes next to no time
-	Works
+	MD5    Work = iota // hashing content for its ETag
+	SHA256             // hashing content for its signature
+	BLAKE3             // hashing a block
+	Zstd               // compressing a block; decompression time is negligible
+	NumWorkKinds
 )
 
-// Waiter is the one blocking primitive: a semaphore that holds at most one token. At most one task may wait
-// on it at a time.
+// Waiter is the primitive on which all blocking is built: a semaphore that holds at most one token. At most
+// one task may wait on it at a time.
 type Waiter interface {
-	// Park takes the token, and waits for it if there is none. If ctx ends first, Park returns ctx's error
-	// and takes no token. With Forever, the nil context, it waits without limit.
+	// Park takes the token, blocking until there is one. If ctx is done first, Park returns its error and
+	// takes no token. With the nil context Forever it waits indefinitely.
 	Park(ctx context.Context) error
-	// ParkFor is Park that returns ErrTimeout after d. With d <= 0 it does not wait.
+	// ParkFor is like Park, but returns ErrTimeout after d. It does not block if d <= 0.
 	ParkFor(ctx context.Context, d time.Duration) error
-	// Unpark leaves a token. If one is there already, the second is lost.
+	// Unpark makes the token available. Tokens do not accumulate: a second Unpark before Park has no effect.
 	Unpark()
 }
 
-// Locker is a lock for a short section that does not wait.
+// Locker is a lock for short critical sections. A task must not block while holding it.
 type Locker interface {
 	Lock()
 	Unlock()
 }
 
-// Pool keeps unused memory for reuse, as sync.Pool does. It may drop any of it. Safe for concurrent use.
+// Pool caches unused values for reuse, like sync.Pool. It may discard values at any time. It is safe for
+// concurrent use.
 type Pool interface {
-	// Get removes a value and returns it; nil if there is none.
+	// Get removes and returns a value, or returns nil if the pool is empty.
 	Get() any
-	// Put adds a value, a pointer, that the caller no longer uses.
+	// Put adds a pointer that the caller no longer uses.
 	Put(any)
 }
 
-// Reuse returns a value from a pool of *T, with its old content, or else a new one.
+// Reuse returns a value from a pool of *T without clearing it, or allocates a new T if the pool is empty.
 func Reuse[T any](p Pool) *T {
 	if v := p.Get(); v != nil {
 		return v.(*T)
@@ -148,7 +155,8 @@ func Reuse[T any](p Pool) *T {
 	return new(T)
 }
 
-// Logger writes structured lines; kv are alternating names and values. The Env adds time, node and task.
+// Logger writes structured log lines; kv holds alternating keys and values. The Env adds the time, node and
+// task.
 type Logger interface {
 	Debug(msg string, kv ...any)
 	Info(msg string, kv ...any)
@@ -156,23 +164,23 @@ type Logger interface {
 	Error(msg string, kv ...any)
 }
 
-// Meter records measurements. labels are alternating names and values. Use few labels, with few distinct
-// values, and always the same label names for one metric.
+// Meter records metrics. labels holds alternating names and values. Keep their cardinality low, and always
+// use the same label names for a metric.
 type Meter interface {
 	// Count adds delta to a counter.
 	Count(name string, delta float64, labels ...string)
 	// Gauge sets a gauge.
 	Gauge(name string, value float64, labels ...string)
-	// Observe adds a value, in seconds for durations, to a histogram.
+	// Observe adds a value to a histogram. Durations are in seconds.
 	Observe(name string, value float64, labels ...string)
 }
 
-// Broken is the panic value of a broken invariant. The node must stop before it does harm.
+// Broken is the panic value for a violated invariant. It stops the node before the node can do harm.
 type Broken struct{ What string }
 
 func (b Broken) Error() string { return "broken invariant: " + b.What }
 
-// Break panics with Broken.
+// Break panics with a Broken value that carries the formatted message.
 func Break(format string, args ...any) {
 	panic(Broken{What: fmt.Sprintf(format, args...)})
 }

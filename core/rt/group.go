@@ -9,27 +9,27 @@ import (
 	"time"
 )
 
-// Group owns tasks: those of a request, which waits for them before it returns, or those of a node. The zero
-// value is not usable.
+// Group owns a set of tasks on behalf of a node, or of a request that waits for them before returning. The
+// zero value is not usable.
 type Group struct {
-	env    Env
-	ctx    context.Context
-	cancel context.CancelFunc
-	lock   Locker
-	live   int
-	err    error
-	wait   waitList
+	env     Env
+	ctx     context.Context
+	cancel  context.CancelFunc
+	lock    Locker
+	live    int
+	err     error
+	waiters waitList
 }
 
-// NewGroup returns an empty group whose tasks' context is a child of ctx.
+// NewGroup returns an empty group whose tasks run with a child context of ctx.
 func NewGroup(env Env, ctx context.Context) *Group {
 	g := &Group{env: env, lock: env.NewLock()}
 	g.ctx, g.cancel = env.WithCancel(ctx)
 	return g
 }
 
-// Go starts f as a task. A panic in f becomes its error, a PanicError. A Broken panic stops the node. The
-// name appears in logs and traces.
+// Go starts f as a task. A panic in f is converted to a PanicError, except that a Broken panic stops the
+// node. The name appears in logs and traces.
 func (g *Group) Go(name string, f func(ctx context.Context) error) {
 	g.lock.Lock()
 	g.live++
@@ -39,9 +39,9 @@ func (g *Group) Go(name string, f func(ctx context.Context) error) {
 		var err error
 		defer func() {
 			if !finished {
-				return // killed with its node, or Broken: no task waits for the result
+				return // node killed, or a Broken panic: no task awaits the result
 			}
-			g.done(err)
+			g.finishTask(err)
 		}()
 		err = Guard(g.env, name, func() error { return f(g.ctx) })
 		finished = true
@@ -69,7 +69,7 @@ func (g *Group) Keep(name string, f func(ctx context.Context) error) {
 	})
 }
 
-func (g *Group) done(err error) {
+func (g *Group) finishTask(err error) {
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	g.live--
@@ -77,12 +77,12 @@ func (g *Group) done(err error) {
 		g.err = err
 	}
 	if g.live == 0 {
-		g.wait.wakeAll()
+		g.waiters.wakeAll()
 	}
 }
 
-// Wait waits for all tasks, also those started meanwhile, and returns the first error of any of them. Then it
-// ends the group's context, so no task may be added afterwards.
+// Wait blocks until all tasks have finished, including any started during the wait, and returns the first
+// error. It then cancels the group's context, so no task may be added afterwards.
 func (g *Group) Wait() error {
 	for {
 		g.lock.Lock()
@@ -92,31 +92,32 @@ func (g *Group) Wait() error {
 			g.cancel()
 			return err
 		}
-		node := g.wait.push(g.env, 0)
+		node := g.waiters.push(g.env, 0)
 		g.lock.Unlock()
-		if err := g.wait.await(Forever, g.lock, node, func() {}); err != nil {
+		if err := g.waiters.awaitGrant(Forever, g.lock, node, func() {}); err != nil {
 			return err
 		}
 	}
 }
 
-// Each calls f for 0 to n-1 and returns when all calls have ended. The given number of tasks make the calls;
-// each takes the next number when it is free. A failed call does not stop the others.
+// Each calls f for every index in [0, n), with at most concurrency calls in progress, and returns when all
+// have finished. Each task takes the next index as soon as it is free. A failed call does not stop the
+// others.
 //
-// Errors: f's for the lowest number; that of a panic.
-func Each(ctx context.Context, env Env, name string, tasks, n int,
+// Errors: a PanicError if f panicked; otherwise f's error for the lowest index.
+func Each(ctx context.Context, env Env, name string, concurrency, n int,
 	f func(ctx context.Context, i int) error) error {
 	errs, lock, next := make([]error, n), env.NewLock(), 0
-	take := func() (i int) {
+	nextIndex := func() (i int) {
 		lock.Lock()
 		defer lock.Unlock()
 		i, next = next, next+1
 		return i
 	}
 	g := NewGroup(env, ctx)
-	for range min(tasks, n) {
+	for range min(concurrency, n) {
 		g.Go(name, func(ctx context.Context) error {
-			for i := take(); i < n; i = take() {
+			for i := nextIndex(); i < n; i = nextIndex() {
 				errs[i] = f(ctx, i)
 			}
 			return nil
@@ -125,9 +126,9 @@ func Each(ctx context.Context, env Env, name string, tasks, n int,
 	return cmp.Or(g.Wait(), cmp.Or(errs...))
 }
 
-// Await runs f as a task of g and returns its result. If ctx ends first, Await returns ctx's error and f
-// continues, so f must not share variables with the caller. It is for work that may not return when its
-// context ends, such as a transaction that has begun.
+// Await runs f as a task of g and returns its result. If ctx is done first, Await returns its error while f
+// keeps running, so f must not share variables with the caller. Use it for work that cannot be cancelled,
+// such as a transaction that has already begun.
 func Await[R any](ctx context.Context, g *Group, name string, f func() (R, error)) (R, error) {
 	done := NewFuture[R](g.env)
 	g.Go(name, func(context.Context) error {
@@ -139,17 +140,17 @@ func Await[R any](ctx context.Context, g *Group, name string, f func() (R, error
 	return done.Get(ctx)
 }
 
-// Cancel ends the context of the tasks.
+// Cancel cancels the context of the group's tasks.
 func (g *Group) Cancel() { g.cancel() }
 
-// Live is the number of tasks that have not ended.
+// Live returns the number of unfinished tasks.
 func (g *Group) Live() int {
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	return g.live
 }
 
-// PanicError is a recovered panic.
+// PanicError is the error for a panic that Guard recovered.
 type PanicError struct {
 	Task  string
 	Value any
@@ -158,8 +159,8 @@ type PanicError struct {
 
 func (p *PanicError) Error() string { return fmt.Sprintf("panic in %s: %v", p.Task, p.Value) }
 
-// Guard calls f. It logs and counts a panic in f, and returns it as a PanicError. A Broken panic passes
-// through, since the node must stop.
+// Guard calls f and converts a panic into a PanicError, which it also logs and counts. A Broken panic is
+// propagated, because the node must stop.
 func Guard(env Env, name string, f func() error) (err error) {
 	defer func() {
 		v := recover()

@@ -6,30 +6,32 @@ import (
 	"time"
 )
 
-// ErrQueueClosed is returned by a closed queue; by Get only once the queue is empty.
+// ErrQueueClosed is returned by operations on a closed Queue. Get returns it only after the queue has been
+// drained.
 var ErrQueueClosed = errors.New("rt: queue closed")
 
-// Queue is a bounded first-in first-out queue between tasks.
+// Queue is a bounded FIFO queue for passing values between tasks.
 type Queue[T any] struct {
-	env     Env
-	lock    Locker
-	items   []T // items[head:] are queued
-	head    int
-	bound   int
-	closed  bool
-	getters waitList
-	putters waitList
+	env      Env
+	lock     Locker
+	items    []T // items[head:] are queued
+	head     int
+	capacity int
+	closed   bool
+	getters  waitList
+	putters  waitList
 }
 
-// NewQueue returns a queue for at most bound items. Put waits while it is full.
-func NewQueue[T any](env Env, bound int) *Queue[T] {
-	if bound <= 0 {
-		Break("queue bound %d", bound)
+// NewQueue returns a queue that holds at most capacity items.
+func NewQueue[T any](env Env, capacity int) *Queue[T] {
+	if capacity <= 0 {
+		Break("queue bound %d", capacity)
 	}
-	return &Queue[T]{env: env, lock: env.NewLock(), bound: bound}
+	return &Queue[T]{env: env, lock: env.NewLock(), capacity: capacity}
 }
 
-// Put appends v, and waits for room. On an error, ctx's or ErrQueueClosed, v is not queued.
+// Put appends v, blocking while the queue is full. If it returns ctx's error or ErrQueueClosed, v was not
+// queued.
 func (q *Queue[T]) Put(ctx context.Context, v T) error {
 	for {
 		q.lock.Lock()
@@ -37,55 +39,55 @@ func (q *Queue[T]) Put(ctx context.Context, v T) error {
 			q.lock.Unlock()
 			return ErrQueueClosed
 		}
-		if q.len() < q.bound {
+		if q.len() < q.capacity {
 			q.push(v)
 			q.lock.Unlock()
 			return nil
 		}
 		node := q.putters.push(q.env, 0)
 		q.lock.Unlock()
-		if err := q.putters.await(ctx, q.lock, node, q.passRoom); err != nil {
+		if err := q.putters.awaitGrant(ctx, q.lock, node, q.wakeNextPutter); err != nil {
 			return err
 		}
 	}
 }
 
-// TryPut appends v if there is room and the queue is open, and reports whether it did.
+// TryPut appends v unless the queue is full or closed, and reports whether it did.
 func (q *Queue[T]) TryPut(v T) bool {
 	q.lock.Lock()
 	defer q.lock.Unlock()
-	if q.closed || q.len() >= q.bound {
+	if q.closed || q.len() >= q.capacity {
 		return false
 	}
 	q.push(v)
 	return true
 }
 
-// Get removes the oldest item, and waits if there is none.
+// Get removes and returns the oldest item, blocking while the queue is empty.
 func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 	for {
-		v, node, err := q.take()
+		v, node, err := q.popOrEnqueueGetter()
 		if err != nil || node == nil {
 			return v, err
 		}
-		if err := q.getters.await(ctx, q.lock, node, q.passItem); err != nil {
+		if err := q.getters.awaitGrant(ctx, q.lock, node, q.wakeNextGetter); err != nil {
 			return v, err
 		}
 	}
 }
 
-// GetFor is Get that returns ErrTimeout after d.
+// GetFor is like Get, but returns ErrTimeout after d.
 func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (T, error) {
 	end := AddDurations(q.env.Now(), d)
 	for {
-		v, node, err := q.take()
+		v, node, err := q.popOrEnqueueGetter()
 		if err != nil || node == nil {
 			return v, err
 		}
 		if err := node.waiter.ParkFor(ctx, end-q.env.Now()); err != nil {
 			q.lock.Lock()
 			if node.granted {
-				q.passItem()
+				q.wakeNextGetter()
 			} else {
 				q.getters.remove(node)
 			}
@@ -95,7 +97,7 @@ func (q *Queue[T]) GetFor(ctx context.Context, d time.Duration) (T, error) {
 	}
 }
 
-// TryGet removes the oldest item if there is one.
+// TryGet removes and returns the oldest item without blocking. It reports false if the queue is empty.
 func (q *Queue[T]) TryGet() (T, bool) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
@@ -106,14 +108,14 @@ func (q *Queue[T]) TryGet() (T, bool) {
 	return q.pop(), true
 }
 
-// Len is the number of queued items.
+// Len returns the number of queued items.
 func (q *Queue[T]) Len() int {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	return q.len()
 }
 
-// Close refuses further items. Queued ones can still be taken. A second Close does nothing.
+// Close makes later Puts fail. Items that are already queued can still be received. Close is idempotent.
 func (q *Queue[T]) Close() {
 	q.lock.Lock()
 	defer q.lock.Unlock()
@@ -122,9 +124,9 @@ func (q *Queue[T]) Close() {
 	q.putters.wakeAll()
 }
 
-// take removes an item. If there is none, it returns the error of a closed queue, or a node in the list of
-// getters.
-func (q *Queue[T]) take() (v T, node *waitNode, err error) {
+// popOrEnqueueGetter removes the oldest item. If the queue is empty, it returns ErrQueueClosed if the queue
+// is closed, and otherwise a new entry in the getters' wait list.
+func (q *Queue[T]) popOrEnqueueGetter() (v T, node *waitNode, err error) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	switch {
@@ -160,16 +162,16 @@ func (q *Queue[T]) pop() T {
 	return v
 }
 
-// passItem passes a wake-up that its getter could not use to the next one.
-func (q *Queue[T]) passItem() {
+// wakeNextGetter forwards a wake-up that a cancelled getter did not use.
+func (q *Queue[T]) wakeNextGetter() {
 	if q.len() > 0 {
 		q.getters.wakeOne()
 	}
 }
 
-// passRoom passes a wake-up that its putter could not use to the next one.
-func (q *Queue[T]) passRoom() {
-	if q.len() < q.bound {
+// wakeNextPutter forwards a wake-up that a cancelled putter did not use.
+func (q *Queue[T]) wakeNextPutter() {
+	if q.len() < q.capacity {
 		q.putters.wakeOne()
 	}
 }

@@ -2,10 +2,11 @@ package rt
 
 import "context"
 
-// waitList is a first-in first-out list of waiting tasks. Its owner's lock protects it.
+// waitList is a FIFO list of blocked tasks, guarded by the lock of the primitive that contains it.
 type waitList struct{ head, tail *waitNode }
 
-// waitNode is one waiting task. The task that removes it from the list sets granted, under the owner's lock.
+// waitNode is the entry of one blocked task in a waitList. The task that wakes it sets granted, under the
+// list's lock.
 type waitNode struct {
 	waiter     Waiter
 	weight     int64
@@ -13,7 +14,7 @@ type waitNode struct {
 	prev, next *waitNode
 }
 
-func (l *waitList) empty() bool { return l.head == nil }
+func (l *waitList) isEmpty() bool { return l.head == nil }
 
 func (l *waitList) push(env Env, weight int64) *waitNode {
 	n := &waitNode{waiter: env.NewWaiter(), weight: weight, prev: l.tail}
@@ -40,28 +41,28 @@ func (l *waitList) remove(n *waitNode) {
 	n.prev, n.next = nil, nil
 }
 
-// wakeOne grants the task that has waited longest, if there is one.
+// wakeOne wakes the task that has waited longest, if any.
 func (l *waitList) wakeOne() {
 	if n := l.head; n != nil {
-		l.grant(n)
+		l.grantAndWake(n)
 	}
 }
 
 func (l *waitList) wakeAll() {
 	for l.head != nil {
-		l.grant(l.head)
+		l.grantAndWake(l.head)
 	}
 }
 
-func (l *waitList) grant(n *waitNode) {
+func (l *waitList) grantAndWake(n *waitNode) {
 	l.remove(n)
 	n.granted = true
 	n.waiter.Unpark()
 }
 
-// await parks on n. If the wait fails, it removes n from the list. If n was granted meanwhile it calls undo
-// instead, so that the grant is not lost.
-func (l *waitList) await(ctx context.Context, lock Locker, n *waitNode, undo func()) error {
+// awaitGrant blocks until n is granted. If the wait fails, it removes n from the list, or calls undo if n was
+// granted concurrently, so that the grant is not lost.
+func (l *waitList) awaitGrant(ctx context.Context, lock Locker, n *waitNode, undo func()) error {
 	err := n.waiter.Park(ctx)
 	if err == nil {
 		return nil

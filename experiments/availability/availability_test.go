@@ -13,8 +13,8 @@ import (
 
 // reduced returns the parameters of a run of a few seconds.
 func reduced() params {
-	p := whole()
-	p.fails, p.returns, p.end, p.seeds = 2*time.Second, 6*time.Second, 8*time.Second, 2
+	p := defaultParams()
+	p.failAt, p.recoverAt, p.duration, p.seeds = 2*time.Second, 6*time.Second, 8*time.Second, 2
 	return p
 }
 
@@ -27,34 +27,34 @@ func run(t *testing.T, p params) [][]sample {
 	return runs
 }
 
-func TestSameBytesEveryTime(t *testing.T) {
+func TestOutputIsDeterministic(t *testing.T) {
 	a, b := run(t, reduced()), run(t, reduced())
 	for i := range a {
-		if d := cmp.Diff(string(table(a[i])), string(table(b[i]))); d != "" {
+		if d := cmp.Diff(string(samplesCSV(a[i])), string(samplesCSV(b[i]))); d != "" {
 			t.Errorf("two runs of a seed differ:\n%s", d)
 		}
 	}
-	if d := cmp.Diff(string(outages(a)), string(outages(b))); d != "" {
+	if d := cmp.Diff(string(outagesCSV(a)), string(outagesCSV(b))); d != "" {
 		t.Errorf("two summaries differ:\n%s", d)
 	}
-	if bytes.Equal(table(a[0]), table(a[1])) {
+	if bytes.Equal(samplesCSV(a[0]), samplesCSV(a[1])) {
 		t.Error("another seed gives the same table: the seed is not used")
 	}
 }
 
-// The log does not answer while there is no leader; without the failure it always does.
-func TestFailureIsWhatDelays(t *testing.T) {
+// The Raft baseline stalls while it has no leader, and never stalls in a run without a failure.
+func TestOnlyLeaderFailureDelaysRaft(t *testing.T) {
 	p := reduced()
 	p.seeds = 1
 	longest := func(p params) map[string]time.Duration {
 		all := map[string]time.Duration{}
 		for _, s := range run(t, p)[0] {
-			all[s.system] = max(all[s.system], s.took)
+			all[s.system] = max(all[s.system], s.latency)
 		}
 		return all
 	}
 	failing := longest(p)
-	p.fails, p.returns = time.Hour, time.Hour
+	p.failAt, p.recoverAt = time.Hour, time.Hour
 	calm := longest(p)
 	if log := "raft log"; failing[log] < time.Second || calm[log] > 300*time.Millisecond {
 		t.Errorf("the log took %v with the failure, %v without", failing[log], calm[log])
@@ -66,11 +66,11 @@ func TestFailureIsWhatDelays(t *testing.T) {
 	}
 }
 
-func TestOutages(t *testing.T) {
+func TestOutagesSummary(t *testing.T) {
 	of := func(system string, took time.Duration, answered bool) sample {
-		return sample{system: system, took: took, answered: answered}
+		return sample{system: system, latency: took, answered: answered}
 	}
-	got := outages([][]sample{
+	got := outagesCSV([][]sample{
 		{of("a", 2*time.Second, true), of("a", time.Millisecond, true), of("b", 10*time.Second, false)},
 		{of("a", time.Second, true), of("b", 3*time.Millisecond, true)},
 	})
@@ -80,17 +80,17 @@ func TestOutages(t *testing.T) {
 	}
 }
 
-// The verdict of README.md, from the committed data.
-func TestVerdict(t *testing.T) {
-	p := whole()
+// The committed data supports the verdict in README.md.
+func TestDataSupportsVerdict(t *testing.T) {
+	p := defaultParams()
 	rows := read(t, "data.csv", header)
-	if want := 2 * 2 * int(p.end/p.every); len(rows) != want {
+	if want := 2 * 2 * int(p.duration/p.interval); len(rows) != want {
 		t.Fatalf("data.csv has %d requests, want %d", len(rows), want)
 	}
 	for _, row := range rows {
 		start, took := number(t, row[2]), number(t, row[3])
 		// An election may take a few attempts.
-		calm := start < p.fails.Seconds()-0.3 || start > p.fails.Seconds()+4
+		calm := start < p.failAt.Seconds()-0.3 || start > p.failAt.Seconds()+4
 		switch {
 		case row[4] != "true":
 			t.Errorf("%v: not answered", row)

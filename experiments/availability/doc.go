@@ -1,7 +1,8 @@
-// Command availability measures what clients notice when a site fails: of a quorum store, granary, and of a
-// log with a leader. README.md has the question, what was expected, and the verdict.
+// Command availability measures the effect of a zone failure on client requests, for granary's quorum
+// replication and for a leader-based replicated log. README.md describes the question, the expectation and
+// the verdict.
 //
 //	go run ./experiments/availability
 //
-// writes data.csv, the same bytes every time; ./plots/cmd/plots draws it as figures.toml says.
+// The command writes data.csv deterministically; ./plots/cmd/plots draws the figures defined in figures.toml.
 package main

@@ -12,14 +12,14 @@ import (
 	"granary/sim/world"
 )
 
-// openGranary forms a cluster of all machines of the topology; the client sends its requests to the first
-// machine of its site.
+// openGranary forms a granary cluster from all machines of the topology. The client sends its requests to the
+// first machine of its zone.
 func openGranary(p params, t netsim.Topology) (*store, error) {
 	w, err := world.New(world.Default(p.seed, t))
 	if err != nil {
 		return nil, err
 	}
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		return nil, errors.Join(err, w.Sched.Failure())
 	}
 	key, err := w.MakeBucket("bench")
@@ -34,16 +34,17 @@ func openGranary(p params, t netsim.Topology) (*store, error) {
 		}
 		zones[m.Zone] = append(zones[m.Zone], i)
 	}
-	s3 := &s3client{client: w.S3Client(key, site.Deadline), at: zones[order[client]][0], value: make([]byte, p.bytes)}
+	s3 := &s3client{client: w.S3Client(key, site.Deadline), machine: zones[order[clientZone]][0],
+		value: make([]byte, p.objectSize)}
 	failing := zones[order[0]]
 	return &store{
-		name: "granary", sched: w.Sched, env: w.Env, run: w.Do, request: s3.request,
-		fail: func() {
+		name: "granary", sched: w.Sched, env: w.Env, run: w.Do, request: s3.sendRequest,
+		failZone: func() {
 			for _, i := range failing {
 				w.Crash(w.Machines[i])
 			}
 		},
-		restore: func() {
+		restoreZone: func() {
 			for _, i := range failing {
 				w.Boot(w.Machines[i])
 			}
@@ -53,17 +54,17 @@ func openGranary(p params, t netsim.Topology) (*store, error) {
 
 // s3client sends signed requests to one machine.
 type s3client struct {
-	client wire.S3Client
-	at     int
-	value  []byte
+	client  wire.S3Client
+	machine int
+	value   []byte
 }
 
-func (c *s3client) request(operation, key string) error {
+func (c *s3client) sendRequest(operation, key string) error {
 	req := wire.Request{Method: operation, Target: "/bench/" + key}
 	if operation == put {
 		req.Body, req.Length = bytes.NewReader(c.value), int64(len(c.value))
 	}
-	answer, content, err := c.client.Fetch(c.at, req)
+	answer, content, err := c.client.Fetch(c.machine, req)
 	if err == nil && answer.Status != http.StatusOK {
 		err = fmt.Errorf("%s %s: status %d: %s", operation, key, answer.Status, content)
 	}

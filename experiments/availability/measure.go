@@ -21,37 +21,37 @@ const (
 	put = "PUT"
 )
 
-// client is the index of the client's site; site 0 fails.
-const client = 1
+// clientZone is the index of the client's zone. Zone 0 is the zone that fails.
+const clientZone = 1
 
-// kept is the number of objects that can be read.
-const kept = 10
+// readKeys is the number of objects that are created in advance for the GET requests.
+const readKeys = 10
 
-// sample is one request.
+// sample records the timing and outcome of one request.
 type sample struct {
 	system, operation string
-	start, took       time.Duration
-	answered          bool // before site.Deadline
+	start, latency    time.Duration
+	answered          bool // the request succeeded within site.Deadline
 }
 
 // store is a system under test, in its own simulated world.
 type store struct {
-	name    string
-	sched   *sched.Sched
-	env     *sched.Env // of the client
-	run     func(limit time.Duration, f func(context.Context) error) error
-	request func(operation, key string) error
-	fail    func() // the first site
-	restore func()
+	name        string
+	sched       *sched.Sched
+	env         *sched.Env // the client's environment
+	run         func(limit time.Duration, f func(context.Context) error) error
+	request     func(operation, key string) error
+	failZone    func() // crashes all machines of the first zone
+	restoreZone func()
 }
 
-// settle is the time from the creation of the first objects to the start of the run.
-const settle = 10 * time.Second
+// settleTime is the pause between creating the initial objects and starting the measurement.
+const settleTime = 10 * time.Second
 
-// measureAll makes one run for each seed, several in parallel: runs share nothing.
+// measureAll performs one run per seed. Runs share no state, so they execute in parallel.
 func measureAll(p params) ([][]sample, error) {
 	runs := make([][]sample, p.seeds)
-	faults := make([]error, p.seeds)
+	errs := make([]error, p.seeds)
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var wait sync.WaitGroup
 	for i := range runs {
@@ -60,15 +60,15 @@ func measureAll(p params) ([][]sample, error) {
 			defer func() { <-slots }()
 			q := p
 			q.seed += uint64(i)
-			runs[i], faults[i] = measure(q)
+			runs[i], errs[i] = measureSystems(q)
 		})
 	}
 	wait.Wait()
-	return runs, errors.Join(faults...)
+	return runs, errors.Join(errs...)
 }
 
-// measure returns the samples of all systems.
-func measure(p params) ([]sample, error) {
+// measureSystems runs the workload on each system and returns all samples.
+func measureSystems(p params) ([]sample, error) {
 	t, err := netsim.Preset(p.topology)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func measure(p params) ([]sample, error) {
 		if err != nil {
 			return nil, err
 		}
-		fresh, err := s.measure(p)
+		fresh, err := s.runWorkload(p)
 		s.sched.Stop()
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.name, err)
@@ -89,36 +89,36 @@ func measure(p params) ([]sample, error) {
 	return samples, nil
 }
 
-// measure sends the requests of a run on schedule, whether earlier ones have ended or not, and makes the site
-// fail and recover.
-func (s *store) measure(p params) ([]sample, error) {
+// runWorkload sends requests on a fixed schedule, without waiting for earlier responses, while the first zone
+// fails and recovers.
+func (s *store) runWorkload(p params) ([]sample, error) {
 	var samples []sample
 	err := s.run(time.Hour, func(ctx context.Context) error {
-		for i := range kept {
+		for i := range readKeys {
 			for _, operation := range []string{put, get} { // opens the connections
 				if err := s.request(operation, fmt.Sprintf("kept-%d", i)); err != nil {
 					return err
 				}
 			}
 		}
-		if err := s.env.Sleep(ctx, settle); err != nil {
+		if err := s.env.Sleep(ctx, settleTime); err != nil {
 			return err
 		}
 		zero := s.sched.Now()
-		s.sched.After(p.fails, s.fail)
-		s.sched.After(p.returns, s.restore)
+		s.sched.After(p.failAt, s.failZone)
+		s.sched.After(p.recoverAt, s.restoreZone)
 		begin := func(operation, key string) {
 			s.env.Go("request", func() {
 				x := sample{system: s.name, operation: operation, start: s.sched.Now() - zero}
 				err := s.request(operation, key)
-				x.took, x.answered = s.sched.Now()-zero-x.start, err == nil
+				x.latency, x.answered = s.sched.Now()-zero-x.start, err == nil
 				samples = append(samples, x)
 			})
 		}
-		for i := 0; s.sched.Now()-zero < p.end; i++ {
-			begin(get, fmt.Sprintf("kept-%d", i%kept))
+		for i := 0; s.sched.Now()-zero < p.duration; i++ {
+			begin(get, fmt.Sprintf("kept-%d", i%readKeys))
 			begin(put, fmt.Sprintf("fresh-%d", i))
-			if err := s.env.Sleep(ctx, p.every); err != nil {
+			if err := s.env.Sleep(ctx, p.interval); err != nil {
 				return err
 			}
 		}

@@ -9,17 +9,17 @@ import (
 	"granary/sim/sched"
 )
 
-// openRaftlog starts the log, whose first leader is in the first site.
+// openRaftlog starts the Raft baseline with its initial leader in the first zone.
 func openRaftlog(p params, t netsim.Topology) (*store, error) {
 	w, err := site.New(sched.Options{Seed: p.seed}, t, raftlog.Open)
 	if err != nil {
 		return nil, err
 	}
-	value := make([]byte, p.bytes)
+	value := make([]byte, p.objectSize)
 	return &store{
 		name: "raft log", sched: w.Sched, env: w.Env, run: w.Do,
 		request: func(operation, key string) error {
-			return w.On(client, site.Deadline, func(ctx context.Context, s site.Store) error {
+			return w.RunOnNode(clientZone, site.Deadline, func(ctx context.Context, s site.Store) error {
 				if operation == put {
 					return s.Put(ctx, key, value)
 				}
@@ -27,7 +27,7 @@ func openRaftlog(p params, t netsim.Topology) (*store, error) {
 				return err
 			})
 		},
-		fail:    func() { w.Crash(0) },
-		restore: func() { w.Boot(0) },
+		failZone:    func() { w.Crash(0) },
+		restoreZone: func() { w.Boot(0) },
 	}, nil
 }

@@ -8,35 +8,35 @@ import (
 
 const header = "system,operation,start_s,latency_ms,answered\n"
 
-// table returns data.csv: one line for each request, in the order of systems, operations and time.
-func table(samples []sample) []byte {
+// samplesCSV returns the contents of data.csv: one line per request, ordered by system, operation and time.
+func samplesCSV(samples []sample) []byte {
 	var text bytes.Buffer
 	text.WriteString(header)
 	for _, s := range samples {
-		fmt.Fprintf(&text, "%s,%s,%.3f,%.3f,%v\n", s.system, s.operation, s.start.Seconds(), ms(s.took),
+		fmt.Fprintf(&text, "%s,%s,%.3f,%.3f,%v\n", s.system, s.operation, s.start.Seconds(), millis(s.latency),
 			s.answered)
 	}
 	return text.Bytes()
 }
 
-func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// outage sums up how a system's clients saw the failure of a site, over several runs.
+// outage summarizes the effect of a zone failure on the clients of one system, over several runs.
 type outage struct {
-	system               string
-	runs                 int
-	longest, least, most time.Duration // of the longest latency in each run: sum, minimum, maximum
-	slow                 int           // requests that took more than slowAfter
-	unanswered           int
+	system                    string
+	runs                      int
+	peakSum, peakMin, peakMax time.Duration // sum, minimum and maximum of each run's highest latency
+	slow                      int           // requests that took more than slowThreshold
+	unanswered                int
 }
 
-// slowAfter is the latency above which a request counts as slow.
-const slowAfter = time.Second
+// slowThreshold is the latency above which a request counts as slow.
+const slowThreshold = time.Second
 
 const outagesHeader = "system,runs,longest_mean_ms,longest_min_ms,longest_max_ms,over_1s,unanswered\n"
 
-// outages returns outages.csv: one line for each system, in order of appearance.
-func outages(runs [][]sample) []byte {
+// outagesCSV returns the contents of outages.csv: one line per system, in order of first appearance.
+func outagesCSV(runs [][]sample) []byte {
 	var all []*outage
 	find := func(system string) *outage {
 		for _, o := range all {
@@ -52,8 +52,8 @@ func outages(runs [][]sample) []byte {
 		longest := map[*outage]time.Duration{}
 		for _, s := range run {
 			o := find(s.system)
-			longest[o] = max(longest[o], s.took)
-			if s.took > slowAfter {
+			longest[o] = max(longest[o], s.latency)
+			if s.latency > slowThreshold {
 				o.slow++
 			}
 			if !s.answered {
@@ -62,16 +62,16 @@ func outages(runs [][]sample) []byte {
 		}
 		for o, d := range longest {
 			if o.runs == 0 {
-				o.least = d
+				o.peakMin = d
 			}
-			o.runs, o.longest, o.least, o.most = o.runs+1, o.longest+d, min(o.least, d), max(o.most, d)
+			o.runs, o.peakSum, o.peakMin, o.peakMax = o.runs+1, o.peakSum+d, min(o.peakMin, d), max(o.peakMax, d)
 		}
 	}
 	var text bytes.Buffer
 	text.WriteString(outagesHeader)
 	for _, o := range all {
-		fmt.Fprintf(&text, "%s,%d,%.3f,%.3f,%.3f,%d,%d\n", o.system, o.runs, ms(o.longest)/float64(o.runs),
-			ms(o.least), ms(o.most), o.slow, o.unanswered)
+		fmt.Fprintf(&text, "%s,%d,%.3f,%.3f,%.3f,%d,%d\n", o.system, o.runs, millis(o.peakSum)/float64(o.runs),
+			millis(o.peakMin), millis(o.peakMax), o.slow, o.unanswered)
 	}
 	return text.Bytes()
 }

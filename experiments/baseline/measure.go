@@ -18,14 +18,14 @@ import (
 	"granary/sim/sched"
 )
 
-// System is a baseline, and the site of its client.
+// System is a baseline store together with the zone from which its client sends requests.
 type System struct {
-	Name   string
-	Open   site.Open
-	Client int // index of the site in the topology
+	Name       string
+	Open       site.Open
+	ClientZone int // index of the zone in the topology
 }
 
-// Systems returns all baselines, in the order of the figures. The leader of the log is in the first site.
+// Systems returns all baselines in the order used by the figures. The Raft leader is in the first zone.
 func Systems() []System {
 	return []System{
 		{"raftlog, leader's site", raftlog.Open, 0},
@@ -35,16 +35,16 @@ func Systems() []System {
 	}
 }
 
-// limit bounds the virtual time of a plan.
-const limit = 24 * time.Hour
+// planTimeout bounds the virtual time of a plan.
+const planTimeout = 24 * time.Hour
 
-// Measure carries out the plans on each system and returns the rows in that order. Each system has its own
-// world, and several run in parallel. The result depends on the arguments alone. The stores do not stream, so
-// there are no rows for a first or last byte.
+// Measure runs the plans on each system and returns the rows ordered by system, then by plan. The simulations
+// are independent and run in parallel, and the result depends only on the arguments. The baselines do not
+// stream, so there are no first-byte or last-byte rows.
 func Measure(seed uint64, t netsim.Topology, plans []s3lat.Plan) ([]s3lat.Row, error) {
 	systems := Systems()
 	rows := make([][]s3lat.Row, len(systems)*len(plans))
-	faults := make([]error, len(rows))
+	errs := make([]error, len(rows))
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var wait sync.WaitGroup
 	for i := range rows {
@@ -52,33 +52,33 @@ func Measure(seed uint64, t netsim.Topology, plans []s3lat.Plan) ([]s3lat.Row, e
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			s, p := systems[i/len(plans)], plans[i%len(plans)]
-			if rows[i], faults[i] = s.measure(seed, t, p); faults[i] != nil {
-				faults[i] = fmt.Errorf("%s, %d bytes: %w", s.Name, p.Size, faults[i])
+			if rows[i], errs[i] = s.measurePlan(seed, t, p); errs[i] != nil {
+				errs[i] = fmt.Errorf("%s, %d bytes: %w", s.Name, p.Size, errs[i])
 			}
 		})
 	}
 	wait.Wait()
-	return slices.Concat(rows...), errors.Join(faults...)
+	return slices.Concat(rows...), errors.Join(errs...)
 }
 
-func (s System) measure(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3lat.Row, error) {
+func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3lat.Row, error) {
 	w, err := site.New(sched.Options{Seed: seed}, t, s.Open)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Sched.Stop()
-	c := &client{World: w, at: s.Client, value: make([]byte, p.Size)}
-	round, err := s3lat.SiteRound(t, w.Sites[s.Client].Name)
+	c := &client{World: w, zone: s.ClientZone, value: make([]byte, p.Size)}
+	round, err := s3lat.NearestZoneRTT(t, w.Hosts[s.ClientZone].Name)
 	if err != nil {
 		return nil, err
 	}
-	bound, err := s3lat.Bound(t, w.Sites[s.Client].Name, len(w.Sites)/2+1)
+	bound, err := s3lat.QuorumBound(t, w.Hosts[s.ClientZone].Name, len(w.Hosts)/2+1)
 	if err != nil {
 		return nil, err
 	}
 	var times s3lat.Times
-	err = w.Do(limit, func(ctx context.Context) (err error) {
-		err = c.on(func(ctx context.Context, store site.Store) error {
+	err = w.Do(planTimeout, func(ctx context.Context) (err error) {
+		err = c.runOnNode(func(ctx context.Context, store site.Store) error {
 			return store.Put(ctx, site.BucketsKey, []byte("bench"))
 		})
 		if err == nil {
@@ -91,25 +91,25 @@ func (s System) measure(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3lat.R
 	}
 	delete(times, s3lat.GetFirstByte)
 	delete(times, s3lat.PutLastByte)
-	like := s3lat.Bar{World: s3lat.Simulated, System: s.Name, Topology: t.Name}
+	like := s3lat.RowKey{World: s3lat.Simulated, System: s.Name, Topology: t.Name}
 	return times.Rows(like, p, round, bound), nil
 }
 
-// client is a s3lat.Store.
+// client adapts a baseline store to s3lat.Store.
 type client struct {
 	*site.World
-	at    int
+	zone  int
 	value []byte
 }
 
-func (c *client) on(f func(context.Context, site.Store) error) error {
-	return c.On(c.at, site.Deadline, f)
+func (c *client) runOnNode(f func(context.Context, site.Store) error) error {
+	return c.RunOnNode(c.zone, site.Deadline, f)
 }
 
 // Do implements s3lat.Store.
-func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Took, error) {
+func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Timing, error) {
 	start := c.Sched.Now()
-	err := c.on(func(ctx context.Context, s site.Store) (err error) {
+	err := c.runOnNode(func(ctx context.Context, s site.Store) (err error) {
 		switch op {
 		case s3lat.ListBuckets:
 			_, err = s.Buckets(ctx)
@@ -129,5 +129,5 @@ func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int6
 		}
 		return err
 	})
-	return s3lat.Took{Whole: c.Sched.Now() - start}, err
+	return s3lat.Timing{Whole: c.Sched.Now() - start}, err
 }

@@ -17,7 +17,7 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := s3lat.Plan{Count: 10, Warm: 2, Size: 256, Operations: s3lat.Whole}
+	plan := s3lat.Plan{Count: 10, WarmUp: 2, Size: 256, Operations: s3lat.WholeRequests}
 	rows, err := Measure(seed, topology, []s3lat.Plan{plan})
 	if err != nil {
 		t.Fatal(err)
@@ -25,8 +25,8 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 	return rows
 }
 
-// Without jitter the latency of a request is the round trips of its design.
-func TestMeasureRounds(t *testing.T) {
+// Without jitter, the latency of a request equals the round trips that its design requires.
+func TestLatencyMatchesRoundTrips(t *testing.T) {
 	want := map[string][]int{ // ListBuckets, ListObjects, GetObject, PutObject, RemoveObject
 		"raftlog, leader's site": {1, 1, 1, 1, 1},
 		"raftlog, another site":  {2, 2, 2, 2, 2},
@@ -49,7 +49,7 @@ func TestMeasureRounds(t *testing.T) {
 	}
 }
 
-func TestMeasureSameBytes(t *testing.T) {
+func TestMeasureIsDeterministic(t *testing.T) {
 	var files [3]bytes.Buffer
 	for i, seed := range []uint64{1, 1, 2} {
 		if err := s3lat.WriteCSV(&files[i], measure(t, seed, "3dc-100ms")); err != nil {

@@ -13,8 +13,8 @@ import (
 	"granary/netsim"
 )
 
-// TestSameBytesEveryTime: a run is a function of its seed.
-func TestSameBytesEveryTime(t *testing.T) {
+// The output of a run depends only on its seed.
+func TestOutputIsDeterministic(t *testing.T) {
 	tables := func() string {
 		var cells [][]*run
 		for _, system := range []string{granary, raftTry, raftQueue} {
@@ -26,28 +26,28 @@ func TestSameBytesEveryTime(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		return string(contention(cells)) + string(outages(cells))
+		return string(contentionCSV(cells)) + string(outagesCSV(cells))
 	}
 	if d := cmp.Diff(tables(), tables()); d != "" {
 		t.Errorf("two runs of a seed differ:\n%s", d)
 	}
 }
 
-// TestHeldTwice: a run fails if two clients have one lock.
-func TestHeldTwice(t *testing.T) {
+// A run fails if two clients hold the same lock.
+func TestDetectsLockHeldTwice(t *testing.T) {
 	topology, err := netsim.Preset("3dc-100ms")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{plan: plan{system: raftTry, clients: 2, shared: true, lost: intact, window: time.Second}}
+	r := &run{plan: plan{system: raftTry, clients: 2, shared: true, failedZone: noFailure, window: time.Second}}
 	s, err := openRaft(r, topology)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.sched.Stop()
-	s.take = func(*client, string) (string, error) { return "everybody gets it", nil }
-	s.free = func(*client, string, string) error { return nil }
-	if err := r.on(s); err == nil || !strings.Contains(err.Error(), "lock is held twice") {
+	s.acquire = func(*client, string) (string, error) { return "everybody gets it", nil }
+	s.release = func(*client, string, string) error { return nil }
+	if err := r.runClients(s); err == nil || !strings.Contains(err.Error(), "lock is held twice") {
 		t.Errorf("got %v, want that the lock is held twice", err)
 	}
 }
@@ -55,18 +55,18 @@ func TestHeldTwice(t *testing.T) {
 // TestContendedLockMakesProgress checks that clients polling a taken lock do not keep its holder from releasing
 // it. Each refused attempt reads the row, and may try to complete the holder's pending write.
 func TestContendedLockMakesProgress(t *testing.T) {
-	r := &run{plan: plan{system: granary, seed: 1, clients: 32, shared: true, lost: intact,
+	r := &run{plan: plan{system: granary, seed: 1, clients: 32, shared: true, failedZone: noFailure,
 		window: time.Second}}
 	if err := r.measure(); err != nil {
 		t.Fatalf("%.200s", err)
 	}
-	if len(r.taken) < r.clients {
-		t.Errorf("%d of %d clients got the lock", len(r.taken), r.clients)
+	if len(r.acquisitions) < r.clients {
+		t.Errorf("%d of %d clients got the lock", len(r.acquisitions), r.clients)
 	}
 }
 
-// TestVerdict compares the README's verdict with the data.
-func TestVerdict(t *testing.T) {
+// The committed data supports the verdict in README.md.
+func TestDataSupportsVerdict(t *testing.T) {
 	free := table(t, "data.csv", 4, 5)
 	for _, site := range []string{"a", "b", "c"} {
 		if ms := free["granary,own,3,"+site]; ms < 100 || ms > 112 {

@@ -1,8 +1,9 @@
-// Command conditions measures a lock that clients in three sites take by a conditional write of an object. It
-// compares that lock with one in a replicated state machine on go.etcd.io/raft. README.md has the question,
-// what was expected, and the verdict.
+// Command conditions measures a lock that clients in three zones acquire by a conditional write of an object,
+// and compares it with a lock in a replicated state machine built on go.etcd.io/raft. README.md describes the
+// question, the expectation and the verdict.
 //
 //	go run ./experiments/conditions
 //
-// writes the data, the same bytes every time; ./plots/cmd/plots draws them as figures.toml says.
+// The command writes its data files deterministically; ./plots/cmd/plots draws the figures defined in
+// figures.toml.
 package main

@@ -14,12 +14,12 @@ import (
 
 const granary = "granary"
 
-// s3 sends signed requests to a simulated cluster.
-type s3 struct {
-	world *world.World
-	zones [sites][]int // the machines of each site
-	key   bucket.Key
-	last  int // number of the last request
+// s3Client sends signed requests to a simulated cluster.
+type s3Client struct {
+	world       *world.World
+	zones       [zoneCount][]int // machine indices by zone
+	key         bucket.Key
+	lastRequest int // sequence number of the most recent request
 }
 
 // openGranary forms a cluster of all machines of the topology.
@@ -28,8 +28,8 @@ func openGranary(r *run, t netsim.Topology) (*system, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &s3{world: w}
-	if err = w.Form(); err == nil {
+	s := &s3Client{world: w}
+	if err = w.FormCluster(); err == nil {
 		s.key, err = w.MakeBucket("locks")
 	}
 	if err != nil {
@@ -43,18 +43,19 @@ func openGranary(r *run, t netsim.Topology) (*system, error) {
 		}
 		s.zones[at] = append(s.zones[at], i)
 	}
-	return &system{sched: w.Sched, env: w.Env, do: w.Do, take: s.take, free: s.free,
-		fail: func(site int) {
+	return &system{sched: w.Sched, env: w.Env, do: w.Do, acquire: s.acquireLock, release: s.releaseLock,
+		failZone: func(site int) {
 			for _, i := range s.zones[site] {
 				w.Crash(w.Machines[i])
 			}
 		}}, nil
 }
 
-// take creates the object. The token is its ETag.
-func (s *s3) take(c *client, lock string) (string, error) {
-	s.last++
-	status, etag, _, err := s.decide(c, http.MethodPut, lock, "If-None-Match", "*", fmt.Sprint(s.last))
+// acquireLock creates the lock object if it does not exist, and returns its ETag as the token.
+func (s *s3Client) acquireLock(c *client, lock string) (string, error) {
+	s.lastRequest++
+	status, etag, _, err := s.sendUntilDefinite(c, http.MethodPut, lock, "If-None-Match", "*",
+		fmt.Sprint(s.lastRequest))
 	switch {
 	case err != nil:
 		return "", err
@@ -66,10 +67,11 @@ func (s *s3) take(c *client, lock string) (string, error) {
 	return "", fmt.Errorf("take %s: status %d", lock, status)
 }
 
-// free deletes the object if it is still the client's. Only a repeated request may find that it is not.
-func (s *s3) free(c *client, lock, etag string) error {
-	s.last++
-	status, _, repeated, err := s.decide(c, http.MethodDelete, lock, "If-Match", etag, "")
+// releaseLock deletes the lock object if its ETag still matches. A mismatch is an error unless the request
+// was retried.
+func (s *s3Client) releaseLock(c *client, lock, etag string) error {
+	s.lastRequest++
+	status, _, repeated, err := s.sendUntilDefinite(c, http.MethodDelete, lock, "If-Match", etag, "")
 	gone := status == http.StatusNotFound || status == http.StatusPreconditionFailed
 	if err == nil && status != http.StatusNoContent && !(repeated && gone) {
 		err = fmt.Errorf("free %s: status %d: another client has changed it", lock, status)
@@ -77,29 +79,30 @@ func (s *s3) free(c *client, lock, etag string) error {
 	return err
 }
 
-// decide sends a request until the answer tells what became of it. Each attempt has the same id, as those of
-// an SDK.
-func (s *s3) decide(c *client, method, lock, condition, value, content string) (status int, etag string,
+// sendUntilDefinite retries a request after status 503 or 409 until it gets a definite outcome. Like an AWS
+// SDK, it sends the same invocation ID with every attempt.
+func (s *s3Client) sendUntilDefinite(c *client, method, lock, condition, value, content string) (status int,
+	etag string,
 	repeated bool, err error) {
-	header := http.Header{condition: {value}, "Amz-Sdk-Invocation-Id": {fmt.Sprint(s.last)}}
+	header := http.Header{condition: {value}, "Amz-Sdk-Invocation-Id": {fmt.Sprint(s.lastRequest)}}
 	for {
-		status, etag, err = s.request(c, method, "/locks/"+lock, header.Clone(), content)
+		status, etag, err = s.sendRequest(c, method, "/locks/"+lock, header.Clone(), content)
 		if err != nil || status != http.StatusServiceUnavailable && status != http.StatusConflict {
 			return status, etag, repeated, err
 		}
-		c.run.unsure++
+		c.run.ambiguous++
 		repeated = true
 	}
 }
 
-func (s *s3) request(c *client, method, target string, header http.Header, content string) (int, string,
+func (s *s3Client) sendRequest(c *client, method, target string, header http.Header, content string) (int, string,
 	error) {
-	machines := s.zones[c.site]
+	machines := s.zones[c.zone]
 	req := wire.Request{Method: method, Target: target, Header: header}
 	if content != "" {
 		req.Body, req.Length = strings.NewReader(content), int64(len(content))
 	}
-	resp, _, err := s.world.S3Client(s.key, time.Minute).Fetch(machines[c.number/sites%len(machines)], req)
+	resp, _, err := s.world.S3Client(s.key, time.Minute).Fetch(machines[c.number/zoneCount%len(machines)], req)
 	if err != nil {
 		return 0, "", err
 	}

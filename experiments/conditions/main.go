@@ -12,51 +12,52 @@ import (
 	"time"
 )
 
-// params are the numbers of a run.
+// params holds the parameters of the experiment.
 type params struct {
 	seed    uint64
 	clients []int
-	warm    time.Duration // not measured
-	window  time.Duration // measured, and after a failure once more
-	seeds   int           // number of runs of each failure
+	warmUp  time.Duration // initial period excluded from the results
+	window  time.Duration // measurement period; a run with a failure measures a second one after it
+	seeds   int           // number of runs per failure scenario
 }
 
-// whole returns the parameters of the committed data.
-func whole() params {
-	return params{seed: 1, clients: []int{1, 2, 4, 8, 16}, warm: 3 * time.Second, window: 15 * time.Second,
+// defaultParams returns the parameters of the committed data.
+func defaultParams() params {
+	return params{seed: 1, clients: []int{1, 2, 4, 8, 16}, warmUp: 3 * time.Second, window: 15 * time.Second,
 		seeds: 3}
 }
 
 func main() {
 	out := flag.String("out", "experiments/conditions", "the `folder` to write to")
-	p := whole()
+	p := defaultParams()
 	flag.Uint64Var(&p.seed, "seed", p.seed, "first `seed` of the simulator")
 	flag.IntVar(&p.seeds, "seeds", p.seeds, "runs of each failure")
 	flag.Parse()
-	if err := write(*out, p); err != nil {
+	if err := writeResults(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "conditions:", err)
 		os.Exit(1)
 	}
 }
 
-func write(folder string, p params) error {
+func writeResults(dir string, p params) error {
 	start := time.Now()
-	calm, failing := p.contention(), p.failures()
-	if err := measureAll(slices.Concat(append(calm, failing...)...)); err != nil {
+	faultFree, failing := p.contentionRuns(), p.failureRuns()
+	if err := measureAll(slices.Concat(append(faultFree, failing...)...)); err != nil {
 		return err
 	}
-	for name, text := range map[string][]byte{"data.csv": contention(calm), "outages.csv": outages(failing)} {
-		if err := os.WriteFile(filepath.Join(folder, name), text, 0o644); err != nil {
+	for name, text := range map[string][]byte{"data.csv": contentionCSV(faultFree),
+		"outages.csv": outagesCSV(failing)} {
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("%s: in %.1f s\n", folder, time.Since(start).Seconds())
+	fmt.Printf("%s: in %.1f s\n", dir, time.Since(start).Seconds())
 	return nil
 }
 
-// measureAll measures several runs in parallel: each has its own world.
+// measureAll executes the runs in parallel, each in its own simulation.
 func measureAll(runs []*run) error {
-	faults := make([]error, len(runs))
+	errs := make([]error, len(runs))
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var wait sync.WaitGroup
 	for i, r := range runs {
@@ -64,10 +65,10 @@ func measureAll(runs []*run) error {
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			if err := r.measure(); err != nil {
-				faults[i] = fmt.Errorf("%v: %w", r.plan, err)
+				errs[i] = fmt.Errorf("%v: %w", r.plan, err)
 			}
 		})
 	}
 	wait.Wait()
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -13,58 +13,59 @@ import (
 )
 
 const (
-	sites  = 3
-	intact = -1 // no site fails
-	// pause is the mean time between two attempts to take a lock that another client has.
-	pause = 50 * time.Millisecond
-	// rest is the mean time between two turns of a client that has its own lock.
-	rest = 100 * time.Millisecond
-	// settle is the time that clients get after a run to finish their last request.
-	settle = 2 * time.Minute
+	zoneCount = 3
+	noFailure = -1 // value of plan.failedZone when no zone fails
+	// retryInterval is the mean time between two attempts to acquire a lock held by another client.
+	retryInterval = 50 * time.Millisecond
+	// thinkTime is the mean pause between two acquisitions by a client that has its own lock.
+	thinkTime = 100 * time.Millisecond
+	// drainTime is the time allowed after a run for clients to finish their last request.
+	drainTime = 2 * time.Minute
 )
 
-// plan describes a run.
+// plan describes the system, clients and failure of one run.
 type plan struct {
-	system  string
-	seed    uint64
-	clients int
-	shared  bool // one lock for all clients, else each has its own
-	first   int  // site of the first client; the next ones follow in turn
-	lost    int  // site that fails after the first window, and has no clients; intact: none
+	system     string
+	seed       uint64
+	clients    int
+	shared     bool // all clients contend for one lock; otherwise each has its own
+	firstZone  int  // zone of the first client; the others are assigned round-robin
+	failedZone int  // zone that fails after the first window and has no clients, or noFailure
 
-	warm, window time.Duration
+	warmUp, window time.Duration
 }
 
-// run is a plan with its result.
+// run is a plan together with its results.
 type run struct {
 	plan
-	taken  []taking
-	unsure int // answers that did not tell whether the request was carried out, or asked for another attempt
+	acquisitions []acquisition
+	ambiguous    int // number of responses with an unknown outcome or a request to retry
 }
 
-// taking is one lock taken.
-type taking struct {
-	site   int
-	at     time.Duration // since the end of the warm-up
-	waited time.Duration
-	tries  int
+// acquisition records one successful lock acquisition.
+type acquisition struct {
+	zone     int
+	at       time.Duration // since the end of the warm-up
+	latency  time.Duration
+	attempts int
 }
 
 // system is a lock service in its own simulated world.
 type system struct {
-	sched *sched.Sched
-	env   *sched.Env // of the clients
-	do    func(limit time.Duration, f func(context.Context) error) error
-	fail  func(site int)
-	// take tries to take a lock for a client, and returns a token for free; "" if another client has it.
-	take func(c *client, lock string) (token string, err error)
-	free func(c *client, lock, token string) error
+	sched    *sched.Sched
+	env      *sched.Env // the clients' environment
+	do       func(limit time.Duration, f func(context.Context) error) error
+	failZone func(site int)
+	// acquire tries to acquire a lock for a client. It returns the token to pass to release, or "" if another
+	// client holds the lock.
+	acquire func(c *client, lock string) (token string, err error)
+	release func(c *client, lock, token string) error
 }
 
-// client takes locks and frees them, one at a time.
+// client repeatedly acquires and releases a lock.
 type client struct {
 	run    *run
-	site   int
+	zone   int
 	number int
 	rand   *rand.Rand
 }
@@ -72,7 +73,7 @@ type client struct {
 var systems = map[string]func(*run, netsim.Topology) (*system, error){
 	granary: openGranary, raftTry: openRaft, raftQueue: openRaft}
 
-// measure carries out the plan.
+// measure starts the plan's system and runs the clients against it.
 func (r *run) measure() error {
 	t, err := netsim.Preset("3dc-100ms")
 	if err != nil {
@@ -83,24 +84,24 @@ func (r *run) measure() error {
 		return err
 	}
 	defer s.sched.Stop()
-	return r.on(s)
+	return r.runClients(s)
 }
 
-// on carries out the plan on a system. It returns an error if two clients had one lock at the same time.
-func (r *run) on(s *system) error {
-	end := r.warm + r.window
-	if r.lost != intact {
+// runClients runs the plan's clients against s. It returns an error if two clients ever hold the same lock.
+func (r *run) runClients(s *system) error {
+	end := r.warmUp + r.window
+	if r.failedZone != noFailure {
 		end += r.window
 	}
-	return s.do(end+settle, func(ctx context.Context) error {
+	return s.do(end+drainTime, func(ctx context.Context) error {
 		start := s.sched.Now()
-		if r.lost != intact {
-			s.sched.After(r.warm+r.window, func() { s.fail(r.lost) })
+		if r.failedZone != noFailure {
+			s.sched.After(r.warmUp+r.window, func() { s.failZone(r.failedZone) })
 		}
 		holders := map[string]*client{}
 		g := rt.NewGroup(s.env, ctx)
 		for i := range r.clients {
-			c := &client{run: r, site: r.siteOf(i), number: i,
+			c := &client{run: r, zone: r.zoneOf(i), number: i,
 				rand: s.sched.Rand(fmt.Sprintf("client %d", i))}
 			lock := "lock"
 			if !r.shared {
@@ -108,7 +109,7 @@ func (r *run) on(s *system) error {
 			}
 			g.Go("client", func(ctx context.Context) error {
 				for s.sched.Now()-start < end {
-					if err := c.turn(ctx, s, lock, start+r.warm, holders); err != nil {
+					if err := c.acquireAndRelease(ctx, s, lock, start+r.warmUp, holders); err != nil {
 						return err
 					}
 				}
@@ -119,23 +120,23 @@ func (r *run) on(s *system) error {
 	})
 }
 
-// siteOf returns the site of a client.
-func (r *run) siteOf(i int) int {
+// zoneOf returns the zone of client i.
+func (r *run) zoneOf(i int) int {
 	alive := []int{0, 1, 2}
-	if r.lost != intact {
-		alive = slices.Delete(alive, r.lost, r.lost+1)
+	if r.failedZone != noFailure {
+		alive = slices.Delete(alive, r.failedZone, r.failedZone+1)
 	}
-	return alive[(r.first+i)%len(alive)]
+	return alive[(r.firstZone+i)%len(alive)]
 }
 
-// turn takes a lock, which may need several attempts, and frees it at once.
-func (c *client) turn(ctx context.Context, s *system, lock string, zero time.Duration,
+// acquireAndRelease acquires a lock, retrying as necessary, and releases it immediately.
+func (c *client) acquireAndRelease(ctx context.Context, s *system, lock string, zero time.Duration,
 	holders map[string]*client) error {
 	begin, tries := s.sched.Now(), 1
-	token, err := s.take(c, lock)
+	token, err := s.acquire(c, lock)
 	for ; token == "" && err == nil; tries++ {
-		if err = s.env.Sleep(ctx, rt.Jitter(c.rand, pause)); err == nil {
-			token, err = s.take(c, lock)
+		if err = s.env.Sleep(ctx, rt.Jitter(c.rand, retryInterval)); err == nil {
+			token, err = s.acquire(c, lock)
 		}
 	}
 	if err != nil {
@@ -148,16 +149,16 @@ func (c *client) turn(ctx context.Context, s *system, lock string, zero time.Dur
 	}
 	holders[lock] = c
 	if now >= zero {
-		c.run.taken = append(c.run.taken, taking{site: c.site, at: now - zero, waited: now - begin,
-			tries: tries})
+		c.run.acquisitions = append(c.run.acquisitions, acquisition{zone: c.zone, at: now - zero, latency: now - begin,
+			attempts: tries})
 	}
 	// Other clients may run now, and must not get the lock.
 	if err := s.env.Sleep(ctx, time.Millisecond); err != nil {
 		return err
 	}
 	delete(holders, lock)
-	if err := s.free(c, lock, token); err != nil || c.run.shared {
+	if err := s.release(c, lock, token); err != nil || c.run.shared {
 		return err
 	}
-	return s.env.Sleep(ctx, rt.Jitter(c.rand, rest))
+	return s.env.Sleep(ctx, rt.Jitter(c.rand, thinkTime))
 }

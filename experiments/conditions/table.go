@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// contention returns the runs of data.csv. First each site has a client with its own lock. Then the clients
-// want one lock; the runs of one cell differ in the site of the first client.
-func (p params) contention() (cells [][]*run) {
+// contentionRuns returns the runs for data.csv, grouped into cells. In the first cell of a system, each zone
+// has one client with its own lock. In the others, all clients contend for one lock, and the runs of a cell
+// differ in the zone of the first client.
+func (p params) contentionRuns() (cells [][]*run) {
 	for _, system := range []string{granary, raftTry, raftQueue} {
-		like := plan{system: system, seed: p.seed, lost: intact, warm: p.warm, window: p.window}
+		like := plan{system: system, seed: p.seed, failedZone: noFailure, warmUp: p.warmUp, window: p.window}
 		own := like
-		own.clients = sites
+		own.clients = zoneCount
 		cells = append(cells, []*run{{plan: own}})
 		for _, clients := range p.clients {
 			var cell []*run
-			for first := range sites {
+			for first := range zoneCount {
 				one := like
-				one.seed, one.clients, one.shared, one.first = p.seed+uint64(first), clients, true, first
+				one.seed, one.clients, one.shared, one.firstZone = p.seed+uint64(first), clients, true, first
 				cell = append(cell, &run{plan: one})
 			}
 			cells = append(cells, cell)
@@ -28,17 +29,17 @@ func (p params) contention() (cells [][]*run) {
 	return cells
 }
 
-// contention returns data.csv: a line for each site, and one for all.
-func contention(cells [][]*run) []byte {
+// contentionCSV returns the contents of data.csv. Each cell has one line per zone and one for all zones.
+func contentionCSV(cells [][]*run) []byte {
 	var text bytes.Buffer
 	text.WriteString("system,locks,clients,site,per_s,mean_ms,most_ms,attempts,unsure\n")
 	for _, cell := range cells {
-		for at := -1; at < sites; at++ {
-			s := summarize(cell, at)
-			fmt.Fprintf(&text, "%s,%s,%d,%s,%.2f,%.1f,%.1f", cell[0].system, cell[0].locks(), cell[0].clients,
-				nameOf(at), s.rate, ms(s.mean), ms(s.most))
+		for at := -1; at < zoneCount; at++ {
+			s := summarizeCell(cell, at)
+			fmt.Fprintf(&text, "%s,%s,%d,%s,%.2f,%.1f,%.1f", cell[0].system, cell[0].lockLabel(), cell[0].clients,
+				zoneName(at), s.rate, millis(s.mean), millis(s.max))
 			if at < 0 {
-				fmt.Fprintf(&text, ",%.2f,%d\n", s.attempts, s.unsure)
+				fmt.Fprintf(&text, ",%.2f,%d\n", s.attempts, s.ambiguous)
 			} else {
 				text.WriteString(",,\n")
 			}
@@ -47,48 +48,48 @@ func contention(cells [][]*run) []byte {
 	return text.Bytes()
 }
 
-func (p plan) locks() string {
+func (p plan) lockLabel() string {
 	if p.shared {
 		return "one"
 	}
 	return "own"
 }
 
-// nameOf returns the name of a site of the topology, all for -1.
-func nameOf(site int) string {
+// zoneName returns the name of a zone of the topology, or "all" for -1.
+func zoneName(site int) string {
 	if site < 0 {
 		return "all"
 	}
 	return string(rune('a' + site))
 }
 
-func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// summary is the result of a cell at one site, or at all.
+// summary aggregates the results of a cell for one zone or for all zones.
 type summary struct {
-	rate       float64       // locks taken per second, in the runs with clients there
-	mean, most time.Duration // time to take a lock
-	attempts   float64       // for each lock taken
-	unsure     int
+	rate      float64       // acquisitions per second, over the runs with clients in the zone
+	mean, max time.Duration // latency of acquiring a lock
+	attempts  float64       // mean attempts per acquisition
+	ambiguous int
 }
 
-func summarize(cell []*run, at int) (s summary) {
+func summarizeCell(cell []*run, at int) (s summary) {
 	taken, attempts, seconds := 0, 0, 0.0
 	for _, r := range cell {
-		there := false
+		hasClients := false
 		for i := range r.clients {
-			there = there || at < 0 || r.siteOf(i) == at
+			hasClients = hasClients || at < 0 || r.zoneOf(i) == at
 		}
-		if there {
+		if hasClients {
 			seconds += r.window.Seconds()
 		}
-		s.unsure += r.unsure
-		for _, t := range r.taken {
-			if t.at < r.window && (at < 0 || t.site == at) {
+		s.ambiguous += r.ambiguous
+		for _, t := range r.acquisitions {
+			if t.at < r.window && (at < 0 || t.zone == at) {
 				taken++
-				attempts += t.tries
-				s.mean += t.waited
-				s.most = max(s.most, t.waited)
+				attempts += t.attempts
+				s.mean += t.latency
+				s.max = max(s.max, t.latency)
 			}
 		}
 	}
@@ -98,19 +99,19 @@ func summarize(cell []*run, at int) (s summary) {
 	return s
 }
 
-// recovery is the time after a failure that does not count for the latency afterwards.
-const recovery = 5 * time.Second
+// recoveryTime is the period after a failure that is excluded from the post-failure latency.
+const recoveryTime = 5 * time.Second
 
-// failures returns the runs of outages.csv: the first site is lost, which has the leader, or the last one.
-// Each of the other sites has a client.
-func (p params) failures() (cells [][]*run) {
+// failureRuns returns the runs for outages.csv. Either the first zone, which has the Raft leader, or the last
+// zone fails. Each surviving zone has one client.
+func (p params) failureRuns() (cells [][]*run) {
 	for _, system := range []string{granary, raftTry} {
-		for _, lost := range []int{0, sites - 1} {
+		for _, lost := range []int{0, zoneCount - 1} {
 			for _, shared := range []bool{false, true} {
 				var cell []*run
 				for i := range p.seeds {
 					cell = append(cell, &run{plan: plan{system: system, seed: p.seed + uint64(i),
-						clients: sites - 1, shared: shared, lost: lost, warm: p.warm, window: p.window}})
+						clients: zoneCount - 1, shared: shared, failedZone: lost, warmUp: p.warmUp, window: p.window}})
 				}
 				cells = append(cells, cell)
 			}
@@ -119,8 +120,8 @@ func (p params) failures() (cells [][]*run) {
 	return cells
 }
 
-// outages returns outages.csv: a line for each system, lost site and kind of lock.
-func outages(cells [][]*run) []byte {
+// outagesCSV returns the contents of outages.csv: one line per system, failed zone and kind of lock.
+func outagesCSV(cells [][]*run) []byte {
 	var text bytes.Buffer
 	text.WriteString("system,lost,locks,runs,gap_calm_ms,gap_mean_ms,gap_min_ms,gap_max_ms," +
 		"before_ms,after_ms,unsure\n")
@@ -128,28 +129,29 @@ func outages(cells [][]*run) []byte {
 		var calm, gaps, before, after []time.Duration
 		unsure := 0
 		for _, r := range cell {
-			calm = append(calm, r.gap(0, r.window))
-			gaps = append(gaps, r.gap(r.window, 2*r.window))
-			unsure += r.unsure
-			for _, t := range r.taken {
+			calm = append(calm, r.longestGap(0, r.window))
+			gaps = append(gaps, r.longestGap(r.window, 2*r.window))
+			unsure += r.ambiguous
+			for _, t := range r.acquisitions {
 				if t.at < r.window {
-					before = append(before, t.waited)
-				} else if t.at-t.waited > r.window+recovery {
-					after = append(after, t.waited)
+					before = append(before, t.latency)
+				} else if t.at-t.latency > r.window+recoveryTime {
+					after = append(after, t.latency)
 				}
 			}
 		}
 		fmt.Fprintf(&text, "%s,%s,%s,%d,%.1f,%.1f,%.1f,%.1f,%.1f,%.1f,%d\n", cell[0].system,
-			nameOf(cell[0].lost), cell[0].locks(), len(cell), ms(mean(calm)), ms(mean(gaps)),
-			ms(slices.Min(gaps)), ms(slices.Max(gaps)), ms(mean(before)), ms(mean(after)), unsure)
+			zoneName(cell[0].failedZone), cell[0].lockLabel(), len(cell), millis(mean(calm)), millis(mean(gaps)),
+			millis(slices.Min(gaps)), millis(slices.Max(gaps)), millis(mean(before)), millis(mean(after)), unsure)
 	}
 	return text.Bytes()
 }
 
-// gap returns the longest time in which no client took a lock, of those that end between from and to.
-func (r *run) gap(from, to time.Duration) (longest time.Duration) {
+// longestGap returns the longest interval between consecutive acquisitions, among the intervals that end
+// between from and to.
+func (r *run) longestGap(from, to time.Duration) (longest time.Duration) {
 	last := time.Duration(0)
-	for _, t := range r.taken { // in the order of time
+	for _, t := range r.acquisitions { // in chronological order
 		if t.at >= from && t.at < to {
 			longest = max(longest, t.at-last)
 		}

@@ -11,41 +11,41 @@ import (
 	"granary/core/store/table"
 )
 
-// TestSameBytesEveryTime: a run is a function of its seed.
-func TestSameBytesEveryTime(t *testing.T) {
-	p := params{seed: 3, trials: 8, slow: []time.Duration{400 * time.Millisecond}}
+// The output of a run depends only on its seed.
+func TestOutputIsDeterministic(t *testing.T) {
+	p := params{seed: 3, trials: 8, writerDelays: []time.Duration{400 * time.Millisecond}}
 	var runs [2][]byte
 	for i := range runs {
 		cells, err := measureAll(p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		runs[i] = csv(cells)
+		runs[i] = cellsCSV(cells)
 	}
 	if !bytes.Equal(runs[0], runs[1]) {
 		t.Errorf("two runs of a seed differ:\n%s\n%s", runs[0], runs[1])
 	}
 }
 
-// TestLevels: with a slow writer, reads go back in time at the default level. At the monotonic level they
-// never do, and none is stale.
-func TestLevels(t *testing.T) {
+// With a slow writer, successive reads can go back in time at the default level. At the monotonic level they
+// never do, and no read is stale.
+func TestOnlyMonotonicLevelPreventsRegressions(t *testing.T) {
 	for _, tc := range []struct {
 		level table.Consistency
 		back  bool
 	}{{table.ReadAfterWrite, true}, {table.Monotonic, false}, {table.Eventual, true}} {
-		c := cell{level: tc.level, slow: 400 * time.Millisecond, trials: 60}
+		c := cell{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
 		if err := c.measure(1); err != nil {
 			t.Fatal(err)
 		}
-		if c.back > 0 != tc.back || tc.level != table.Eventual && c.stale > 0 {
-			t.Errorf("%v: %d of %d went back, %d were stale", tc.level, c.back, c.trials, c.stale)
+		if c.nonMonotonic > 0 != tc.back || tc.level != table.Eventual && c.stale > 0 {
+			t.Errorf("%v: %d of %d went back, %d were stale", tc.level, c.nonMonotonic, c.trials, c.stale)
 		}
 	}
 }
 
-// TestVerdict compares the README's verdict with the data.
-func TestVerdict(t *testing.T) {
+// The committed data supports the verdict in README.md.
+func TestDataSupportsVerdict(t *testing.T) {
 	f, err := os.Open("data.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestVerdict(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(rows) != 1+3*len(whole().slow) {
+	if len(rows) != 1+3*len(defaultParams().writerDelays) {
 		t.Fatalf("%d rows", len(rows))
 	}
 	back := map[string]int{}

@@ -1,8 +1,8 @@
-// Command consistency measures the promises and the costs of the three consistency levels. A read begins
-// while a write is under way, and a read at another site follows it. README.md has the question, what was
-// expected, and the verdict.
+// Command consistency measures the guarantees and costs of the three consistency levels. One read starts
+// while a write is in progress, and a second read in another zone follows it. README.md describes the
+// question, the expectation and the verdict.
 //
 //	go run ./experiments/consistency
 //
-// writes data.csv, the same bytes every time; ./plots/cmd/plots draws it as figures.toml says.
+// The command writes data.csv deterministically; ./plots/cmd/plots draws the figures defined in figures.toml.
 package main

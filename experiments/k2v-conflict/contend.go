@@ -14,21 +14,22 @@ import (
 	"granary/sim/world"
 )
 
-// pause is the mean time between two writes of a client.
-const pause = time.Second
+// writeInterval is the mean time between two writes of a client.
+const writeInterval = time.Second
 
-// cell is the result for one item.
+// cell holds the results of one run on a single K2V item.
 type cell struct {
-	reads, values     int
-	most, least, rest int // numbers of values: maximum and minimum in a read, and after a last merge
-	refused           int // writes that were refused because the item was full
+	reads, values int
+	// number of concurrent values: highest and lowest in any read, and after the final merge
+	maxValues, minValues, finalValues int
+	rejected                          int // writes rejected with ItemFull
 }
 
 func (c cell) mean() float64 { return float64(c.values) / float64(max(c.reads, 1)) }
 
-// sites returns a world with a bucket and three nodes in three sites, 100 ms of round trip apart. Its second
-// result makes clients.
-func sites(seed uint64) (*world.World, func(site int) *client.Client, error) {
+// newCluster returns a simulated cluster with a bucket and three nodes in three zones, 100 ms of round-trip
+// time apart. It also returns a function that creates a K2V client in a given zone.
+func newCluster(seed uint64) (*world.World, func(site int) *client.Client, error) {
 	topology, err := netsim.Preset("3dc-100ms-flat")
 	if err != nil {
 		return nil, nil, err
@@ -37,7 +38,7 @@ func sites(seed uint64) (*world.World, func(site int) *client.Client, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		w.Close()
 		return nil, nil, err
 	}
@@ -49,23 +50,23 @@ func sites(seed uint64) (*world.World, func(site int) *client.Client, error) {
 	}, err
 }
 
-// contend lets clients read and write one item, each at its own site, about once a second. It counts the
-// values in their reads. At the end one client reads and writes once more.
-func contend(seed uint64, clients, writes int, tokens bool) (c cell, err error) {
-	w, at, err := sites(seed)
+// runContention runs clients that each read and write the same item from their own zone about once a second,
+// and counts the concurrent values in their reads. At the end, one client reads and writes once more.
+func runContention(seed uint64, clients, writes int, tokens bool) (c cell, err error) {
+	w, at, err := newCluster(seed)
 	if err != nil {
 		return c, err
 	}
 	defer w.Close()
-	c.least = 1 << 30
+	c.minValues = 1 << 30
 	err = w.Do(time.Hour, func(ctx context.Context) error {
 		g := rt.NewGroup(w.Env, ctx)
 		for i := range clients {
 			draw := rand.New(rand.NewPCG(seed, uint64(i)))
 			g.Go("client", func(ctx context.Context) error {
 				for n := range writes {
-					w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*pause))))
-					if err := c.write(ctx, at(i), fmt.Sprintf("%d of %d", n, i), tokens); err != nil {
+					w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*writeInterval))))
+					if err := c.readThenWrite(ctx, at(i), fmt.Sprintf("%d of %d", n, i), tokens); err != nil {
 						return err
 					}
 				}
@@ -75,25 +76,25 @@ func contend(seed uint64, clients, writes int, tokens bool) (c cell, err error) 
 		if err := g.Wait(); err != nil {
 			return err
 		}
-		if err := c.write(w.Env.Background(), at(0), "the end", tokens); err != nil {
+		if err := c.readThenWrite(w.Env.Background(), at(0), "the end", tokens); err != nil {
 			return err
 		}
 		item, err := at(1).Read(w.Env.Background(), "pk", "sk")
-		c.rest = len(item.Values)
+		c.finalValues = len(item.Values)
 		return err
 	})
 	return c, err
 }
 
-// write reads the item and writes a value, with the token of that read or without one.
-func (c *cell) write(ctx context.Context, k *client.Client, v string, tokens bool) error {
+// readThenWrite reads the item and writes v, passing the read's causality token if tokens is set.
+func (c *cell) readThenWrite(ctx context.Context, k *client.Client, v string, tokens bool) error {
 	item, err := k.Read(ctx, "pk", "sk")
 	if err != nil && !errors.Is(err, client.ErrNoSuchItem) {
 		return err
 	}
 	if n := len(item.Values); n > 0 {
 		c.reads, c.values = c.reads+1, c.values+n
-		c.most, c.least = max(c.most, n), min(c.least, n)
+		c.maxValues, c.minValues = max(c.maxValues, n), min(c.minValues, n)
 	}
 	if !tokens {
 		item.Token = ""
@@ -101,7 +102,7 @@ func (c *cell) write(ctx context.Context, k *client.Client, v string, tokens boo
 	_, err = k.Insert(ctx, "pk", "sk", item.Token, client.Value(v))
 	var refused *client.Error
 	if errors.As(err, &refused) && refused.Code == "ItemFull" {
-		c.refused++
+		c.rejected++
 		return nil
 	}
 	return err

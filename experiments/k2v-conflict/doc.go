@@ -1,8 +1,8 @@
-// Command k2v-conflict measures how many concurrent values an item has under contention: with clients that
-// write with the token of their last read, and with clients that write without. README.md has the question,
-// what was expected, and the verdict.
+// Command k2v-conflict measures how many concurrent values a K2V item accumulates under contention, both when
+// clients write with the causality token of their last read and when they write without one. README.md
+// describes the question, the expectation and the verdict.
 //
 //	go run ./experiments/k2v-conflict
 //
-// writes data.csv, the same bytes every time; ./plots/cmd/plots draws it as figures.toml says.
+// The command writes data.csv deterministically; ./plots/cmd/plots draws the figures defined in figures.toml.
 package main

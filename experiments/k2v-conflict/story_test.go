@@ -15,7 +15,7 @@ import (
 // TestStory is the README's example. Two clients read x0, and write x1 and x1′ concurrently. Both values
 // stay, with one token. A client that reads both replaces them by x2.
 func TestStory(t *testing.T) {
-	w, at, err := sites(7)
+	w, at, err := newCluster(7)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,26 +62,26 @@ func TestStory(t *testing.T) {
 	}
 }
 
-func TestSameBytesEveryTime(t *testing.T) {
+func TestOutputIsDeterministic(t *testing.T) {
 	p := params{seed: 1, clients: []int{3}, writes: 4}
-	one, err := measure(p)
+	one, err := measureAll(p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if two, err := measure(p); err != nil || one != two {
+	if two, err := measureAll(p); err != nil || one != two {
 		t.Errorf("two runs differ: %v\n%s\n%s", err, one, two)
 	}
 }
 
-// TestVerdict compares the sentences of the verdict with the data.
-func TestVerdict(t *testing.T) {
+// The committed data supports the verdict in README.md.
+func TestDataSupportsVerdict(t *testing.T) {
 	f, err := os.Open("data.csv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	rows, err := csv.NewReader(f).ReadAll()
-	if err != nil || len(rows) != 1+2*len(whole().clients) {
+	if err != nil || len(rows) != 1+2*len(defaultParams().clients) {
 		t.Fatalf("%d rows: %v", len(rows), err)
 	}
 	number := func(row []string, column int) float64 {

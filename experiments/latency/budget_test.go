@@ -12,9 +12,9 @@ import (
 
 const ms = time.Millisecond
 
-func mustOpen(t *testing.T, topology netsim.Topology, gateways ...string) *place {
+func mustOpen(t *testing.T, topology netsim.Topology, gateways ...string) *testCluster {
 	t.Helper()
-	p, err := open(1, topology, gateways...)
+	p, err := openCluster(1, topology, gateways...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,18 +24,18 @@ func mustOpen(t *testing.T, topology netsim.Topology, gateways ...string) *place
 
 func mustLoad(t *testing.T, name string) netsim.Topology {
 	t.Helper()
-	topology, err := load(name)
+	topology, err := loadTopology(name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return topology
 }
 
-// TestBudgetOfSites compares every operation with the latency of its round trips, on three sites with jitter.
-// It also does so after a rest in which TCP has forgotten the speed of its connections.
-func TestBudgetOfSites(t *testing.T) {
+// Every operation stays within the latency budget of its round trips on three zones with jitter, including
+// after an idle period that resets the TCP congestion windows.
+func TestLatencyBudgetAcrossZones(t *testing.T) {
 	p := mustOpen(t, mustLoad(t, "3dc-100ms"))
-	quorum, err := s3lat.Bound(p.topology, "a1", 2)
+	quorum, err := s3lat.QuorumBound(p.topology, "a1", 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,12 +43,12 @@ func TestBudgetOfSites(t *testing.T) {
 	limits := map[int64]map[s3lat.Operation]time.Duration{
 		small: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.GetObject: round,
 			s3lat.PutObject: round, s3lat.RemoveObject: round},
-		middle: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.RemoveObject: round,
+		medium: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.RemoveObject: round,
 			s3lat.GetFirstByte: quorum * 110 / 100, s3lat.PutLastByte: 125 * ms},
 	}
-	for _, plan := range plans(s3lat.Whole) {
+	for _, plan := range latencyPlans(s3lat.WholeRequests) {
 		plan.Count = 30
-		rows, err := p.rows(0, plan)
+		rows, err := p.measurePlan(0, plan)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,9 +68,9 @@ func TestBudgetOfSites(t *testing.T) {
 	}
 }
 
-// TestBudgetOf64MiB requires 80 % of the throughput between two sites for a large object. It is put at a
-// storing site, and read through a gateway in a fourth site, which stores nothing.
-func TestBudgetOf64MiB(t *testing.T) {
+// A large object achieves 80 % of the bandwidth between two zones. It is written in a storage zone and read
+// through a gateway in a fourth zone.
+func TestLargeObjectThroughputBudget(t *testing.T) {
 	for _, jitter := range []time.Duration{0, 10 * ms} {
 		topology := mustLoad(t, farTopology)
 		topology.Between.Jitter = jitter
@@ -78,7 +78,7 @@ func TestBudgetOf64MiB(t *testing.T) {
 		site, far := p.clients[0], p.clients[len(p.clients)-1]
 		for i := range 3 {
 			var put, get stopwatch.Lap
-			err := p.world.Do(limit, func(ctx context.Context) (err error) {
+			err := p.world.Do(runTimeout, func(ctx context.Context) (err error) {
 				if put, err = site.Do("PUT", "/bench/large", large); err != nil {
 					return err
 				}
@@ -96,7 +96,7 @@ func TestBudgetOf64MiB(t *testing.T) {
 			if get.Bytes != large {
 				t.Errorf("%d bytes came back", get.Bytes)
 			}
-			most := passing(topology.Between.Bandwidth, large) * 10 / 8
+			most := transmissionTime(topology.Between.Bandwidth, large) * 10 / 8
 			if i > 0 && (put.Total > most || get.Total > most) { // the first opens the parallel connections
 				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total,
 					most)

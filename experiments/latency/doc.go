@@ -1,9 +1,9 @@
-// Command latency measures the latency of S3 requests: of a simulated cluster, and of stores of other
-// designs. The network has three sites with round trips of 100 ms; variations of it are measured too.
-// README.md has the questions, what was expected, and the verdict.
+// Command latency measures the latency of S3 requests to a simulated granary cluster and to stores of other
+// designs. The base network has three zones with 100 ms round trips; distance, jitter and bandwidth are also
+// varied. README.md describes the questions, the expectation and the verdict.
 //
 //	go run ./experiments/latency
 //
-// writes the data, the same bytes every time; ./plots/cmd/plots draws them as figures.toml says. Rows of real
-// processes, which experiments/latency/real puts into data.csv, stay there.
+// The command writes its data files deterministically; ./plots/cmd/plots draws the figures defined in
+// figures.toml. Rows that experiments/latency/real has added to data.csv are preserved.
 package main

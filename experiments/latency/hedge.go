@@ -18,34 +18,35 @@ import (
 	"granary/sim/sched"
 )
 
-// strategy is a way to get the answers of two of three replicas, one of which is the reader's own.
+// strategy is a policy for reading from two of three replicas, one of which is local to the reader.
 type strategy struct {
 	name  string
-	first int  // number of replicas that are asked at once
-	hedge bool // the third is asked after the mean latency and four deviations
+	first int  // number of replicas contacted initially
+	hedge bool // contact the third replica after the mean round-trip time plus four deviations
 }
 
-// strategies are those that jitter.csv compares. nearest asks as few replicas as it needs. hedged asks
-// another one when an answer is late. broadcast asks all, as granary does for small requests.
+// strategies lists the policies that jitter.csv compares. "nearest" contacts only as many replicas as it
+// needs, "hedged" contacts another when a reply is late, and "broadcast" contacts all, as granary does for
+// small requests.
 var strategies = []strategy{{"nearest", 2, false}, {"hedged", 2, true}, {"broadcast", 3, false}}
 
-// jitters go from 0 to the whole one-way delay, which is 50 ms.
-var jitters = []time.Duration{0, 5, 10, 20, 30, 40, 50}
+// jitterLevels ranges from 0 to the full one-way delay of 50 ms.
+var jitterLevels = []time.Duration{0, 5, 10, 20, 30, 40, 50}
 
-// asksOfCell is the number of requests for each strategy and jitter.
-const asksOfCell = 1_000
+// readsPerCell is the number of requests for each strategy and jitter.
+const readsPerCell = 1_000
 
-// stall is an extra delay of three answers in a hundred, in the second half of jitter.csv. It stands for a
-// pause of a machine, or a lost packet.
-const stall = 500 * time.Millisecond
+// stallDelay is added to 3 % of the replies in the second half of jitter.csv. It models a machine pause or a
+// lost packet.
+const stallDelay = 500 * time.Millisecond
 
-type nothing struct{}
+type empty struct{}
 
-var methodAsk = rpc.NewMethod[nothing, nothing]("latency.ask", rpc.Meta)
+var methodAsk = rpc.NewMethod[empty, empty]("latency.ask", rpc.Meta)
 
-// jitter writes jitter.csv: the latency of a read quorum, by strategy and jitter, without stalls and with
-// them.
-func (r *run) jitter() error {
+// measureJitter writes jitter.csv: the latency of a quorum read by strategy and jitter, with and without
+// stalls.
+func (r *run) measureJitter() error {
 	type cell struct {
 		strategy strategy
 		jitter   time.Duration
@@ -55,14 +56,14 @@ func (r *run) jitter() error {
 	var cells []cell
 	for _, stalls := range []bool{false, true} {
 		for _, s := range strategies {
-			for _, j := range jitters {
+			for _, j := range jitterLevels {
 				cells = append(cells, cell{strategy: s, jitter: j * time.Millisecond, stalls: stalls})
 			}
 		}
 	}
-	err := r.simulate(len(cells), func(i int) (err error) {
+	err := r.runSimulations(len(cells), func(i int) (err error) {
 		c := &cells[i]
-		c.times, err = ask(r.seed, c.strategy, c.jitter, c.stalls)
+		c.times, err = measureQuorumReads(r.seed, c.strategy, c.jitter, c.stalls)
 		return err
 	})
 	if err != nil {
@@ -77,28 +78,28 @@ func (r *run) jitter() error {
 			sum += d
 		}
 		fmt.Fprintf(&out, "%s,%t,%d,%s,%s,%s\n", c.strategy.name, c.stalls, c.jitter.Milliseconds(),
-			millis(sum/asksOfCell), millis(c.times[asksOfCell/2]), millis(c.times[asksOfCell*99/100]))
+			millis(sum/readsPerCell), millis(c.times[readsPerCell/2]), millis(c.times[readsPerCell*99/100]))
 	}
-	return r.write("jitter.csv", out.Bytes())
+	return r.writeFile("jitter.csv", out.Bytes())
 }
 
-// ask measures asksOfCell requests of a replica to a read quorum.
-func ask(seed uint64, how strategy, jitter time.Duration, stalls bool) ([]time.Duration, error) {
+// measureQuorumReads returns the latencies of readsPerCell quorum reads coordinated by one replica.
+func measureQuorumReads(seed uint64, how strategy, jitter time.Duration, stalls bool) ([]time.Duration, error) {
 	s := sched.New(sched.Options{Seed: seed<<8 | uint64(jitter/time.Millisecond)})
 	defer s.Stop()
-	a, err := newAsker(s, jitter, stalls)
+	a, err := newQuorumReader(s, jitter, stalls)
 	if err != nil {
 		return nil, err
 	}
 	var times []time.Duration
 	done := false
 	a.env.Go("ask", func() {
-		for i := range asksOfCell + 10 {
+		for i := range readsPerCell + 10 {
 			var took time.Duration
-			if took, err = a.once(how); err != nil {
+			if took, err = a.timeQuorumRead(how); err != nil {
 				break
 			}
-			if i >= 10 { // the first ten measure the round trips
+			if i >= 10 { // the first ten reads warm up the round-trip estimate
 				times = append(times, took)
 			}
 			if err = a.env.Sleep(a.env.Background(), 300*time.Millisecond); err != nil {
@@ -107,24 +108,24 @@ func ask(seed uint64, how strategy, jitter time.Duration, stalls bool) ([]time.D
 		}
 		done = true
 	})
-	return times, errors.Join(s.RunUntil(limit, func() bool { return done }), err)
+	return times, errors.Join(s.RunUntil(runTimeout, func() bool { return done }), err)
 }
 
-// asker is the first of three replicas.
-type asker struct {
+// quorumReader is the first of three replicas and coordinates the reads.
+type quorumReader struct {
 	env      *sched.Env
 	endpoint *rpc.Endpoint
 	engine   *quorum.Engine
-	replicas []rt.NodeID // this one first
+	replicas []rt.NodeID // the local replica is first
 }
 
-// still is a clock that stands still: no stamp is made here.
-type still struct{}
+// frozenClock is an HLC stub that never advances; this experiment issues no timestamps.
+type frozenClock struct{}
 
-func (still) Last() hlc.Stamp { return 1 }
-func (still) Merge(hlc.Stamp) {}
+func (frozenClock) Last() hlc.Stamp { return 1 }
+func (frozenClock) Merge(hlc.Stamp) {}
 
-func newAsker(s *sched.Sched, jitter time.Duration, stalls bool) (*asker, error) {
+func newQuorumReader(s *sched.Sched, jitter time.Duration, stalls bool) (*quorumReader, error) {
 	topology := netsim.Regular("jitter", 3, 1, netsim.Path{Delay: 50 * time.Millisecond, Jitter: jitter},
 		netsim.Path{})
 	model, err := netsim.NewModel(topology)
@@ -135,7 +136,7 @@ func newAsker(s *sched.Sched, jitter time.Duration, stalls bool) (*asker, error)
 	if err != nil {
 		return nil, err
 	}
-	a := &asker{}
+	a := &quorumReader{}
 	addrs := map[rt.NodeID]string{}
 	for i, site := range topology.Nodes {
 		var id rpc.Identity
@@ -150,15 +151,15 @@ func newAsker(s *sched.Sched, jitter time.Duration, stalls bool) (*asker, error)
 		}
 		transport.Admit(func(rt.NodeID) bool { return true })
 		cfg := rpc.DefaultConfig()
-		cfg.Clock = still{}
+		cfg.Clock = frozenClock{}
 		endpoint := rpc.New(env, transport, cfg)
 		endpoint.SetHooks(rpc.Hooks{Route: func(id rt.NodeID) (rpc.Route, bool) {
 			addr, ok := addrs[id]
 			return rpc.Route{Addr: addr}, ok
 		}})
-		rpc.Handle(endpoint, methodAsk, func(ctx context.Context, _ rt.NodeID, _ *nothing) (*nothing, error) {
+		rpc.Handle(endpoint, methodAsk, func(ctx context.Context, _ rt.NodeID, _ *empty) (*empty, error) {
 			if stalls && i > 0 && env.Rand("stall").IntN(100) < 3 {
-				return nil, env.Sleep(ctx, stall)
+				return nil, env.Sleep(ctx, stallDelay)
 			}
 			return nil, nil
 		})
@@ -171,13 +172,13 @@ func newAsker(s *sched.Sched, jitter time.Duration, stalls bool) (*asker, error)
 	return a, nil
 }
 
-// once asks a read quorum and returns the latency.
-func (a *asker) once(how strategy) (time.Duration, error) {
+// timeQuorumRead performs one quorum read and returns its latency.
+func (a *quorumReader) timeQuorumRead(how strategy) (time.Duration, error) {
 	ctx := a.env.Background()
 	start := a.env.Now()
 	round := quorum.Start(a.engine, a.replicas, how.first, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
-			_, err := methodAsk.Call(ctx, a.endpoint, to, &nothing{})
+			_, err := methodAsk.Call(ctx, a.endpoint, to, &empty{})
 			return struct{}{}, err
 		})
 	for heard := 0; heard < 2; {
@@ -188,7 +189,7 @@ func (a *asker) once(how strategy) (time.Duration, error) {
 		reply, err := round.Next(ctx, wait)
 		switch {
 		case errors.Is(err, rt.ErrTimeout):
-			round.More()
+			round.CallNext()
 		case err != nil:
 			return 0, err
 		case reply.Err != nil:

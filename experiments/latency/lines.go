@@ -12,23 +12,24 @@ import (
 	"granary/sim/stopwatch"
 )
 
-// roundTrips between sites are the x values of the lines.
+// roundTrips lists the round-trip times between zones, in ms, that form the x axis of the line charts.
 var roundTrips = []time.Duration{1, 3, 10, 30, 100, 200, 300}
 
-// distance writes distance.csv: the latency of every operation by the round trip between sites, for objects
-// of both sizes. Jitter is a fifth of the round trip.
-func (r *run) distance() error {
+// measureDistance writes distance.csv: the latency of every operation by round-trip time between zones, for
+// small and medium objects. Jitter is a fifth of the round-trip time.
+func (r *run) measureDistance() error {
 	cells := make([][]s3lat.Row, 2*len(roundTrips))
-	err := r.simulate(len(cells), func(i int) error {
-		trip, size := roundTrips[i/2]*time.Millisecond, []int64{small, middle}[i%2]
+	err := r.runSimulations(len(cells), func(i int) error {
+		trip, size := roundTrips[i/2]*time.Millisecond, []int64{small, medium}[i%2]
 		topology := netsim.Regular(fmt.Sprint(trip), 3, 2, netsim.Path{Delay: trip / 2, Jitter: trip / 10},
 			netsim.Path{Delay: min(trip/2, 250*time.Microsecond)})
-		p, err := open(r.seed, topology)
+		p, err := openCluster(r.seed, topology)
 		if err != nil {
 			return err
 		}
 		defer p.world.Close()
-		cells[i], err = p.rows(0, s3lat.Plan{Count: 100, Warm: 10, Size: size, Operations: s3lat.Whole})
+		cells[i], err = p.measurePlan(0, s3lat.Plan{Count: 100, WarmUp: 10, Size: size,
+			Operations: s3lat.WholeRequests})
 		return err
 	})
 	if err != nil {
@@ -39,49 +40,50 @@ func (r *run) distance() error {
 	for i, rows := range cells {
 		for _, row := range rows {
 			fmt.Fprintf(&out, "%d,%d,%s,%s,%s,%s,%s,%.2f\n", roundTrips[i/2], row.Size, row.Operation,
-				millis(row.Min), millis(row.Mean), millis(row.Max), millis(row.Bound), row.Rounds())
+				millis(row.Min), millis(row.Mean), millis(row.Max), millis(row.Bound), row.RoundTrips())
 		}
 	}
-	return r.write("distance.csv", out.Bytes())
+	return r.writeFile("distance.csv", out.Bytes())
 }
 
 func millis(d time.Duration) string {
 	return fmt.Sprintf("%.3f", float64(d)/float64(time.Millisecond))
 }
 
-// passing returns the transmission time of that many bytes on a link.
-func passing(rate netsim.Rate, bytes int64) time.Duration {
+// transmissionTime returns the time needed to send the given number of bytes at rate.
+func transmissionTime(rate netsim.Rate, bytes int64) time.Duration {
 	return time.Duration(bytes * 8 * int64(time.Second) / int64(rate))
 }
 
 // largeLaps is the number of PUTs and GETs of an object of 64 MiB at each distance.
 const largeLaps = 5
 
-// large writes large.csv: the throughput of an object of 64 MiB by the round trip between sites. It is put at
-// a storing site, and read through a gateway in a fourth site. Each request follows a rest of ten seconds.
-func (r *run) large() error {
+// measureThroughput writes large.csv: the throughput for a 64 MiB object by round-trip time between zones.
+// The object is written in a storage zone and read through a gateway in a fourth zone. Each request follows
+// ten idle seconds.
+func (r *run) measureThroughput() error {
 	type cell struct{ put, get []stopwatch.Lap }
 	cells := make([]cell, len(roundTrips))
-	base, err := load(farTopology)
+	base, err := loadTopology(farTopology)
 	if err != nil {
 		return err
 	}
-	err = r.simulate(len(cells), func(i int) error {
+	err = r.runSimulations(len(cells), func(i int) error {
 		topology := base
 		topology.Between.Delay = roundTrips[i] * time.Millisecond / 2
 		topology.Inside.Delay = min(topology.Between.Delay, topology.Inside.Delay)
-		p, err := open(r.seed, topology, gateway)
+		p, err := openCluster(r.seed, topology, gateway)
 		if err != nil {
 			return err
 		}
 		defer p.world.Close()
-		return p.world.Do(limit, func(ctx context.Context) error {
+		return p.world.Do(runTimeout, func(ctx context.Context) error {
 			for n := range largeLaps + 1 {
-				put, get, err := p.lap(ctx)
+				put, get, err := p.timeLargeObject(ctx)
 				if err != nil {
 					return err
 				}
-				if n > 0 { // the first opens connections
+				if n > 0 { // the first lap only opens connections
 					cells[i].put, cells[i].get = append(cells[i].put, put), append(cells[i].get, get)
 				}
 			}
@@ -94,18 +96,19 @@ func (r *run) large() error {
 	var out bytes.Buffer
 	fmt.Fprintln(&out, "round_trip_ms,operation,first_byte_ms,low_mbit_s,mean_mbit_s,high_mbit_s")
 	for i, c := range cells {
-		fmt.Fprintf(&out, "%d,PUT,,%s\n", roundTrips[i], rates(c.put))
+		fmt.Fprintf(&out, "%d,PUT,,%s\n", roundTrips[i], formatRates(c.put))
 		first := time.Duration(0)
 		for _, lap := range c.get {
 			first += lap.First / largeLaps
 		}
-		fmt.Fprintf(&out, "%d,GET,%s,%s\n", roundTrips[i], millis(first), rates(c.get))
+		fmt.Fprintf(&out, "%d,GET,%s,%s\n", roundTrips[i], millis(first), formatRates(c.get))
 	}
-	return r.write("large.csv", out.Bytes())
+	return r.writeFile("large.csv", out.Bytes())
 }
 
-// lap puts a large object at the first machine and reads it through the last, each after a rest.
-func (p *place) lap(ctx context.Context) (put, get stopwatch.Lap, err error) {
+// timeLargeObject writes a large object through the first machine and reads it through the last, each after
+// an idle period.
+func (p *testCluster) timeLargeObject(ctx context.Context) (put, get stopwatch.Lap, err error) {
 	const rest = 10 * time.Second
 	object := "/" + bucketName + "/large"
 	if err = p.world.Env.Sleep(ctx, rest); err == nil {
@@ -120,8 +123,8 @@ func (p *place) lap(ctx context.Context) (put, get stopwatch.Lap, err error) {
 	return put, get, err
 }
 
-// rates returns the minimum, mean and maximum throughput of laps, in Mbit/s.
-func rates(laps []stopwatch.Lap) string {
+// formatRates returns the minimum, mean and maximum throughput of laps, in Mbit/s.
+func formatRates(laps []stopwatch.Lap) string {
 	var all []float64
 	sum := 0.0
 	for _, lap := range laps {

@@ -17,19 +17,20 @@ import (
 // Sizes of objects, in bytes.
 const (
 	small  = 256
-	middle = 1 << 20
+	medium = 1 << 20
 	large  = 64 << 20
 )
 
 const (
 	folder = "experiments/latency"
-	// farTopology has a fourth site, with gateway, and links of limited bandwidth between all sites.
+	// farTopology has a fourth zone, which contains the gateway, and bandwidth-limited links between all
+	// zones.
 	farTopology = "200mbit.toml"
 	gateway     = "d1"
 )
 
-// load returns a preset, or a topology of this folder.
-func load(name string) (netsim.Topology, error) {
+// loadTopology returns a preset topology, or one from a file in the experiment's directory.
+func loadTopology(name string) (netsim.Topology, error) {
 	return netsim.Load(name, func(string) ([]byte, error) {
 		data, err := os.ReadFile(name) // tests run in this folder
 		if errors.Is(err, os.ErrNotExist) {
@@ -39,27 +40,27 @@ func load(name string) (netsim.Topology, error) {
 	})
 }
 
-// plans returns the measurements of the bars.
-func plans(ops []s3lat.Operation) (all []s3lat.Plan) {
+// latencyPlans returns the plans for data.csv: small and medium objects, with and without idle periods.
+func latencyPlans(ops []s3lat.Operation) (all []s3lat.Plan) {
 	for _, idle := range []time.Duration{0, 10 * time.Second} {
-		for _, size := range []int64{small, middle} {
-			all = append(all, s3lat.Plan{Count: 100, Warm: 10, Size: size, Idle: idle, Operations: ops})
+		for _, size := range []int64{small, medium} {
+			all = append(all, s3lat.Plan{Count: 100, WarmUp: 10, Size: size, Idle: idle, Operations: ops})
 		}
 	}
 	return all
 }
 
-// job is one file of data.
+// job produces one data file.
 type job struct {
 	name string
 	make func(r *run) error
 }
 
-// run is the state of one run of the command.
+// run holds the state of one invocation.
 type run struct {
 	seed   uint64
 	folder string
-	slots  chan struct{} // as many parallel simulations as processors
+	slots  chan struct{} // semaphore that limits parallel simulations to the number of processors
 }
 
 func main() {
@@ -67,44 +68,45 @@ func main() {
 	flag.StringVar(&r.folder, "out", folder, "the `folder` to write to")
 	flag.Uint64Var(&r.seed, "seed", 1, "`seed` of the simulator")
 	flag.Parse()
-	if err := r.all(); err != nil {
+	if err := r.runJobs(); err != nil {
 		fmt.Fprintln(os.Stderr, "latency:", err)
 		os.Exit(1)
 	}
 }
 
-// all makes every file.
-func (r *run) all() error {
+// runJobs generates all data files.
+func (r *run) runJobs() error {
 	start := time.Now()
-	jobs := []job{{"data.csv", (*run).bars}, {"distance.csv", (*run).distance}, {"jitter.csv", (*run).jitter},
-		{"large.csv", (*run).large}}
-	err := r.together(len(jobs), func(i int) error { return jobs[i].make(r) })
+	jobs := []job{{"data.csv", (*run).measureOperations}, {"distance.csv", (*run).measureDistance},
+		{"jitter.csv", (*run).measureJitter},
+		{"large.csv", (*run).measureThroughput}}
+	err := r.runConcurrently(len(jobs), func(i int) error { return jobs[i].make(r) })
 	fmt.Printf("in %.1f s\n", time.Since(start).Seconds())
 	return err
 }
 
-// together calls f for 0 to n-1 at once and joins the errors.
-func (r *run) together(n int, f func(i int) error) error {
-	faults := make([]error, n)
+// runConcurrently calls f concurrently for 0 to n-1 and joins the errors.
+func (r *run) runConcurrently(n int, f func(i int) error) error {
+	errs := make([]error, n)
 	var wait sync.WaitGroup
 	for i := range n {
-		wait.Go(func() { faults[i] = f(i) })
+		wait.Go(func() { errs[i] = f(i) })
 	}
 	wait.Wait()
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// simulate calls f for 0 to n-1, as many in parallel as there are slots. Each call is its own simulation, so
-// the order does not matter.
-func (r *run) simulate(n int, f func(i int) error) error {
-	return r.together(n, func(i int) error {
+// runSimulations calls f for 0 to n-1, with parallelism limited by slots. Each call is an independent
+// simulation, so the order does not affect the results.
+func (r *run) runSimulations(n int, f func(i int) error) error {
+	return r.runConcurrently(n, func(i int) error {
 		r.slots <- struct{}{}
 		defer func() { <-r.slots }()
 		return f(i)
 	})
 }
 
-// write writes one file of data.
-func (r *run) write(name string, text []byte) error {
+// writeFile writes a data file to the output directory.
+func (r *run) writeFile(name string, text []byte) error {
 	return os.WriteFile(filepath.Join(r.folder, name), text, 0o644)
 }

@@ -11,25 +11,25 @@ import (
 func source(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 func TestTalkBounds(t *testing.T) {
-	c := talk(1)
+	c := talkCluster(1)
 	want := map[string]float64{"remove celeri": 10, "add 10 TB in neptune": 20, "io 20 to 40 TB": 15,
 		"4th zone of 10 TB": 22.5}
-	if got, err := bound(c); err != nil || got != 15*tb {
+	if got, err := capacityBound(c); err != nil || got != 15*tb {
 		t.Errorf("the talk's cluster: bound %v GB (%v), want 15 TB", got, err)
 	}
 	for _, change := range talkChanges(c) {
-		if got, err := bound(change.after); err != nil || got != want[change.name]*tb {
+		if got, err := capacityBound(change.after); err != nil || got != want[change.name]*tb {
 			t.Errorf("%s: bound %v GB (%v), want %v TB", change.name, got, err, want[change.name])
 		}
 	}
 }
 
-// A change returns a new cluster with the same ids, and leaves the old one as it was.
-func TestChangesLeaveTheFirst(t *testing.T) {
+// A change returns a new cluster with the same ids and does not modify the original.
+func TestChangesDoNotModifyOriginal(t *testing.T) {
 	for seed := range uint64(20) {
 		r := source(seed)
-		c, same := random(source(seed), seed, 20, 5), random(r, seed, 20, 5)
-		changes := append(randomChanges(r, c), change{"twice", c.with("", 0, 1).with("", 1, 2)})
+		c, same := randomCluster(source(seed), seed, 20, 5), randomCluster(r, seed, 20, 5)
+		changes := append(randomChanges(r, c), change{"twice", c.withNode("", 0, 1).withNode("", 1, 2)})
 		if !reflect.DeepEqual(c, same) {
 			t.Fatalf("seed %d: a change altered the cluster before it", seed)
 		}
@@ -38,7 +38,7 @@ func TestChangesLeaveTheFirst(t *testing.T) {
 				t.Errorf("seed %d, %s: %d nodes, want %d", seed, changes[i].name, got, want)
 			}
 		}
-		if got := changes[3].after.ids(); got != 22 {
+		if got := changes[3].after.idLimit(); got != 22 {
 			t.Errorf("seed %d: ids below %d after two more nodes, want 22", seed, got)
 		}
 		grown := uint64(0)

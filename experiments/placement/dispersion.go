@@ -1,29 +1,30 @@
 package main
 
-// dispersion is how well a table mixes nodes, so that many of them help when one is lost. Small nodes cannot
-// be mixed well, so numbers about single nodes are means over all nodes that hold anything.
+// dispersion measures how evenly a table pairs nodes with each other, which determines how many nodes can
+// help to rebuild a lost one. Small nodes cannot be well dispersed, so the per-node figures are means over
+// all nodes that store data.
 type dispersion struct {
 	pair     float64 // largest share of all rows that two nodes have in common
-	excess   float64 // largest ratio of the rows that two nodes share to the rows that chance would give
+	excess   float64 // largest ratio of the rows that two nodes share to the number expected under random placement
 	partner  float64 // share of a node's rows that its most frequent partner holds too
 	partners float64 // share of a node's possible partners that hold any of its rows
-	rebuild  float64 // share of a lost node's rows that its busiest source sends, if sources share the work
+	rebuild  float64 // share of a lost node's rows sent by the busiest source when the sources balance the work
 }
 
-// rowExpected is the smallest expectation that excess divides by, in rows of a table of partitions. It keeps
-// two small nodes that share a single partition from counting as badly mixed.
-const rowExpected = 1
+// minExpectedRows is the smallest expected overlap, in partitions, by which excess divides. It prevents two
+// small nodes that share a single partition from counting as poorly dispersed.
+const minExpectedRows = 1
 
-// disperse measures a table whose rows are in at least minZones zones.
-func disperse(c cluster, t table, minZones int) dispersion {
-	zones := c.zoneOf()
+// measureDispersion computes the dispersion of a table whose rows each span at least minZones zones.
+func measureDispersion(c cluster, t table, minZones int) dispersion {
+	zones := c.zonesByID()
 	if minZones < replicas { // then any two nodes may share a row
 		for id := range zones {
 			zones[id] = id
 		}
 	}
-	shared, loads := t.shared(c), t.loads(c)
-	inZone := make([]int, max(c.ids(), c.zoneCount()))
+	shared, loads := t.sharedRows(c), t.nodeLoads(c)
+	inZone := make([]int, max(c.idLimit(), c.zoneCount()))
 	for _, n := range c.nodes {
 		inZone[zones[n.id]] += loads[n.id]
 	}
@@ -49,23 +50,23 @@ func disperse(c cluster, t table, minZones int) dispersion {
 			common := shared[n.id][other.id]
 			met += min(common, 1)
 			most = max(most, common)
-			unit := float64(rowExpected*len(t)) / partitions
+			unit := float64(minExpectedRows*len(t)) / partitions
 			d.excess = max(d.excess, float64(common)/max(chance(n.id, other.id), unit))
 		}
 		d.pair = max(d.pair, float64(most)/float64(len(t)))
 		d.partner += float64(most) / float64(load)
 		d.partners += float64(met) / float64(min(possible, load*(replicas-1)))
-		d.rebuild += float64(t.busiest(c, n.id)) / float64(load)
+		d.rebuild += float64(t.busiestSourceRows(c, n.id)) / float64(load)
 	}
 	d.partner, d.partners, d.rebuild = d.partner/nodes, d.partners/nodes, d.rebuild/nodes
 	return d
 }
 
-// shared returns the rows that two nodes have in common, by ids.
-func (t table) shared(c cluster) [][]int {
-	shared := make([][]int, c.ids())
+// sharedRows returns the number of rows that each pair of nodes has in common, indexed by node ids.
+func (t table) sharedRows(c cluster) [][]int {
+	shared := make([][]int, c.idLimit())
 	for id := range shared {
-		shared[id] = make([]int, c.ids())
+		shared[id] = make([]int, c.idLimit())
 	}
 	for _, row := range t {
 		for i, a := range row {
@@ -78,12 +79,12 @@ func (t table) shared(c cluster) [][]int {
 	return shared
 }
 
-// busiest returns how many rows of a lost node its busiest source sends. At first, the less busy of the two
-// other holders sends each row. Then rows change their source while that makes two nodes more equal. The
-// result is at most one row above the optimum.
-func (t table) busiest(c cluster, lost int) int {
-	sends := make([]int, c.ids())
-	var from [][2]int // the source, and the other possible source
+// busiestSourceRows returns how many of a lost node's rows the busiest source node must send. Each row is
+// first assigned to the less busy of its two remaining replicas, and rows are then reassigned while that
+// improves the balance. The result exceeds the optimum by at most one row.
+func (t table) busiestSourceRows(c cluster, lost int) int {
+	sends := make([]int, c.idLimit())
+	var from [][2]int // per row: the chosen source and the alternative
 	for _, row := range t {
 		for i, id := range row {
 			if id == lost {

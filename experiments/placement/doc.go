@@ -1,12 +1,12 @@
-// Command placement compares ways to choose the nodes of a key: consistent hashing, its two geographic
-// adaptations, rendezvous hashing, straws, and the table that core/layout computes. README.md has the
-// questions, what was expected, and the verdict.
+// Command placement compares replica placement algorithms: consistent hashing, two zone-aware adaptations of
+// it, rendezvous hashing, CRUSH-style straws, and the table computed by core/layout. README.md describes the
+// questions, the expectation and the verdict.
 //
 //	go run ./experiments/placement
 //
-// writes events.csv, frontier.csv, partitions.csv and drift.csv, the same bytes every time; ./plots/cmd/plots
-// draws them as figures.toml says.
+// The command writes events.csv, frontier.csv, partitions.csv and drift.csv deterministically;
+// ./plots/cmd/plots draws the figures defined in figures.toml.
 //
-// Each method has a file of its own. A key always has three replicas, which should be in three zones, and
-// every cluster has at least three zones. Methods compare integers only; floats are for reports.
+// Each algorithm has its own file. A key always has three replicas, which should be in three zones, and every
+// cluster has at least three zones. The algorithms compare only integers; floats are used only for reporting.
 package main

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 )
 
-// setting is a kind of cluster, with its changes.
+// setting generates a kind of cluster, and the changes to apply to it, from a seed.
 type setting struct {
 	name string
 	make func(seed uint64) (cluster, []change)
@@ -15,10 +15,10 @@ type setting struct {
 // initial is the name of the event that makes a cluster's first table.
 const initial = "initial"
 
-func settings() []setting {
+func eventSettings() []setting {
 	return []setting{
 		{"talk", func(seed uint64) (cluster, []change) {
-			c := talk(seed)
+			c := talkCluster(seed)
 			return c, talkChanges(c)
 		}},
 		randomSetting(10, 3), randomSetting(20, 5), randomSetting(50, 5), randomSetting(100, 10),
@@ -29,12 +29,12 @@ func settings() []setting {
 func randomSetting(nodes, zones int) setting {
 	return setting{"random", func(seed uint64) (cluster, []change) {
 		r := rand.New(rand.NewPCG(seed, uint64(nodes)))
-		c := random(r, seed, nodes, zones)
+		c := randomCluster(r, seed, nodes, zones)
 		return c, randomChanges(r, c)
 	}}
 }
 
-// history is the samples of one method on one cluster: of the first table, and then of each change to it.
+// history holds the samples of one method on one cluster: the initial table first, then one per change.
 type history []sample
 
 // trial is the result of one seed of a setting.
@@ -44,14 +44,14 @@ type trial struct {
 	histories []history // by method
 }
 
-// trials returns the results of all methods in a setting, by seed.
-func (s setting) trials(methods []method, seeds int) ([]trial, error) {
+// runTrials runs all methods in a setting and returns one trial per seed.
+func (s setting) runTrials(methods []method, seeds int) ([]trial, error) {
 	trials := make([]trial, seeds)
-	return trials, parallel(seeds, func(i int) error {
+	return trials, runParallel(seeds, func(i int) error {
 		t := &trials[i]
 		t.first, t.changes = s.make(uint64(i + 1))
 		for _, m := range methods {
-			h, err := m.live(t.first, t.changes)
+			h, err := m.sampleChanges(t.first, t.changes)
 			if err != nil {
 				return err
 			}
@@ -61,8 +61,8 @@ func (s setting) trials(methods []method, seeds int) ([]trial, error) {
 	})
 }
 
-// events returns the name of the event of each sample in a history.
-func (t trial) events() []string {
+// eventNames returns the name of the event of each sample in a history.
+func (t trial) eventNames() []string {
 	names := []string{initial}
 	for _, change := range t.changes {
 		names = append(names, change.name)
@@ -70,8 +70,8 @@ func (t trial) events() []string {
 	return names
 }
 
-// samples returns the samples of one method and event, by seed.
-func samples(trials []trial, method, event int) []sample {
+// collectSamples returns the samples of one method and event, by seed.
+func collectSamples(trials []trial, method, event int) []sample {
 	var all []sample
 	for _, t := range trials {
 		all = append(all, t.histories[method][event])
@@ -79,15 +79,15 @@ func samples(trials []trial, method, event int) []sample {
 	return all
 }
 
-// live returns the samples of the first table, and of each change to it.
-func (m method) live(first cluster, changes []change) (history, error) {
-	before, s, err := m.step(nil, first)
+// sampleChanges measures the method's initial table, and the table after each change to the initial cluster.
+func (m method) sampleChanges(first cluster, changes []change) (history, error) {
+	before, s, err := m.placeAndMeasure(nil, first)
 	if err != nil {
 		return nil, err
 	}
 	h := history{s}
 	for _, change := range changes {
-		_, s, err := m.step(before, change.after)
+		_, s, err := m.placeAndMeasure(before, change.after)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", change.name, err)
 		}
@@ -96,21 +96,21 @@ func (m method) live(first cluster, changes []change) (history, error) {
 	return h, nil
 }
 
-// step makes the table of c that follows before, and measures it.
-func (m method) step(before *state, c cluster) (*state, sample, error) {
+// placeAndMeasure computes the table for c, given the previous state, and measures it.
+func (m method) placeAndMeasure(before *state, c cluster) (*state, sample, error) {
 	t, err := m.place(c, before)
 	if err != nil {
 		return nil, sample{}, fmt.Errorf("%s: %w", m.name, err)
 	}
 	after := &state{c, t}
-	s, err := m.measure(before, after)
+	s, err := m.measureTable(before, after)
 	return after, s, err
 }
 
-// eventsHeader names the columns of events.csv. Stage is first or change. Numbers are means over the seeds,
-// except for the ends of ranges. Columns ending in pct are percentages of the bound, of rows, or of replicas,
-// or as type dispersion says. Moved_over_gained and moved_over_least are ratios of sums. They are empty if
-// nothing had to move and something did.
+// eventsHeader names the columns of events.csv. stage is "first" or "change". Values are means over the
+// seeds, except for minima and maxima. Columns ending in pct are percentages of the capacity bound, of rows
+// or of replicas, or as defined by type dispersion. moved_over_gained and moved_over_least are ratios of
+// sums, and are empty if replicas moved although none had to.
 const eventsHeader = "setting,nodes,zones,stage,event,method,seeds,bound_tb,usable_tb,usable_pct," +
 	"usable_low,usable_high,violations_pct,moved_pct,moved_low,moved_high,moved_over_gained," +
 	"moved_over_least,pair_pct,excess,partner_pct,partners_pct,rebuild_pct\n"
@@ -119,19 +119,19 @@ func measureEvents(settings []setting, methods []method, seeds int) ([]byte, err
 	var b bytes.Buffer
 	b.WriteString(eventsHeader)
 	for _, setting := range settings {
-		trials, err := setting.trials(methods, seeds)
+		trials, err := setting.runTrials(methods, seeds)
 		if err != nil {
 			return nil, err
 		}
 		first := trials[0].first
-		for event, name := range trials[0].events() {
+		for event, name := range trials[0].eventNames() {
 			stage := "change"
 			if name == initial {
 				stage = "first"
 			}
 			for m, method := range methods {
 				fmt.Fprintf(&b, "%s,%d,%d,%s,%s,%s,%d,%s\n", setting.name, len(first.nodes),
-					first.zoneCount(), stage, name, method.name, seeds, eventCSV(samples(trials, m, event)))
+					first.zoneCount(), stage, name, method.name, seeds, eventCSV(collectSamples(trials, m, event)))
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func eventCSV(samples []sample) string {
 		usablePct.add(s.usablePct())
 		violations.add(100 * s.violations)
 		moved.add(s.movedPct())
-		moves, gained, least = moves+s.moves, gained+s.gained, least+s.least
+		moves, gained, least = moves+s.moves, gained+s.gained, least+s.minMoves
 		pair.add(100 * s.dispersion.pair)
 		excess.add(s.dispersion.excess)
 		partner.add(100 * s.dispersion.partner)
@@ -157,11 +157,12 @@ func eventCSV(samples []sample) string {
 		rebuild.add(100 * s.dispersion.rebuild)
 	}
 	return fmt.Sprintf("%.3f,%.3f,%s,%.2f,%s,%s,%s,%.2f,%.2f,%.2f,%.2f,%.2f", bound.mean(), usable.mean(),
-		usablePct.csv(), violations.mean(), moved.csv(), ratio(moves, gained), ratio(moves, least),
+		usablePct.formatCSV(), violations.mean(), moved.formatCSV(), formatRatio(moves, gained),
+		formatRatio(moves, least),
 		pair.mean(), excess.mean(), partner.mean(), partners.mean(), rebuild.mean())
 }
 
-func ratio(moves, needed int) string {
+func formatRatio(moves, needed int) string {
 	switch {
 	case moves == needed:
 		return "1.00"
@@ -189,5 +190,5 @@ func (s *summary) add(x float64) {
 
 func (s *summary) mean() float64 { return s.sum / float64(s.n) }
 
-// csv returns the mean, and the ends of the range.
-func (s *summary) csv() string { return fmt.Sprintf("%.2f,%.2f,%.2f", s.mean(), s.low, s.high) }
+// formatCSV returns the mean, and the ends of the range.
+func (s *summary) formatCSV() string { return fmt.Sprintf("%.2f,%.2f,%.2f", s.mean(), s.low, s.high) }

@@ -5,11 +5,12 @@ import (
 	"fmt"
 )
 
-// frontiers returns the settings in which the layout gives up capacity to move less.
-func frontiers() []setting { return []setting{randomSetting(20, 5), randomSetting(50, 5)} }
+// frontierSettings returns the settings for measuring the trade-off between usable capacity and data
+// movement.
+func frontierSettings() []setting { return []setting{randomSetting(20, 5), randomSetting(50, 5)} }
 
-// tolerances are the shares of capacity that may be given up, in ten-thousandths.
-func tolerances() []int { return []int{0, 25, 50, 100, 150, 200, 300, 500} }
+// frontierTolerances returns the fractions of capacity that the layout may sacrifice, in ten-thousandths.
+func frontierTolerances() []int { return []int{0, 25, 50, 100, 150, 200, 300, 500} }
 
 // frontierHeader names the columns of frontier.csv: means over the seeds, in per cent of the bound and of the
 // replicas.
@@ -19,22 +20,22 @@ func measureFrontier(settings []setting, seeds int) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(frontierHeader)
 	var methods []method
-	for _, tolerance := range tolerances() {
-		methods = append(methods, method{"optimum", partitions, replicas, optimum(tolerance)})
+	for _, tolerance := range frontierTolerances() {
+		methods = append(methods, method{"optimum", partitions, replicas, optimumMethod(tolerance)})
 	}
 	for _, setting := range settings {
-		trials, err := setting.trials(methods, seeds)
+		trials, err := setting.runTrials(methods, seeds)
 		if err != nil {
 			return nil, err
 		}
 		first := trials[0].first
-		for event, name := range trials[0].events() {
+		for event, name := range trials[0].eventNames() {
 			if name == initial {
 				continue
 			}
-			for m, tolerance := range tolerances() {
+			for m, tolerance := range frontierTolerances() {
 				var usable, moved summary
-				for _, s := range samples(trials, m, event) {
+				for _, s := range collectSamples(trials, m, event) {
 					usable.add(s.usablePct())
 					moved.add(s.movedPct())
 				}

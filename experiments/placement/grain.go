@@ -8,39 +8,39 @@ import (
 	"granary/core/layout"
 )
 
-// grain is a kind of cluster that is divided into more and more partitions. The hash methods cost more, and
-// are measured only if hashed is set.
-type grain struct {
+// partitionSetting describes a cluster that is measured with an increasing number of partitions. The hash
+// methods are more expensive to compute and are included only if hashed is set.
+type partitionSetting struct {
 	nodes, zones int
 	hashed       bool
 }
 
-func grains() []grain {
-	return []grain{{7, 3, false}, {20, 5, true}, {50, 5, true}, {100, 10, false}, {200, 10, false},
+func partitionSettings() []partitionSetting {
+	return []partitionSetting{{7, 3, false}, {20, 5, true}, {50, 5, true}, {100, 10, false}, {200, 10, false},
 		{500, 10, false}, {1000, 10, false}}
 }
 
-// The smallest and the largest number of partitions, as powers of two. The hash methods use every second one.
+// The range of partition counts, as base-2 logarithms. The hash methods are measured at every second value.
 const (
-	grainFirst = 6
-	grainLast  = 14
+	log2PartitionsMin = 6
+	log2PartitionsMax = 14
 )
 
-// grainHeader names the columns of partitions.csv. Usable is in per cent of the bound; the model predicts the
-// optimum.
-const grainHeader = "nodes,zones,method,log2_partitions,partitions,seeds,usable_pct,usable_low,usable_high," +
+// partitionsHeader names the columns of partitions.csv. usable is a percentage of the capacity bound, and
+// model is the predicted value for the optimum.
+const partitionsHeader = "nodes,zones,method,log2_partitions,partitions,seeds,usable_pct,usable_low,usable_high," +
 	"model_pct\n"
 
-// hashes returns the hash methods, which could make up for their unevenness by more partitions.
-func hashes() map[string]func(cluster, int) table {
+// hashMethods returns the hash-based methods whose imbalance might be offset by more partitions.
+func hashMethods() map[string]func(cluster, int) table {
 	return map[string]func(cluster, int) table{
-		"try 2": maglevTurns, "rendezvous": rendezvous, "straw": straws,
+		"try 2": maglevTurns, "rendezvous": rendezvous, "straw": crushStraws,
 	}
 }
 
-func measurePartitions(grains []grain, last, seeds int) ([]byte, error) {
+func measurePartitions(grains []partitionSetting, last, seeds int) ([]byte, error) {
 	var b bytes.Buffer
-	b.WriteString(grainHeader)
+	b.WriteString(partitionsHeader)
 	for _, g := range grains {
 		names := []string{"optimum"}
 		if g.hashed {
@@ -48,11 +48,11 @@ func measurePartitions(grains []grain, last, seeds int) ([]byte, error) {
 		}
 		for i, name := range names {
 			step := 1 + min(i, 1)
-			for log2 := grainFirst; log2 <= last; log2 += step {
+			for log2 := log2PartitionsMin; log2 <= last; log2 += step {
 				partitions := 1 << log2
 				usable := make([]float64, seeds)
-				err := parallel(seeds, func(i int) (err error) {
-					usable[i], err = g.usable(uint64(i+1), name, partitions)
+				err := runParallel(seeds, func(i int) (err error) {
+					usable[i], err = g.usablePct(uint64(i+1), name, partitions)
 					return err
 				})
 				if err != nil {
@@ -64,7 +64,7 @@ func measurePartitions(grains []grain, last, seeds int) ([]byte, error) {
 				}
 				model := 100 * modelUsable(g.nodes, partitions)
 				fmt.Fprintf(&b, "%d,%d,%s,%d,%d,%d,%s,%.2f\n", g.nodes, g.zones, name, log2, partitions,
-					seeds, s.csv(), model)
+					seeds, s.formatCSV(), model)
 			}
 		}
 	}
@@ -77,16 +77,16 @@ func modelUsable(nodes, partitions int) float64 {
 	return 1 / (1 + float64(nodes)/float64(2*replicas*partitions))
 }
 
-// usable returns the usable capacity of a cluster with that many partitions, in per cent of the bound.
-func (g grain) usable(seed uint64, method string, partitions int) (float64, error) {
-	c := random(rand.New(rand.NewPCG(seed, uint64(g.nodes))), seed, g.nodes, g.zones)
-	limit, err := bound(c)
+// usablePct returns the usable capacity of a cluster with that many partitions, in per cent of the bound.
+func (g partitionSetting) usablePct(seed uint64, method string, partitions int) (float64, error) {
+	c := randomCluster(rand.New(rand.NewPCG(seed, uint64(g.nodes))), seed, g.nodes, g.zones)
+	limit, err := capacityBound(c)
 	if err != nil {
 		return 0, err
 	}
-	if place, hashed := hashes()[method]; hashed {
-		return 100 * place(c, partitions).usable(c) / limit, nil
+	if place, hashed := hashMethods()[method]; hashed {
+		return 100 * place(c, partitions).usableCapacity(c) / limit, nil
 	}
-	size, err := layout.Optimum(roles(c), params(partitions, 0))
+	size, err := layout.Optimum(layoutRoles(c), layoutParams(partitions, 0))
 	return 100 * float64(size) / bytesPerGB * float64(partitions) / limit, err
 }

@@ -2,7 +2,7 @@ package main
 
 import "math/bits"
 
-// hash mixes its parts into 64 bits, each as good as random.
+// hash mixes its arguments into 64 pseudorandom bits.
 //
 // Source: the finaliser of splitmix64 (G. L. Steele, D. Lea, C. H. Flood, "Fast splittable pseudorandom
 // number generators", 2014).
@@ -17,7 +17,7 @@ func hash(parts ...uint64) uint64 {
 	return x
 }
 
-// The purposes of hashes are their first part, so that no two methods use the same random numbers.
+// Domain separators, passed as the first argument of hash so that different uses get independent values.
 const (
 	forToken = iota + 1
 	forNode
@@ -30,7 +30,7 @@ const (
 // straw is the draw of a node or a zone for one partition. The shortest straw wins. A node with twice the
 // weight wins twice as often: log/weight is exponentially distributed, with a rate in proportion to weight.
 type straw struct {
-	log    uint64 // of a uniform draw, to base 2, negated, in units of 2^-logBits
+	log    uint64 // negated base-2 logarithm of a uniform draw, in units of 2^-logBits
 	weight uint64 // below 2^24
 }
 
@@ -38,8 +38,9 @@ const logBits = 32
 
 func drawStraw(weight uint64, parts ...uint64) straw { return straw{negLog2(hash(parts...)), weight} }
 
-// shorter compares exactly, in integers: logs are below 2^39.
-func (s straw) shorter(other straw) bool { return s.log*other.weight < other.log*s.weight }
+// shorterThan compares log/weight exactly by cross-multiplication, which cannot overflow because logs are
+// below 2^39.
+func (s straw) shorterThan(other straw) bool { return s.log*other.weight < other.log*s.weight }
 
 // negLog2 returns the negated logarithm of u/2^64, in units of 2^-logBits, by repeated squaring.
 func negLog2(u uint64) uint64 {

@@ -28,7 +28,7 @@ func TestStrawsByWeight(t *testing.T) {
 		winner := 0
 		var best straw
 		for v, w := range weights {
-			if s := drawStraw(w, i, uint64(v)); v == 0 || s.shorter(best) {
+			if s := drawStraw(w, i, uint64(v)); v == 0 || s.shorterThan(best) {
 				winner, best = v, s
 			}
 		}

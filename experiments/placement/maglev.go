@@ -1,7 +1,7 @@
 package main
 
-// preference is the order in which a node takes partitions: all of them, each once. Maglev wants a prime
-// number of partitions; a power of two does as well with odd steps.
+// preference is a node's Maglev permutation of the partitions. Maglev specifies a prime number of partitions,
+// but a power of two works equally well with odd steps.
 type preference struct{ next, skip, left int }
 
 func preferenceOf(c cluster, id, partitions int) preference {
@@ -10,9 +10,9 @@ func preferenceOf(c cluster, id, partitions int) preference {
 	return preference{int(offset), int(skip), partitions}
 }
 
-// take returns the next partition that is wanted, or -1 if there is none left. A partition that was not
-// wanted is never offered again.
-func (f *preference) take(partitions int, wanted func(p int) bool) int {
+// takeNext returns the next partition in the permutation that satisfies wanted, or -1 if none is left. A
+// skipped partition is never offered again.
+func (f *preference) takeNext(partitions int, wanted func(p int) bool) int {
 	for ; f.left > 0; f.left-- {
 		p := f.next
 		f.next = (f.next + f.skip) % partitions
@@ -24,12 +24,12 @@ func (f *preference) take(partitions int, wanted func(p int) bool) int {
 	return -1
 }
 
-// deal gives each partition to one node. Nodes take turns in proportion to their capacity. In its turn a node
-// takes the first free partition of its preference that it may have. Each partition must be allowed to some
-// node. deal calls taken for each choice.
+// assignMaglev assigns each partition to one node and calls taken for each assignment. Nodes take turns in
+// proportion to their capacity, and in its turn a node takes the first free and allowed partition in its
+// preference order. Every partition must be allowed for at least one node.
 //
 // Source: D. E. Eisenbud et al., "Maglev: a fast and reliable software network load balancer", 2016.
-func deal(c cluster, partitions int, may func(n node, p int) bool, taken func(n node, p int)) {
+func assignMaglev(c cluster, partitions int, allowed func(n node, p int) bool, taken func(n node, p int)) {
 	prefer := make([]preference, len(c.nodes))
 	for i, n := range c.nodes {
 		prefer[i] = preferenceOf(c, n.id, partitions)
@@ -51,7 +51,7 @@ func deal(c cluster, partitions int, may func(n node, p int) bool, taken func(n 
 		}
 		n := c.nodes[turn]
 		turns[turn]++
-		if p := prefer[turn].take(partitions, func(p int) bool { return free[p] && may(n, p) }); p >= 0 {
+		if p := prefer[turn].takeNext(partitions, func(p int) bool { return free[p] && allowed(n, p) }); p >= 0 {
 			free[p] = false
 			left--
 			taken(n, p)
@@ -59,21 +59,21 @@ func deal(c cluster, partitions int, may func(n node, p int) bool, taken func(n 
 	}
 }
 
-// maglevWalk is a ring of partitions whose owners Maglev chooses. The other replicas of a key are found by
-// walking on along the ring.
+// maglevWalk builds a ring of partitions whose owners are chosen by Maglev. The remaining replicas of a key
+// are found by walking along the ring.
 func maglevWalk(c cluster, partitions int) table {
 	owners := make([]int, partitions)
-	deal(c, partitions, func(node, int) bool { return true }, func(n node, p int) { owners[p] = n.id })
-	return walk(c, owners)
+	assignMaglev(c, partitions, func(node, int) bool { return true }, func(n node, p int) { owners[p] = n.id })
+	return walkRing(c, owners)
 }
 
-// maglevTurns is the second geographic adaptation: Maglev runs once for each replica, and a node skips
-// partitions to which it adds no new zone. Every turn depends on all earlier turns.
+// maglevTurns is the second zone-aware adaptation ("try 2"): Maglev runs once per replica, and a node skips
+// partitions that already have a replica in its zone. Every turn depends on all earlier turns.
 func maglevTurns(c cluster, partitions int) table {
-	zones := c.zoneOf()
+	zones := c.zonesByID()
 	t := make(table, partitions)
 	for replica := range replicas {
-		deal(c, partitions, func(n node, p int) bool {
+		assignMaglev(c, partitions, func(n node, p int) bool {
 			for _, id := range t[p][:replica] {
 				if zones[id] == n.zone {
 					return false

@@ -11,43 +11,44 @@ import (
 	"time"
 )
 
-// study is one part of the experiment: a question, and the file of its data.
+// study is one part of the experiment, which produces one data file.
 type study struct {
 	file string
 	run  func(seeds int) ([]byte, error)
 }
 
-func studies() []study {
+func allStudies() []study {
 	return []study{
 		{"events.csv", func(seeds int) ([]byte, error) {
-			return measureEvents(settings(), methods(), seeds)
+			return measureEvents(eventSettings(), allMethods(), seeds)
 		}},
-		{"frontier.csv", func(seeds int) ([]byte, error) { return measureFrontier(frontiers(), seeds) }},
+		{"frontier.csv", func(seeds int) ([]byte, error) { return measureFrontier(frontierSettings(), seeds) }},
 		{"partitions.csv", func(seeds int) ([]byte, error) {
-			return measurePartitions(grains(), grainLast, seeds)
+			return measurePartitions(partitionSettings(), log2PartitionsMax, seeds)
 		}},
-		{"drift.csv", func(seeds int) ([]byte, error) { return measureDrift(drifts(), seeds) }},
+		{"drift.csv", func(seeds int) ([]byte, error) { return measureDrift(driftSettings(), seeds) }},
 	}
 }
 
-// seedsWhole is how many seeds the committed data has: clusters, or salts of the talk's cluster.
-const seedsWhole = 20
+// defaultSeeds is the number of seeds in the committed data. A seed selects a random cluster, or a salt for
+// the example cluster.
+const defaultSeeds = 20
 
 func main() {
 	out := flag.String("out", "experiments/placement", "the `folder` to write to")
-	seeds := flag.Int("seeds", seedsWhole, "random clusters of each kind, at least 1")
+	seeds := flag.Int("seeds", defaultSeeds, "random clusters of each kind, at least 1")
 	flag.Parse()
-	if err := write(*out, *seeds); err != nil {
+	if err := writeResults(*out, *seeds); err != nil {
 		fmt.Fprintln(os.Stderr, "placement:", err)
 		os.Exit(1)
 	}
 }
 
-func write(folder string, seeds int) error {
+func writeResults(folder string, seeds int) error {
 	if seeds < 1 {
 		return fmt.Errorf("%d seeds: want at least 1", seeds)
 	}
-	for _, s := range studies() {
+	for _, s := range allStudies() {
 		start := time.Now()
 		data, err := s.run(seeds)
 		if err != nil {
@@ -62,19 +63,19 @@ func write(folder string, seeds int) error {
 	return nil
 }
 
-// parallel calls f for 0 to n-1, several at a time. Each call has a result of its own to fill, so the order
-// does not matter.
-func parallel(n int, f func(i int) error) error {
-	faults := make([]error, n)
+// runParallel calls f for 0 to n-1, several at a time. Each call must write to its own result, so that the
+// order does not matter.
+func runParallel(n int, f func(i int) error) error {
+	errs := make([]error, n)
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var wait sync.WaitGroup
 	for i := range n {
 		wait.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			faults[i] = f(i)
+			errs[i] = f(i)
 		})
 	}
 	wait.Wait()
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

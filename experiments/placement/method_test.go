@@ -9,11 +9,11 @@ import (
 // samplesOf returns clusters to try a method on.
 func samplesOf(t *testing.T) []cluster {
 	t.Helper()
-	all := []cluster{talk(1), talk(2)}
+	all := []cluster{talkCluster(1), talkCluster(2)}
 	for seed := range uint64(6) {
 		kinds := [][2]int{{4, 3}, {10, 3}, {20, 5}, {60, 10}}
 		kind := kinds[seed%4]
-		all = append(all, random(source(seed), seed, kind[0], kind[1]))
+		all = append(all, randomCluster(source(seed), seed, kind[0], kind[1]))
 	}
 	return all
 }
@@ -27,10 +27,10 @@ func place(t *testing.T, m method, c cluster, before *state) table {
 	return got
 }
 
-// Every method gives each row different nodes of the cluster, and different zones if it guarantees them. The
-// same input gives the same rows, and a hash gives others with another salt.
-func TestRows(t *testing.T) {
-	for _, m := range methods() {
+// Every method fills each row with distinct nodes of the cluster, in distinct zones if it guarantees that.
+// The same input yields the same rows, and a different salt changes the rows of a hash method.
+func TestRowsAreDistinctAndDeterministic(t *testing.T) {
+	for _, m := range allMethods() {
 		violations := 0.0
 		for _, c := range samplesOf(t) {
 			got := place(t, m, c, nil)
@@ -45,7 +45,7 @@ func TestRows(t *testing.T) {
 					}
 				}
 			}
-			violations += got.violations(c)
+			violations += got.zoneViolations(c)
 			if again := place(t, m, c, nil); !slices.Equal(got, again) {
 				t.Errorf("%s: another table for the same cluster", m.name)
 			}
@@ -60,33 +60,34 @@ func TestRows(t *testing.T) {
 	}
 }
 
-// Nothing moves without a change, whether a method uses the state before or not.
-func TestUnchanged(t *testing.T) {
-	for _, m := range methods() {
+// No replica moves if the cluster is unchanged, whether or not the method uses the previous state.
+func TestNoMovesWithoutChange(t *testing.T) {
+	for _, m := range allMethods() {
 		for _, c := range samplesOf(t) {
 			before := &state{c, place(t, m, c, nil)}
-			if moves := place(t, m, c, before).moves(before.table); moves != 0 {
+			if moves := place(t, m, c, before).countMoves(before.table); moves != 0 {
 				t.Errorf("%s: %d replicas move without a change", m.name, moves)
 			}
 		}
 	}
 }
 
-// Consistent hashing, try 1 and rendezvous hashing move only what the changed node loses or gains. So do
-// straws if there are as many zones as replicas, since then each zone has one replica.
+// Consistent hashing, try 1 and rendezvous hashing move only the replicas that the changed node loses or
+// gains. The same holds for straws with as many zones as replicas, because each zone then has exactly one
+// replica.
 func TestNoRipple(t *testing.T) {
 	calm := map[string]int{"consistent hashing": 10, "try 1": 10, "rendezvous": 10, "straw": replicas}
-	for _, m := range methods() {
+	for _, m := range allMethods() {
 		zonesMax, calm := calm[m.name]
 		for seed := range uint64(8) {
 			zones := 3 + 2*int(seed%2)
 			r := source(seed)
-			c := random(r, seed, 15, zones)
+			c := randomCluster(r, seed, 15, zones)
 			before := &state{c, place(t, m, c, nil)}
 			rippled := 0
 			for _, change := range randomChanges(r, c) {
 				after := &state{change.after, place(t, m, change.after, before)}
-				moves, gain := after.table.moves(before.table), gained(before, after)
+				moves, gain := after.table.countMoves(before.table), countGained(before, after)
 				if moves < gain {
 					t.Fatalf("%s, %s: %d moves for a gain of %d", m.name, change.name, moves, gain)
 				}
@@ -108,7 +109,7 @@ func TestNoRipple(t *testing.T) {
 func TestLoadsByCapacity(t *testing.T) {
 	c := cluster{salt: 1}
 	for zone := range 3 {
-		c = c.with("", zone, 8*tb).with("", zone, 2*tb).with("", zone, 6*tb)
+		c = c.withNode("", zone, 8*tb).withNode("", zone, 2*tb).withNode("", zone, 6*tb)
 	}
 	const rows = 1 << 14
 	for _, try := range []struct {
@@ -116,7 +117,7 @@ func TestLoadsByCapacity(t *testing.T) {
 		place func(cluster, int) table
 		slack float64 // in standard deviations of straws
 	}{
-		{"rendezvous", rendezvous, 4}, {"straw", straws, 4}, {"try 2", maglevTurns, 1},
+		{"rendezvous", rendezvous, 4}, {"straw", crushStraws, 4}, {"try 2", maglevTurns, 1},
 		{"try 1", ringOfZones, 40},
 	} {
 		got := try.place(c, rows)
@@ -124,7 +125,7 @@ func TestLoadsByCapacity(t *testing.T) {
 			share := float64(n.capacity) / (16 * tb)
 			want := share * float64(len(got))
 			slack := try.slack * math.Sqrt(want*(1-share))
-			if load := got.loads(c)[n.id]; math.Abs(float64(load)-want) > slack {
+			if load := got.nodeLoads(c)[n.id]; math.Abs(float64(load)-want) > slack {
 				t.Errorf("%s: node of %d GB in %d rows, want %.0f ± %.0f", try.name, n.capacity, load, want,
 					slack)
 			}
@@ -132,9 +133,9 @@ func TestLoadsByCapacity(t *testing.T) {
 	}
 }
 
-func TestSpread(t *testing.T) {
+func TestPickDistinct(t *testing.T) {
 	domain := func(id int) int { return id / 10 }
-	got := spread(slices.Values([]int{11, 12, 11, 3, 15, 4, 27, 31}), domain)
+	got := pickDistinct(slices.Values([]int{11, 12, 11, 3, 15, 4, 27, 31}), domain)
 	if want := (row{11, 3, 27}); got != want {
 		t.Errorf("spread is %v, want %v", got, want)
 	}
@@ -143,13 +144,13 @@ func TestSpread(t *testing.T) {
 			t.Error("a preference of two domains was enough for three")
 		}
 	}()
-	spread(slices.Values([]int{1, 2, 11, 12}), domain)
+	pickDistinct(slices.Values([]int{1, 2, 11, 12}), domain)
 }
 
-// Walk and around against the plain rule, on a ring small enough to read.
+// walkRing and clockwiseFrom match their definition on a small ring.
 func TestWalk(t *testing.T) {
-	c := cluster{}.with("", 0, 1).with("", 0, 1).with("", 1, 1).with("", 2, 1)
-	got := walk(c, []int{0, 1, 2, 0, 3})
+	c := cluster{}.withNode("", 0, 1).withNode("", 0, 1).withNode("", 1, 1).withNode("", 2, 1)
+	got := walkRing(c, []int{0, 1, 2, 0, 3})
 	want := table{{0, 2, 3}, {1, 2, 3}, {2, 0, 3}, {0, 3, 2}, {3, 0, 2}}
 	if !slices.Equal(got, want) {
 		t.Errorf("walk gives %v, want %v", got, want)

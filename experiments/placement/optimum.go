@@ -11,10 +11,10 @@ import (
 
 const bytesPerGB = 1_000_000_000
 
-// optimum is the table that core/layout computes, with a tolerance in ten-thousandths.
-func optimum(tolerance int) func(c cluster, before *state) (table, error) {
+// optimumMethod returns a placement function that uses core/layout, with a tolerance in ten-thousandths.
+func optimumMethod(tolerance int) func(c cluster, before *state) (table, error) {
 	return func(c cluster, before *state) (table, error) {
-		v, err := assign(c, params(partitions, tolerance), before)
+		v, err := assignLayout(c, layoutParams(partitions, tolerance), before)
 		if err != nil {
 			return nil, err
 		}
@@ -22,11 +22,11 @@ func optimum(tolerance int) func(c cluster, before *state) (table, error) {
 	}
 }
 
-// rebalanced is the optimum for the current cluster, after which up to budget replicas move to mix nodes
-// better.
-func rebalanced(budget int) func(c cluster, before *state) (table, error) {
+// rebalancedMethod returns a placement function that computes the optimum and then moves up to budget
+// replicas to improve dispersion.
+func rebalancedMethod(budget int) func(c cluster, before *state) (table, error) {
 	return func(c cluster, before *state) (table, error) {
-		v, err := assign(c, params(partitions, 0), before)
+		v, err := assignLayout(c, layoutParams(partitions, 0), before)
 		if err == nil && before != nil {
 			v, err = layout.Rebalance(v, budget)
 		}
@@ -37,26 +37,26 @@ func rebalanced(budget int) func(c cluster, before *state) (table, error) {
 	}
 }
 
-func params(partitions, tolerance int) layout.Params {
+func layoutParams(partitions, tolerance int) layout.Params {
 	return layout.Params{Replicas: replicas, MinZones: replicas, Partitions: partitions, Tolerance: tolerance}
 }
 
-// assign returns the layout of c that follows from the state before.
-func assign(c cluster, params layout.Params, before *state) (*layout.Version, error) {
+// assignLayout computes the layout of c, starting from the previous state if there is one.
+func assignLayout(c cluster, params layout.Params, before *state) (*layout.Version, error) {
 	var previous *layout.Version
 	if before != nil {
 		previous = versionOf(before, params)
 	}
-	v, err := layout.Assign(roles(c), params, previous)
+	v, err := layout.Assign(layoutRoles(c), params, previous)
 	if err != nil {
 		return nil, fmt.Errorf("%d nodes: %w", len(c.nodes), err)
 	}
 	return v, nil
 }
 
-// roles returns the nodes in the types of core/layout. Their ids follow from the salt, and so does their
-// order.
-func roles(c cluster) []layout.Role {
+// layoutRoles converts the nodes to layout.Role values. Their node IDs, and hence their order, depend on the
+// salt.
+func layoutRoles(c cluster) []layout.Role {
 	all := make([]layout.Role, len(c.nodes))
 	for i, n := range c.nodes {
 		all[i] = layout.Role{Node: nodeID(c, n.id), Zone: layout.ZoneName(fmt.Sprintf("zone%02d", n.zone)),
@@ -70,12 +70,12 @@ func nodeID(c cluster, id int) (name rt.NodeID) {
 	return name
 }
 
-// versionOf returns a layout version with the table of a state. Assign would not necessarily make the same
-// table.
+// versionOf returns a layout version with exactly the table of s, which Assign would not necessarily
+// reproduce.
 func versionOf(s *state, params layout.Params) *layout.Version {
-	v := &layout.Version{Number: 1, Params: params, Roles: roles(s.cluster), Algorithm: layout.Algorithm}
+	v := &layout.Version{Number: 1, Params: params, Roles: layoutRoles(s.cluster), Algorithm: layout.Algorithm}
 	slices.SortFunc(v.Roles, func(a, b layout.Role) int { return a.Node.Compare(b.Node) })
-	index := indices(s.cluster, v)
+	index := roleIndices(s.cluster, v)
 	loads := make([]uint64, len(v.Roles))
 	for _, row := range s.table {
 		var entries [replicas]uint16
@@ -94,19 +94,19 @@ func versionOf(s *state, params layout.Params) *layout.Version {
 	return v
 }
 
-// indices returns the index of each node in the roles of a version of c, by id; -1 if there is no such node.
-func indices(c cluster, v *layout.Version) []int {
-	index := slices.Repeat([]int{-1}, c.ids())
+// roleIndices returns the index of each node in the roles of a version of c, by id; -1 if there is no such node.
+func roleIndices(c cluster, v *layout.Version) []int {
+	index := slices.Repeat([]int{-1}, c.idLimit())
 	for _, n := range c.nodes {
 		index[n.id] = slices.IndexFunc(v.Roles, func(r layout.Role) bool { return r.Node == nodeID(c, n.id) })
 	}
 	return index
 }
 
-// tableOf returns the table of a version of c.
+// tableOf converts a layout version of c to a table.
 func tableOf(c cluster, v *layout.Version) table {
 	ids := make([]int, len(v.Roles))
-	for id, i := range indices(c, v) {
+	for id, i := range roleIndices(c, v) {
 		if i >= 0 {
 			ids[i] = id
 		}
@@ -120,9 +120,9 @@ func tableOf(c cluster, v *layout.Version) table {
 	return t
 }
 
-// bound returns the capacity of a cluster with infinitely small partitions, in GB.
-func bound(c cluster) (float64, error) {
-	b, err := layout.NewBound(roles(c), params(partitions, 0))
+// capacityBound returns the capacity of a cluster with infinitely small partitions, in GB.
+func capacityBound(c cluster) (float64, error) {
+	b, err := layout.NewBound(layoutRoles(c), layoutParams(partitions, 0))
 	if err != nil {
 		return 0, err
 	}
@@ -130,25 +130,25 @@ func bound(c cluster) (float64, error) {
 	return bytes / bytesPerGB, nil
 }
 
-// leastMoves returns the minimum number of replicas that must move from the table of before to one with the
-// loads of after. Each row has to be in minZones zones. It asks for the optimum of nodes whose capacities
-// allow no other loads.
-func leastMoves(before, after *state, minZones int) (int, error) {
+// minimumMoves returns the fewest replica moves that turn the table of before into a table with the loads of
+// after, in which every row spans minZones zones. It runs the layout optimizer with capacities that permit no
+// other loads.
+func minimumMoves(before, after *state, minZones int) (int, error) {
 	c := after.cluster
 	c.nodes = slices.Clone(c.nodes)
-	loads := after.table.loads(c)
+	loads := after.table.nodeLoads(c)
 	for i := range c.nodes {
 		c.nodes[i].capacity = uint64(loads[c.nodes[i].id])
 	}
-	p := params(len(after.table), 0)
+	p := layoutParams(len(after.table), 0)
 	p.MinZones = minZones
-	v, err := assign(c, p, before)
+	v, err := assignLayout(c, p, before)
 	if err != nil {
 		return 0, err
 	}
 	least := tableOf(c, v)
-	if got := least.loads(c); !slices.Equal(got, loads) {
+	if got := least.nodeLoads(c); !slices.Equal(got, loads) {
 		return 0, fmt.Errorf("the optimum gives loads %v, asked for %v", got, loads)
 	}
-	return least.moves(before.table), nil
+	return least.countMoves(before.table), nil
 }

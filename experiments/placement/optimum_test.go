@@ -11,9 +11,9 @@ import (
 func TestVersionOf(t *testing.T) {
 	for seed := range uint64(6) {
 		r := source(seed)
-		c := random(r, seed, 12, 4).without(5)
-		p := params(partitions, 0)
-		v, err := assign(c, p, nil)
+		c := randomCluster(r, seed, 12, 4).withoutNode(5)
+		p := layoutParams(partitions, 0)
+		v, err := assignLayout(c, p, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -22,36 +22,36 @@ func TestVersionOf(t *testing.T) {
 			t.Errorf("seed %d: the version of the table of a version is another one", seed)
 		}
 		gb := float64(v.Usable()) / bytesPerGB
-		if got := s.table.usable(c); math.Abs(got-gb) > 1e-3 {
+		if got := s.table.usableCapacity(c); math.Abs(got-gb) > 1e-3 {
 			t.Errorf("seed %d: usable %v GB, the version says %v", seed, got, gb)
 		}
-		size, err := layout.Optimum(roles(c), p)
+		size, err := layout.Optimum(layoutRoles(c), p)
 		if err != nil || size != v.Size {
 			t.Errorf("seed %d: optimum of %d bytes (%v), the version has %d", seed, size, err, v.Size)
 		}
 	}
 }
 
-// The minimum number of moves lies between what nodes gain and what a method moves.
-func TestLeastMoves(t *testing.T) {
+// The minimum number of moves lies between the nodes' total load increase and the method's actual moves.
+func TestMinimumMoves(t *testing.T) {
 	for seed := range uint64(4) {
 		r := source(seed)
-		c := random(r, seed, 15, 5)
-		for _, m := range methods() {
+		c := randomCluster(r, seed, 15, 5)
+		for _, m := range allMethods() {
 			if m.rows > partitions {
 				continue
 			}
 			before := &state{c, place(t, m, c, nil)}
-			if least, err := leastMoves(before, before, m.minZones); err != nil || least != 0 {
+			if least, err := minimumMoves(before, before, m.minZones); err != nil || least != 0 {
 				t.Errorf("%s: %d moves (%v) to the same table", m.name, least, err)
 			}
 			for _, change := range randomChanges(r, c) {
 				after := &state{change.after, place(t, m, change.after, before)}
-				least, err := leastMoves(before, after, m.minZones)
+				least, err := minimumMoves(before, after, m.minZones)
 				if err != nil {
 					t.Fatal(err)
 				}
-				gain, moves := gained(before, after), after.table.moves(before.table)
+				gain, moves := countGained(before, after), after.table.countMoves(before.table)
 				if least < gain || least > moves {
 					t.Errorf("seed %d, %s, %s: %d moves at least, gained %d, moved %d", seed, m.name,
 						change.name, least, gain, moves)
@@ -63,18 +63,18 @@ func TestLeastMoves(t *testing.T) {
 
 // Zones can require more moves than loads do. Node 2 gives up its only row, and node 1 gets one. But node 1
 // cannot get the same row, since node 0 of its zone holds it: node 4 has to take it first.
-func TestLeastMovesForZones(t *testing.T) {
+func TestZonesForceExtraMoves(t *testing.T) {
 	c := cluster{salt: 1}
 	for _, zone := range []int{0, 0, 1, 2, 3, 4} {
-		c = c.with("", zone, 1)
+		c = c.withNode("", zone, 1)
 	}
 	before := &state{c, table{{0, 2, 3}, {4, 5, 3}}}
 	after := &state{c, table{{0, 4, 3}, {1, 5, 3}}}
-	if got := gained(before, after); got != 1 {
+	if got := countGained(before, after); got != 1 {
 		t.Errorf("gained %d, want 1", got)
 	}
 	for minZones, want := range map[int]int{replicas: 2, 1: 1} {
-		if got, err := leastMoves(before, after, minZones); err != nil || got != want {
+		if got, err := minimumMoves(before, after, minZones); err != nil || got != want {
 			t.Errorf("in %d zones: %d moves (%v), want %d", minZones, got, err, want)
 		}
 	}

@@ -84,7 +84,7 @@ func (d data) texts(column string) []string {
 
 var update = flag.Bool("update", false, "replace the tables of README.md by those of the data")
 
-// The committed data gives every table of README.md.
+// Every table in README.md matches the committed data.
 func TestReadmeTables(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
@@ -94,7 +94,7 @@ func TestReadmeTables(t *testing.T) {
 	for _, table := range []string{
 		talkTable(t, events), randomTable(t, events), dispersionTable(t, events),
 		frontierTable(t, readData(t, "frontier.csv", frontierHeader)),
-		grainTable(t, readData(t, "partitions.csv", grainHeader)),
+		grainTable(t, readData(t, "partitions.csv", partitionsHeader)),
 		driftTable(t, readData(t, "drift.csv", driftHeader)),
 	} {
 		if *update {
@@ -131,10 +131,10 @@ func TestDataIsCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	optimal := slices.DeleteFunc(methods(), func(m method) bool {
+	optimal := slices.DeleteFunc(allMethods(), func(m method) bool {
 		return !strings.HasPrefix(m.name, "optimum")
 	})
-	now, err := measureEvents(settings()[:1], optimal, seedsWhole)
+	now, err := measureEvents(eventSettings()[:1], optimal, defaultSeeds)
 	if err != nil {
 		t.Fatal(err)
 	}

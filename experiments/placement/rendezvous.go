@@ -1,33 +1,33 @@
 package main
 
-// champion is the node that won a partition in its zone, and the straw of that zone.
-type champion struct {
+// zoneWinner is the node that won a partition within its zone, with the straw by which the zone competes.
+type zoneWinner struct {
 	id    int
 	straw straw
 }
 
-// champions returns the winner of partition p in each zone.
-func champions(c cluster, p uint64) []champion {
-	best := make([]champion, c.zoneCount())
+// zoneWinners returns the winner of partition p in each zone.
+func zoneWinners(c cluster, p uint64) []zoneWinner {
+	best := make([]zoneWinner, c.zoneCount())
 	for i := range best {
 		best[i].id = -1
 	}
 	for _, n := range c.nodes {
 		s := drawStraw(n.capacity, forNode, c.salt, uint64(n.id), p)
-		if b := &best[n.zone]; b.id < 0 || s.shorter(b.straw) {
-			*b = champion{n.id, s}
+		if b := &best[n.zone]; b.id < 0 || s.shorterThan(b.straw) {
+			*b = zoneWinner{n.id, s}
 		}
 	}
 	return best
 }
 
-// pick returns the champions of the zones with the shortest straws.
-func pick(best []champion) row {
+// pickZones returns the winning nodes of the zones with the shortest straws.
+func pickZones(best []zoneWinner) row {
 	var chosen row
 	for i := range chosen {
 		winner := -1
 		for z, b := range best {
-			if b.id >= 0 && (winner < 0 || b.straw.shorter(best[winner].straw)) {
+			if b.id >= 0 && (winner < 0 || b.straw.shorterThan(best[winner].straw)) {
 				winner = z
 			}
 		}
@@ -36,38 +36,38 @@ func pick(best []champion) row {
 	return chosen
 }
 
-// rendezvous is rendezvous hashing (highest random weight): for each partition every node draws a straw by
-// its capacity, and the shortest ones of different zones win. Since a straw depends on its node alone, a
-// change moves only what the changed node gains or loses.
+// rendezvous implements rendezvous hashing (highest random weight): for each partition, every node draws a
+// straw weighted by its capacity, and the shortest straws in distinct zones win. A straw depends only on its
+// node, so a change moves only the partitions that the changed node gains or loses.
 //
 // Source: D. G. Thaler, C. V. Ravishankar, "Using name-based mappings to increase hit rates", 1998; weights
 // by J. Resch, "New hashing algorithms for data storage", 2015.
 func rendezvous(c cluster, partitions int) table {
 	t := make(table, partitions)
 	for p := range t {
-		t[p] = pick(champions(c, uint64(p)))
+		t[p] = pickZones(zoneWinners(c, uint64(p)))
 	}
 	return t
 }
 
-// straws chooses in two levels, as CRUSH does. First zones draw straws by their total capacity, then the
+// crushStraws chooses in two levels, as CRUSH does. First zones draw straws by their total capacity, then the
 // nodes of each winning zone draw by their own. A change of a node changes its zone's weight, so that other
 // nodes there gain or lose partitions too.
 //
 // Source: S. A. Weil et al., "CRUSH: controlled, scalable, decentralized placement of replicated data", 2006;
 // the straws are those that Ceph calls straw2.
-func straws(c cluster, partitions int) table {
+func crushStraws(c cluster, partitions int) table {
 	weights := make([]uint64, c.zoneCount())
 	for _, n := range c.nodes {
 		weights[n.zone] += n.capacity
 	}
 	t := make(table, partitions)
 	for p := range t {
-		best := champions(c, uint64(p))
+		best := zoneWinners(c, uint64(p))
 		for z := range best {
 			best[z].straw = drawStraw(weights[z], forZone, c.salt, uint64(z), uint64(p))
 		}
-		t[p] = pick(best)
+		t[p] = pickZones(best)
 	}
 	return t
 }
@@ -77,14 +77,14 @@ func straws(c cluster, partitions int) table {
 func minHashWalk(c cluster, partitions int) table {
 	owners := make([]int, partitions)
 	for p := range owners {
-		var best champion
+		var best zoneWinner
 		for i, n := range c.nodes {
 			s := drawStraw(n.capacity, forNode, c.salt, uint64(n.id), uint64(p))
-			if i == 0 || s.shorter(best.straw) {
-				best = champion{n.id, s}
+			if i == 0 || s.shorterThan(best.straw) {
+				best = zoneWinner{n.id, s}
 			}
 		}
 		owners[p] = best.id
 	}
-	return walk(c, owners)
+	return walkRing(c, owners)
 }

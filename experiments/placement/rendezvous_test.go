@@ -10,7 +10,7 @@ import (
 // ranked returns ids by their straws, the shortest first.
 func ranked(ids []int, straws map[int]straw) []int {
 	slices.SortFunc(ids, func(a, b int) int {
-		if straws[a].shorter(straws[b]) {
+		if straws[a].shorterThan(straws[b]) {
 			return -1
 		}
 		return 1
@@ -20,11 +20,11 @@ func ranked(ids []int, straws map[int]straw) []int {
 
 // Rendezvous and straws are compared with their definitions: all nodes sorted by their straws, and all zones
 // sorted by theirs.
-func TestStrawsSlowly(t *testing.T) {
+func TestStrawsMatchDefinition(t *testing.T) {
 	for seed := range uint64(4) {
-		c := random(source(seed), seed, 24, 6)
-		zones := c.zoneOf()
-		byNode, byZone := rendezvous(c, 64), straws(c, 64)
+		c := randomCluster(source(seed), seed, 24, 6)
+		zones := c.zonesByID()
+		byNode, byZone := rendezvous(c, 64), crushStraws(c, 64)
 		for p := range uint64(64) {
 			nodes, zoneStraws := map[int]straw{}, map[int]straw{}
 			var ids, zoneIDs []int
@@ -39,7 +39,7 @@ func TestStrawsSlowly(t *testing.T) {
 				zoneStraws[z] = drawStraw(w, forZone, seed, uint64(z), p)
 			}
 			ids = ranked(ids, nodes)
-			if want := spread(slices.Values(ids), func(id int) int { return zones[id] }); byNode[p] != want {
+			if want := pickDistinct(slices.Values(ids), func(id int) int { return zones[id] }); byNode[p] != want {
 				t.Errorf("seed %d: rendezvous has partition %d on %v, want %v", seed, p, byNode[p], want)
 			}
 			var want row
@@ -58,13 +58,13 @@ func TestStrawsWeighZones(t *testing.T) {
 	const rows = 1 << 14
 	c := cluster{salt: 1}
 	for range 4 {
-		c = c.with("", 0, tb)
+		c = c.withNode("", 0, tb)
 	}
 	for zone := 1; zone < 4; zone++ {
-		c = c.with("", zone, 4*tb)
+		c = c.withNode("", zone, 4*tb)
 	}
 	inFirst := 0
-	for _, row := range straws(c, rows) {
+	for _, row := range crushStraws(c, rows) {
 		if slices.ContainsFunc(row[:], func(id int) bool { return id < 4 }) {
 			inFirst++
 		}
@@ -75,17 +75,17 @@ func TestStrawsWeighZones(t *testing.T) {
 // Even with very many partitions, straws do not fill all zones equally: three draws without replacement
 // favour the light zones. The committed data for 16,384 partitions is close to that limit.
 func TestStrawsLimit(t *testing.T) {
-	g := grain{50, 5, true}
+	g := partitionSetting{50, 5, true}
 	var limit summary
-	for seed := range uint64(seedsWhole) {
-		c := random(rand.New(rand.NewPCG(seed+1, uint64(g.nodes))), seed+1, g.nodes, g.zones)
-		best, err := bound(c)
+	for seed := range uint64(defaultSeeds) {
+		c := randomCluster(rand.New(rand.NewPCG(seed+1, uint64(g.nodes))), seed+1, g.nodes, g.zones)
+		best, err := capacityBound(c)
 		if err != nil {
 			t.Fatal(err)
 		}
 		limit.add(100 * strawsLimit(c) / best)
 	}
-	line := readData(t, "partitions.csv", grainHeader).where(t, "nodes", "50", "method", "straw",
+	line := readData(t, "partitions.csv", partitionsHeader).where(t, "nodes", "50", "method", "straw",
 		"partitions", "16384")
 	most, got := limit.mean(), line.number(t, "usable_pct")
 	if most < 92 || most > 93 || got > most || got < most-8 {
@@ -123,7 +123,7 @@ func strawsLimit(c cluster) float64 {
 
 // The owners of the ring are the nodes with the shortest straws of all.
 func TestMinHashOwners(t *testing.T) {
-	c := random(source(1), 1, 12, 4)
+	c := randomCluster(source(1), 1, 12, 4)
 	got, best := minHashWalk(c, partitions), rendezvous(c, partitions)
 	for p := range got {
 		if got[p][0] != best[p][0] {

@@ -20,17 +20,17 @@ type token struct {
 // Source: D. Karger et al., "Consistent hashing and random trees", 1997; tokens as in G. DeCandia et al.,
 // "Dynamo: Amazon's highly available key-value store", 2007.
 func ringOfNodes(c cluster, _ int) table {
-	return ring(c, func(id int) int { return id })
+	return buildRingTable(c, func(id int) int { return id })
 }
 
-// ringOfZones is the first geographic adaptation: the walk skips nodes in zones that it has already chosen. A
-// node whose tokens lie before those of a small zone inherits the long gaps between them.
+// ringOfZones is the first zone-aware adaptation ("try 1"): the walk skips nodes in zones that it has already
+// chosen. A node whose tokens precede the tokens of a small zone inherits the long gaps between them.
 func ringOfZones(c cluster, _ int) table {
-	zones := c.zoneOf()
-	return ring(c, func(id int) int { return zones[id] })
+	zones := c.zonesByID()
+	return buildRingTable(c, func(id int) int { return zones[id] })
 }
 
-func ring(c cluster, domain func(id int) int) table {
+func buildRingTable(c cluster, domain func(id int) int) table {
 	var tokens []token
 	for _, n := range c.nodes {
 		for i := range max(1, (n.capacity*tokensPerTB+tb/2)/tb) {
@@ -53,7 +53,7 @@ func ring(c cluster, domain func(id int) int) table {
 			next++
 		}
 		if next != walked {
-			walked, chosen = next, spread(around(owners, next%len(owners)), domain)
+			walked, chosen = next, pickDistinct(clockwiseFrom(owners, next%len(owners)), domain)
 		}
 		t[p] = chosen
 	}

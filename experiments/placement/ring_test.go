@@ -7,9 +7,9 @@ import (
 )
 
 // The ring is compared with its definition: from each point, all tokens sorted by their distance clockwise.
-func TestRingSlowly(t *testing.T) {
-	c := random(source(1), 1, 8, 4)
-	zones := c.zoneOf()
+func TestRingMatchesDefinition(t *testing.T) {
+	c := randomCluster(source(1), 1, 8, 4)
+	zones := c.zonesByID()
 	for name, try := range map[string]struct {
 		place  func(cluster, int) table
 		domain func(int) int

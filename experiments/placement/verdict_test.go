@@ -12,14 +12,14 @@ var zoned = []string{"try 1", "min-hash walk", "Maglev walk", "try 2", "rendezvo
 // The committed data supports the verdict of README.md on events.
 func TestVerdictOfEvents(t *testing.T) {
 	events := readData(t, "events.csv", eventsHeader)
-	settings := len(settings())
-	if want := (settings-1)*4*len(methods()) + 5*len(methods()); len(events) != want {
+	settings := len(eventSettings())
+	if want := (settings-1)*4*len(allMethods()) + 5*len(allMethods()); len(events) != want {
 		t.Fatalf("%d lines, want %d", len(events), want)
 	}
 	for i, line := range events {
 		one := events[i : i+1]
-		if seeds := one.number(t, "seeds"); seeds != seedsWhole {
-			t.Errorf("%v: %v seeds, want %d", line, seeds, seedsWhole)
+		if seeds := one.number(t, "seeds"); seeds != defaultSeeds {
+			t.Errorf("%v: %v seeds, want %d", line, seeds, defaultSeeds)
 		}
 		if line["setting"] == "random" && one.number(t, "usable_low") >= one.number(t, "usable_high") {
 			t.Errorf("all seeds are alike: %v", line)
@@ -52,7 +52,8 @@ func TestVerdictOfEvents(t *testing.T) {
 	}
 }
 
-// The talk's cluster: the capacity of the optimum in TB, and the moves of the four changes.
+// The committed data supports the verdict on the example cluster: the optimum's capacity in TB and the moves
+// for the four changes.
 func TestVerdictOfTalk(t *testing.T) {
 	optimum := readData(t, "events.csv", eventsHeader).where(t, "setting", "talk", "method", "optimum")
 	for event, want := range map[string]struct{ bound, usable, moved float64 }{
@@ -74,7 +75,7 @@ func TestVerdictOfTalk(t *testing.T) {
 	}
 }
 
-// Random clusters: the expected results, and the surprises.
+// The committed data supports the verdict on random clusters, including the unexpected results.
 func TestVerdictOfRandomClusters(t *testing.T) {
 	random := readData(t, "events.csv", eventsHeader).where(t, "setting", "random")
 	usable := func(method, nodes string) float64 {
@@ -113,7 +114,7 @@ func TestVerdictOfRandomClusters(t *testing.T) {
 	}
 }
 
-// More tolerance never moves more. It never leaves more capacity unused than allowed.
+// A higher tolerance never causes more moves, and never leaves more capacity unused than it allows.
 func TestVerdictOfFrontier(t *testing.T) {
 	frontier := readData(t, "frontier.csv", frontierHeader)
 	for i := range frontier[1:] {
@@ -140,9 +141,9 @@ func TestVerdictOfFrontier(t *testing.T) {
 	}
 }
 
-// The loss by whole partitions is that of the model, from a fifth of a replica per node to thousands.
+// The capacity lost to whole partitions matches the model, from a fifth of a replica per node to thousands.
 func TestVerdictOfPartitions(t *testing.T) {
-	grain := readData(t, "partitions.csv", grainHeader)
+	grain := readData(t, "partitions.csv", partitionsHeader)
 	for i, line := range grain.where(t, "method", "optimum") {
 		one := grain.where(t, "method", "optimum")[i : i+1]
 		usable, model := one.number(t, "usable_pct"), one.number(t, "model_pct")
@@ -164,7 +165,7 @@ func TestVerdictOfPartitions(t *testing.T) {
 	}
 }
 
-// Kept tables stay mixed, though not as well as fresh ones.
+// Incrementally updated tables stay well dispersed, though less so than fresh ones.
 func TestVerdictOfDrift(t *testing.T) {
 	drift := readData(t, "drift.csv", driftHeader)
 	if want := 31 * len(driftMethods()); len(drift) != want {

@@ -1,7 +1,7 @@
-// Command quorum measures how the number of stale reads depends on the sizes of the quorums and the jitter of
-// the network. README.md has the question, what was expected, and the verdict.
+// Command quorum measures how the number of stale reads depends on the quorum sizes and on network jitter.
+// README.md describes the question, the expectation and the verdict.
 //
 //	go run ./experiments/quorum
 //
-// writes data.csv, the same bytes every time; ./plots/cmd/plots draws it as figures.toml says.
+// The command writes data.csv deterministically; ./plots/cmd/plots draws the figures defined in figures.toml.
 package main

@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// params are the numbers of a run.
+// params holds the parameters of the experiment.
 type params struct {
 	seed    uint64
-	sites   int // one replica in each
+	zones   int // number of zones, each with one replica
 	reads   int // number of reads in every cell
 	delay   time.Duration
 	jitters []time.Duration
-	sizes   []size
+	sizes   []quorumSizes
 }
 
-// size is a pair of quorum sizes.
-type size struct{ write, read int }
+// quorumSizes is a write quorum size paired with a read quorum size.
+type quorumSizes struct{ write, read int }
 
-// meet reports whether every read quorum intersects every write quorum.
-func (q size) meet(sites int) bool { return q.write+q.read > sites }
+// alwaysIntersect reports whether every read quorum intersects every write quorum.
+func (q quorumSizes) alwaysIntersect(zones int) bool { return q.write+q.read > zones }
 
-// whole returns the parameters of the committed data: all pairs of sizes for three replicas, 50 ms between
-// sites, and jitter from zero to the whole delay.
-func whole() params {
-	p := params{seed: 1, sites: 3, reads: 10_000, delay: 50 * time.Millisecond}
+// defaultParams returns the parameters of the committed data: all quorum sizes for three replicas, 50 ms
+// between zones, and jitter from zero to the full delay.
+func defaultParams() params {
+	p := params{seed: 1, zones: 3, reads: 10_000, delay: 50 * time.Millisecond}
 	for _, ms := range []time.Duration{0, 1, 10, 20, 30, 40, 50} {
 		p.jitters = append(p.jitters, ms*time.Millisecond)
 	}
-	for w := 1; w <= p.sites; w++ {
-		for r := 1; r <= p.sites; r++ {
-			p.sizes = append(p.sizes, size{w, r})
+	for w := 1; w <= p.zones; w++ {
+		for r := 1; r <= p.zones; r++ {
+			p.sizes = append(p.sizes, quorumSizes{w, r})
 		}
 	}
 	return p
@@ -40,23 +40,23 @@ func whole() params {
 
 func main() {
 	out := flag.String("out", "experiments/quorum/data.csv", "the `file` to write")
-	p := whole()
+	p := defaultParams()
 	flag.IntVar(&p.reads, "reads", p.reads, "reads for each pair of quorum sizes and jitter")
 	flag.Uint64Var(&p.seed, "seed", p.seed, "`seed` of the simulator")
 	flag.Parse()
-	if err := write(*out, p); err != nil {
+	if err := writeResults(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "quorum:", err)
 		os.Exit(1)
 	}
 }
 
-func write(name string, p params) error {
+func writeResults(name string, p params) error {
 	start := time.Now()
-	results, err := measure(p)
+	results, err := measureAll(p)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(name, table(p, results), 0o644); err != nil {
+	if err := os.WriteFile(name, resultsCSV(p, results), 0o644); err != nil {
 		return err
 	}
 	fmt.Printf("%s: %d cells of %d reads in %.1f s\n", name, len(results), p.reads,

@@ -19,55 +19,56 @@ import (
 )
 
 const (
-	// quiet is the time between pings of a connection. None falls into a run, since a ping could delay
-	// another message.
-	quiet = 1000 * time.Hour
-	// gap is the time from an acknowledgement to the read: just long enough to order the two.
-	gap = time.Microsecond
-	// settle is the time between a read and the next write, in which every message is delivered.
-	settle = 500 * time.Millisecond
+	// pingInterval is long enough that no connection ping falls within a run, where it could delay another
+	// message.
+	pingInterval = 1000 * time.Hour
+	// readDelay is the time from a write's acknowledgement to the read, just long enough to order the two.
+	readDelay = time.Microsecond
+	// settleTime is the pause between a read and the next write, during which all messages are delivered.
+	settleTime = 500 * time.Millisecond
 	// key is the name of the register in the history.
 	key = "register"
 )
 
-// result has the measurements of one cell.
+// result holds the measurements for one combination of quorum sizes and jitter.
 type result struct {
-	size        size
+	size        quorumSizes
 	jitter      time.Duration
 	stale       int
-	write, read span
+	write, read durationStats
 }
 
-// span is the minimum, sum and maximum of durations.
-type span struct{ min, sum, max time.Duration }
+// durationStats accumulates the minimum, sum and maximum of a series of durations.
+type durationStats struct{ min, sum, max time.Duration }
 
-func (s *span) add(d time.Duration) {
+func (s *durationStats) add(d time.Duration) {
 	if s.sum == 0 && s.max == 0 {
 		s.min = d
 	}
 	s.min, s.sum, s.max = min(s.min, d), s.sum+d, max(s.max, d)
 }
 
-// measure runs every cell, several in parallel: each is its own simulation, so the order does not matter.
-func measure(p params) ([]result, error) {
+// measureAll runs all cells in parallel. Each is an independent simulation, so the order does not affect the
+// results.
+func measureAll(p params) ([]result, error) {
 	var cells []result
 	for _, q := range p.sizes {
 		for _, j := range p.jitters {
 			cells = append(cells, result{size: q, jitter: j})
 		}
 	}
-	faults := make([]error, len(cells))
+	errs := make([]error, len(cells))
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var wait sync.WaitGroup
 	for i := range cells {
 		wait.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			faults[i] = cells[i].run(p)
+			errs[i] = cells[i].run(p)
 		})
 	}
 	wait.Wait()
-	return cells, errors.Join(faults...)
+	return cells, errors.Join(errs...)
 }
 
 // run simulates one cell.
@@ -75,10 +76,10 @@ func (c *result) run(p params) error {
 	w, err := newWorld(p, c.size, c.jitter)
 	if err == nil {
 		defer w.sched.Stop()
-		err = w.all(p.reads, c)
+		err = w.runTrials(p.reads, c)
 	}
 	if err == nil {
-		c.stale, err = judge(&w.history)
+		c.stale, err = countStaleReads(&w.history)
 	}
 	if err != nil {
 		return fmt.Errorf("cell W=%d, R=%d, jitter %v: %w", c.size.write, c.size.read, c.jitter, err)
@@ -86,19 +87,19 @@ func (c *result) run(p params) error {
 	return nil
 }
 
-// world is the sites, and the history that their clients saw.
+// world holds the simulated nodes and the history observed by their clients.
 type world struct {
 	sched   *sched.Sched
-	env     *sched.Env // of the measuring task, which is outside all sites
+	env     *sched.Env // environment of the measuring task, which is outside all zones
 	nodes   []*node
 	history check.History
 }
 
-func newWorld(p params, q size, jitter time.Duration) (*world, error) {
+func newWorld(p params, q quorumSizes, jitter time.Duration) (*world, error) {
 	seed := p.seed<<32 | uint64(q.write)<<24 | uint64(q.read)<<16 | uint64(jitter/time.Millisecond)
 	s := sched.New(sched.Options{Seed: seed})
 	between := netsim.Path{Delay: p.delay, Jitter: jitter}
-	topology := netsim.Regular("quorum", p.sites, 1, between, netsim.Path{})
+	topology := netsim.Regular("quorum", p.zones, 1, between, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func newWorld(p params, q size, jitter time.Duration) (*world, error) {
 	routes := map[rt.NodeID]string{}
 	var ids []rt.NodeID
 	for i, site := range topology.Nodes {
-		id := identity(i)
+		id := nodeIdentity(i)
 		routes[net.PeerOf(id)] = site.Addr()
 		ids = append(ids, net.PeerOf(id))
 		n, err := newNode(s, network, site.Name, id, routes)
@@ -122,54 +123,54 @@ func newWorld(p params, q size, jitter time.Duration) (*world, error) {
 	}
 	slices.SortFunc(ids, rt.NodeID.Compare)
 	for _, n := range w.nodes {
-		n.view = viewOf(ids, q)
+		n.view = singleSetView(ids, q)
 	}
 	return w, nil
 }
 
-func identity(i int) (id rpc.Identity) {
+func nodeIdentity(i int) (id rpc.Identity) {
 	binary.BigEndian.PutUint64(id.Seed[:], uint64(i+1))
 	return id
 }
 
-// all makes the trials of a cell. Before that, one uncounted trial at each site opens the connections.
-func (w *world) all(reads int, c *result) error {
+// runTrials runs the trials of a cell, preceded by one uncounted trial per zone that opens the connections.
+func (w *world) runTrials(reads int, c *result) error {
 	done := false
 	var err error
 	w.env.Go("trials", func() {
 		for i := range len(w.nodes) + reads {
 			if err == nil {
-				err = w.trial(i, c, i >= len(w.nodes))
+				err = w.runTrial(i, c, i >= len(w.nodes))
 			}
 		}
 		done = true
 	})
-	runErr := w.sched.RunUntil(quiet, func() bool { return done })
+	runErr := w.sched.RunUntil(pingInterval, func() bool { return done })
 	return errors.Join(runErr, err)
 }
 
-// trial is one write at one site, and one read at another site right after the acknowledgement. All pairs of
-// sites take turns.
-func (w *world) trial(i int, c *result, counts bool) error {
+// runTrial writes in one zone and, immediately after the acknowledgement, reads in another. Successive trials
+// cycle through all pairs of zones.
+func (w *world) runTrial(i int, c *result, counts bool) error {
 	sites := len(w.nodes)
 	writer := w.nodes[i%sites]
 	reader := w.nodes[(i+1+i/sites%(sites-1))%sites]
 	value := check.ValueID(i + 1)
-	wrote, _, err := w.timed(writer, check.Op{Kind: check.Put, Value: value},
+	wrote, _, err := w.recordOp(writer, check.Op{Kind: check.Put, Value: value},
 		func(ctx context.Context) (check.ValueID, error) { return value, writer.write(ctx, value) })
 	if err != nil {
 		return err
 	}
 	ctx := w.env.Background()
-	if err := w.env.Sleep(ctx, gap); err != nil {
+	if err := w.env.Sleep(ctx, readDelay); err != nil {
 		return err
 	}
 	if !counts { // the connections are not open yet
-		if err := w.env.Sleep(ctx, 10*settle); err != nil {
+		if err := w.env.Sleep(ctx, 10*settleTime); err != nil {
 			return err
 		}
 	}
-	took, op, err := w.timed(reader, check.Op{Kind: check.Get}, reader.read)
+	took, op, err := w.recordOp(reader, check.Op{Kind: check.Get}, reader.read)
 	if err != nil {
 		return err
 	}
@@ -180,11 +181,12 @@ func (w *world) trial(i int, c *result, counts bool) error {
 		c.write.add(wrote)
 		c.read.add(took)
 	}
-	return w.env.Sleep(ctx, settle)
+	return w.env.Sleep(ctx, settleTime)
 }
 
-// timed runs f as a task of x and records it in the history as op.
-func (w *world) timed(x *node, op check.Op, f func(context.Context) (check.ValueID, error),
+// recordOp runs f as a task of node x and records it in the history as op. It returns the latency and the
+// operation's index in the history.
+func (w *world) recordOp(x *node, op check.Op, f func(context.Context) (check.ValueID, error),
 ) (time.Duration, int, error) {
 	op.Key, op.Size = key, -1
 	start := w.sched.Now()
@@ -200,11 +202,11 @@ func (w *world) timed(x *node, op check.Op, f func(context.Context) (check.Value
 	return w.sched.Now() - start, i, err
 }
 
-// judge returns the number of reads that missed a write which was acknowledged before they began.
-func judge(h *check.History) (int, error) {
+// countStaleReads returns the number of reads that missed a write which was acknowledged before they began.
+func countStaleReads(h *check.History) (int, error) {
 	stale := 0
 	for _, v := range check.Direct(h) {
-		if v.Fault != check.Stale && v.Fault != check.Lost {
+		if v.Kind != check.Stale && v.Kind != check.Lost {
 			return 0, errors.New(v.String())
 		}
 		stale++

@@ -2,17 +2,17 @@ package main
 
 import "time"
 
-// modelStale returns the share of stale reads that probability theory predicts for three sites.
+// modelStale returns the theoretically predicted fraction of stale reads for three zones.
 //
-// The delay of a message is uniform in delay ± jitter, and independent of all others, with one exception:
-// messages from one site to another stay in order. So if the writing site answers the reading one after it
-// has sent the write, the answer arrives after the write.
+// Message delays are uniform in delay ± jitter and independent, except that messages from one zone to another
+// stay in order. If the writing zone replies to the reading zone after sending the write, the reply therefore
+// arrives after the write.
 //
-// Below, delays are scaled to 0 … 1 from the fastest message to the slowest. start is the delay of the
-// fastest message in that unit.
-func modelStale(p params, q size, jitter time.Duration) float64 {
+// In the helper functions, delays are scaled so that 0 is the fastest message and 1 the slowest, and start is
+// the delay of the fastest message in that unit.
+func modelStale(p params, q quorumSizes, jitter time.Duration) float64 {
 	switch {
-	case q.meet(p.sites):
+	case q.alwaysIntersect(p.zones):
 		return 0
 	case q.write == 1 && q.read == 1:
 		return 1 // the reader's own replica answers before the write can reach it
@@ -26,23 +26,24 @@ func modelStale(p params, q size, jitter time.Duration) float64 {
 	return modelRead2(start)
 }
 
-// modelWrite2 is for W=2, R=1. The writer's own replica and the third site form the write quorum. Let x be
-// the delay of the write to the third site, and y that of its answer. Let z be the delay of the write to the
-// reading site. The read is stale if z > x + y + start.
+// modelWrite2 returns the stale fraction for W=2, R=1. The writer's local replica and the third zone form the
+// write quorum. Let x be the delay of the write to the third zone, y the delay of its reply, and z the delay
+// of the write to the reading zone. The read is stale if z > x + y + start.
 func modelWrite2(start float64) float64 {
 	room := max(1-start, 0)
 	return room * room * room / 6
 }
 
-// modelRead2 is for W=1, R=2. The writer's own replica is the write quorum. The reader's own replica answers
-// at once, without the new value. The read is stale under two conditions:
+// modelRead2 returns the stale fraction for W=1, R=2. The write quorum is the writer's local replica. The
+// reader's local replica replies immediately, without the new value. The read is stale if both conditions
+// hold:
 //
-//  1. The third site gets the question before the write.
-//  2. The third site answers before the writing one.
+//  1. The third zone receives the read request before the write.
+//  2. The third zone replies before the writing zone.
 //
-// Let x be the delay of the question to the third site, y that of its answer, and s = x + y. The writing
-// site's answer arrives before s under two conditions: its two delays sum to less, and the write has arrived
-// too. The write left together with the question, and stays ahead of the answer.
+// Let x be the delay of the read request to the third zone, y the delay of its reply, and s = x + y. The
+// writing zone's reply arrives before s only if its two delays sum to less than s and the write has also
+// arrived, because the write was sent at the same time as the read request and stays ahead of the reply.
 func modelRead2(start float64) float64 {
 	const steps = 500
 	sum := 0.0
@@ -51,14 +52,14 @@ func modelRead2(start float64) float64 {
 		for k := range steps {
 			y := (float64(k) + 0.5) / steps
 			s := x + y
-			sum += (1 - x) * (1 - roundTrip(s)*min(s+start, 1))
+			sum += (1 - x) * (1 - roundTripCDF(s)*min(s+start, 1))
 		}
 	}
 	return sum / (steps * steps)
 }
 
-// roundTrip is the probability that two uniform draws sum to at most s.
-func roundTrip(s float64) float64 {
+// roundTripCDF returns the probability that the sum of two uniform draws from [0, 1] is at most s.
+func roundTripCDF(s float64) float64 {
 	if s <= 1 {
 		return s * s / 2
 	}

@@ -17,47 +17,47 @@ const ms = time.Millisecond
 
 // reduced returns the parameters of a run of about a second.
 func reduced() params {
-	p := whole()
+	p := defaultParams()
 	p.reads, p.jitters = 300, []time.Duration{0, 20 * ms, 50 * ms}
 	return p
 }
 
-func TestSameBytesEveryTime(t *testing.T) {
+func TestOutputIsDeterministic(t *testing.T) {
 	p := reduced()
 	p.reads = 100
 	var tables [2][]byte
 	for i := range tables {
-		results, err := measure(p)
+		results, err := measureAll(p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		tables[i] = table(p, results)
+		tables[i] = resultsCSV(p, results)
 	}
 	if !bytes.Equal(tables[0], tables[1]) {
 		t.Errorf("two runs differ:\n%s\n%s", tables[0], tables[1])
 	}
 	p.seed++
-	other, err := measure(p)
+	other, err := measureAll(p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bytes.Equal(tables[0], table(p, other)) {
+	if bytes.Equal(tables[0], resultsCSV(p, other)) {
 		t.Error("another seed gives the same table: the seed is not used")
 	}
 }
 
 // Quorums that intersect never miss a write. The others miss some as soon as there is jitter.
-func TestStaleWhereQuorumsMiss(t *testing.T) {
+func TestOnlyDisjointQuorumsReadStale(t *testing.T) {
 	p := reduced()
-	results, err := measure(p)
+	results, err := measureAll(p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range results {
 		switch {
-		case c.size.meet(p.sites) && c.stale != 0:
+		case c.size.alwaysIntersect(p.zones) && c.stale != 0:
 			t.Errorf("%+v, jitter %v: %d stale reads, want none", c.size, c.jitter, c.stale)
-		case !c.size.meet(p.sites) && c.jitter == p.delay && c.stale == 0:
+		case !c.size.alwaysIntersect(p.zones) && c.jitter == p.delay && c.stale == 0:
 			t.Errorf("%+v, jitter %v: no stale read", c.size, c.jitter)
 		}
 		if model := modelStale(p, c.size, c.jitter); !near(c.stale, p.reads, model) {
@@ -69,15 +69,15 @@ func TestStaleWhereQuorumsMiss(t *testing.T) {
 
 // The checker agrees with a simple rule: operations do not overlap here, so a read must return the write
 // before it.
-func TestJudge(t *testing.T) {
+func TestCountStaleReads(t *testing.T) {
 	p := reduced()
-	for _, q := range []size{{1, 2}, {2, 2}} {
+	for _, q := range []quorumSizes{{1, 2}, {2, 2}} {
 		w, err := newWorld(p, q, 50*ms)
 		if err != nil {
 			t.Fatal(err)
 		}
 		c := result{size: q}
-		if err := w.all(p.reads, &c); err != nil {
+		if err := w.runTrials(p.reads, &c); err != nil {
 			t.Fatal(err)
 		}
 		w.sched.Stop()
@@ -89,16 +89,16 @@ func TestJudge(t *testing.T) {
 				plain++
 			}
 		}
-		got, err := judge(&w.history)
+		got, err := countStaleReads(&w.history)
 		if err != nil || got != plain {
 			t.Errorf("%+v: judged %d (%v), by the plain rule %d", q, got, err, plain)
 		}
 	}
 }
 
-// The formulas are compared with random draws.
-func TestModel(t *testing.T) {
-	p := whole()
+// The closed-form model agrees with random sampling.
+func TestModelMatchesSampling(t *testing.T) {
+	p := defaultParams()
 	r := rand.New(rand.NewPCG(1, 2))
 	const draws = 100_000
 	for _, jitter := range []time.Duration{ms, 20 * ms, 35 * ms, 50 * ms} {
@@ -116,9 +116,9 @@ func TestModel(t *testing.T) {
 			}
 		}
 		for _, c := range []struct {
-			size  size
+			size  quorumSizes
 			stale int
-		}{{size{2, 1}, write2}, {size{1, 2}, read2}} {
+		}{{quorumSizes{2, 1}, write2}, {quorumSizes{1, 2}, read2}} {
 			if model := modelStale(p, c.size, jitter); !near(c.stale, draws, model) {
 				t.Errorf("%+v, jitter %v: %d of %d draws, the model says %.0f", c.size, jitter, c.stale,
 					draws, model*draws)
@@ -128,7 +128,7 @@ func TestModel(t *testing.T) {
 }
 
 // The committed data supports the verdict of README.md.
-func TestVerdict(t *testing.T) {
+func TestDataSupportsVerdict(t *testing.T) {
 	data, err := os.ReadFile("data.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -137,11 +137,11 @@ func TestVerdict(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := whole()
+	p := defaultParams()
 	if len(rows) != 1+len(p.sizes)*len(p.jitters) || !bytes.HasPrefix(data, []byte(header)) {
 		t.Fatalf("%d lines, want one for each cell below %s", len(rows), header)
 	}
-	most := map[size]int{}
+	most := map[quorumSizes]int{}
 	for _, row := range rows[1:] {
 		var n [5]int // write, read, jitter, reads, stale
 		for i := range n {
@@ -149,7 +149,7 @@ func TestVerdict(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		q, jitter := size{n[0], n[1]}, time.Duration(n[2])*ms
+		q, jitter := quorumSizes{n[0], n[1]}, time.Duration(n[2])*ms
 		model := modelStale(p, q, jitter)
 		if n[3] != p.reads || !near(n[4], n[3], model) {
 			t.Errorf("%v: %d stale reads, the model says %.0f", row, n[4], model*float64(n[3]))
@@ -157,7 +157,7 @@ func TestVerdict(t *testing.T) {
 		most[q] = max(most[q], n[4])
 	}
 	for q, stale := range most {
-		if q.meet(p.sites) != (stale == 0) {
+		if q.alwaysIntersect(p.zones) != (stale == 0) {
 			t.Errorf("%+v: at most %d stale reads", q, stale)
 		}
 	}
@@ -174,7 +174,7 @@ func TestWilson(t *testing.T) {
 		count, n  int
 		low, high float64
 	}{{0, 10_000, 0, 3.8}, {10_000, 10_000, 9996.2, 10_000}, {50, 100, 40.4, 59.6}} {
-		low, high := wilson(c.count, c.n)
+		low, high := wilsonInterval(c.count, c.n)
 		if math.Abs(low-c.low) > 0.1 || math.Abs(high-c.high) > 0.1 {
 			t.Errorf("wilson(%d, %d) = %.1f, %.1f; want %.1f, %.1f", c.count, c.n, low, high, c.low, c.high)
 		}

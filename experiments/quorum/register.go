@@ -16,7 +16,7 @@ import (
 	"granary/sim/sched"
 )
 
-// entry is the content of the register: the entry with the highest stamp is the newest.
+// entry is a value of the register. The entry with the highest timestamp wins.
 type entry struct {
 	Stamp hlc.Stamp     `cbor:"1,keyasint,omitempty"`
 	Value check.ValueID `cbor:"2,keyasint,omitempty"`
@@ -28,24 +28,24 @@ type vote struct {
 	Head hlc.Stamp   `cbor:"2,keyasint,omitempty"`
 }
 
-type nothing struct{}
+type empty struct{}
 
 var (
 	methodWrite = rpc.NewMethod[entry, vote]("register.write", rpc.Meta)
-	methodRead  = rpc.NewMethod[nothing, entry]("register.read", rpc.Meta)
+	methodRead  = rpc.NewMethod[empty, entry]("register.read", rpc.Meta)
 )
 
-// node is one site: a replica of the register, and a coordinator of writes and reads.
+// node is the single node of a zone. It is a replica of the register and coordinates reads and writes.
 type node struct {
-	env    *sched.Env
-	ep     *rpc.Endpoint
-	engine *quorum.Engine
-	clock  *hlc.Clock
-	view   migration.View
-	held   entry
+	env     *sched.Env
+	ep      *rpc.Endpoint
+	engine  *quorum.Engine
+	clock   *hlc.Clock
+	view    migration.View
+	current entry
 }
 
-// newNode starts the node of a site; routes are the addresses of all nodes.
+// newNode starts the node of a zone. routes holds the addresses of all nodes.
 func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes map[rt.NodeID]string,
 ) (*node, error) {
 	env := s.NewEnv(net.PeerOf(id), name)
@@ -58,7 +58,7 @@ func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes ma
 	x.clock = hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
 	cfg := rpc.DefaultConfig()
 	cfg.Clock = x.clock
-	cfg.PingEvery, cfg.SilenceMax = quiet, 2*quiet
+	cfg.PingEvery, cfg.SilenceMax = pingInterval, 2*pingInterval
 	x.ep = rpc.New(env, transport, cfg)
 	x.engine = quorum.New(env, rt.NewGroup(env, env.Background()))
 	x.ep.SetHooks(rpc.Hooks{Route: func(peer rt.NodeID) (rpc.Route, bool) {
@@ -66,26 +66,27 @@ func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes ma
 		return rpc.Route{Addr: addr}, ok
 	}})
 	rpc.Handle(x.ep, methodWrite, func(_ context.Context, _ rt.NodeID, e *entry) (*vote, error) {
-		return x.store(*e), nil
+		return x.applyWrite(*e), nil
 	})
-	rpc.Handle(x.ep, methodRead, func(context.Context, rt.NodeID, *nothing) (*entry, error) {
-		held := x.held
+	rpc.Handle(x.ep, methodRead, func(context.Context, rt.NodeID, *empty) (*entry, error) {
+		held := x.current
 		return &held, nil
 	})
 	env.Go("start", x.ep.Start)
 	return x, nil
 }
 
-// store is the replica's side of a write: it keeps the newer entry, and tells whether that is the new one.
-func (x *node) store(e entry) *vote {
-	if e.Stamp <= x.held.Stamp {
-		return &vote{Vote: quorum.Superseded, Head: x.held.Stamp}
+// applyWrite handles a write at a replica: it keeps the newer entry and reports whether that is e.
+func (x *node) applyWrite(e entry) *vote {
+	if e.Stamp <= x.current.Stamp {
+		return &vote{Vote: quorum.Superseded, Head: x.current.Stamp}
 	}
-	x.held = e
+	x.current = e
 	return &vote{Vote: quorum.Newest}
 }
 
-// write stores v and returns at the acknowledgement. The other replicas get v in the background.
+// write stores v and returns once a write quorum has acknowledged it. The other replicas receive v in the
+// background.
 func (x *node) write(ctx context.Context, v check.ValueID) error {
 	stamp, err := x.clock.Now(ctx)
 	if err != nil {
@@ -120,7 +121,7 @@ func (x *node) read(ctx context.Context) (check.ValueID, error) {
 	set := x.view.ReadSet()
 	round := quorum.Start(x.engine, set.Nodes, 0, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (*entry, error) {
-			return methodRead.Call(ctx, x.ep, to, &nothing{})
+			return methodRead.Call(ctx, x.ep, to, &empty{})
 		})
 	defer round.Close()
 	var newest entry
@@ -139,8 +140,8 @@ func (x *node) read(ctx context.Context) (check.ValueID, error) {
 	return newest.Value, nil
 }
 
-// viewOf returns the view with one live set, which has all nodes.
-func viewOf(nodes []rt.NodeID, q size) migration.View {
-	set := layout.Set{Version: 1, Nodes: nodes, Write: q.write, Read: q.read}
-	return migration.View{Layout: 1, Live: []layout.Set{set}}
+// singleSetView returns a view with one live replica set that contains all nodes.
+func singleSetView(nodes []rt.NodeID, q quorumSizes) migration.View {
+	set := layout.QuorumSet{Version: 1, Nodes: nodes, Write: q.write, Read: q.read}
+	return migration.View{Layout: 1, Live: []layout.QuorumSet{set}}
 }

@@ -7,26 +7,26 @@ import (
 	"time"
 )
 
-// header names the columns of data.csv. The bounds of stale reads are those of a 95 % interval; model is the
-// predicted number of stale reads; times are in ms.
+// header names the columns of data.csv. stale_low and stale_high are the 95 % confidence interval, model is
+// the predicted number of stale reads, and times are in ms.
 const header = "write,read,jitter_ms,reads,stale,stale_low,stale_high,model," +
 	"write_min_ms,write_mean_ms,write_max_ms,read_min_ms,read_mean_ms,read_max_ms\n"
 
-// table returns the results as CSV, in their order.
-func table(p params, results []result) []byte {
+// resultsCSV formats the results as CSV, in the given order.
+func resultsCSV(p params, results []result) []byte {
 	var b bytes.Buffer
 	b.WriteString(header)
 	for _, c := range results {
-		low, high := wilson(c.stale, p.reads)
+		low, high := wilsonInterval(c.stale, p.reads)
 		model := modelStale(p, c.size, c.jitter) * float64(p.reads)
 		fmt.Fprintf(&b, "%d,%d,%d,%d,%d,%.0f,%.0f,%.0f,%s,%s\n", c.size.write, c.size.read,
 			c.jitter.Milliseconds(), p.reads, c.stale, low, high, model,
-			c.write.csv(p.reads), c.read.csv(p.reads))
+			c.write.formatCSV(p.reads), c.read.formatCSV(p.reads))
 	}
 	return b.Bytes()
 }
 
-func (s span) csv(n int) string {
+func (s durationStats) formatCSV(n int) string {
 	ms := func(d time.Duration) string {
 		us := d.Round(time.Microsecond).Microseconds()
 		return fmt.Sprintf("%d.%03d", us/1000, us%1000)
@@ -34,10 +34,10 @@ func (s span) csv(n int) string {
 	return ms(s.min) + "," + ms(s.sum/time.Duration(n)) + "," + ms(s.max)
 }
 
-// wilson returns the bounds of a 95 % interval for a count of n.
+// wilsonInterval returns the 95 % confidence interval for count occurrences in n trials.
 //
 // Source: E. B. Wilson, "Probable inference, the law of succession, and statistical inference", 1927.
-func wilson(count, n int) (low, high float64) {
+func wilsonInterval(count, n int) (low, high float64) {
 	const z = 1.96
 	total := float64(n)
 	share := float64(count) / total

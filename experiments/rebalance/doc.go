@@ -1,10 +1,10 @@
-// Command rebalance measures what clients see while the layout changes. It compares four variants: all steps
-// of core/cluster/migration; no fences; no fences and no lease of core/store/table; and new nodes that count as
-// in sync at
-// once. README.md has the question, what was expected, and the verdict.
+// Command rebalance measures the consistency that clients observe during a layout migration. It compares four
+// variants: the full protocol of core/cluster/migration; no fences; neither fences nor the lease of
+// core/store/table; and new nodes that are treated as in sync immediately. README.md describes the question,
+// the expectation and the verdict.
 //
 //	go run ./experiments/rebalance
 //
-// writes data.csv and totals.csv, the same bytes every time; ./plots/cmd/plots draws them as figures.toml
-// says.
+// The command writes data.csv and totals.csv deterministically; ./plots/cmd/plots draws the figures defined
+// in figures.toml.
 package main

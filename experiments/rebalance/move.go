@@ -19,23 +19,24 @@ import (
 )
 
 const (
-	// delay is the one-way time between two sites.
+	// delay is the one-way latency between two zones.
 	delay = 25 * time.Millisecond
-	// before and after are how long clients work before and after the change is applied.
-	before = 10 * time.Second
-	after  = 50 * time.Second
-	// cutOff is how long one gateway is cut off, from the change on.
-	cutOff = 20 * time.Second
-	// think is the mean pause of a client between two requests.
-	think = 200 * time.Millisecond
+	// timeBefore and timeAfter are how long clients run before and after the new layout is applied.
+	timeBefore = 10 * time.Second
+	timeAfter  = 50 * time.Second
+	// isolationTime is how long one gateway is partitioned from the cluster, starting when the layout is
+	// applied.
+	isolationTime = 20 * time.Second
+	// thinkTime is the mean pause of a client between two requests.
+	thinkTime = 200 * time.Millisecond
 	// timeout is how long a client waits for an answer.
 	timeout = 12 * time.Second
 )
 
-// variant is a way to change a layout, with the steps of the protocol that are left out.
+// variant is a version of the migration protocol, defined by the mutants that disable some of its steps.
 type variant struct {
 	name    string
-	without []string
+	mutants []string
 }
 
 var variants = []variant{
@@ -48,56 +49,57 @@ var variants = []variant{
 		"migration: in sync without a copy"}},
 }
 
-// second has the counts of one second.
-type second struct{ reads, stale, failed, writes int }
+// counts holds the request outcomes of one second, or their sum over a run.
+type counts struct{ reads, stale, failed, writes int }
 
-// run is one change of a cluster in use: three nodes hand over everything to three others.
+// run is one layout migration under load, in which three nodes transfer all their data to three others.
 type run struct {
-	w       *world.World
-	key     bucket.Key
-	start   time.Duration // of the change
-	seconds map[int]*second
-	acked   map[string]int // newest acknowledged version by key
-	lost    int            // keys whose newest acknowledged version was missing at the end
-	settled time.Duration  // after start
+	w             *world.World
+	key           bucket.Key
+	start         time.Duration // time at which the new layout is applied
+	seconds       map[int]*counts
+	acked         map[string]int // newest acknowledged version by key
+	lost          int            // keys whose newest acknowledged version was missing at the end
+	migrationTime time.Duration  // time from start until the migration completed
 }
 
-// rebalance makes a run with a number of clients at each of three gateways, and a key for each client.
-func rebalance(v variant, seed uint64, clients int) (*run, error) {
+// runMigration simulates one migration with the given number of clients at each of three gateways. Each
+// client writes its own key.
+func runMigration(v variant, seed uint64, clients int) (*run, error) {
 	w, err := makeWorld(v, seed)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Close()
-	r := &run{w: w, seconds: map[int]*second{}, acked: map[string]int{}}
+	r := &run{w: w, seconds: map[int]*counts{}, acked: map[string]int{}}
 	if r.key, err = w.MakeBucket("bucket"); err != nil {
 		return nil, err
 	}
 	if err := w.Sched.Run(10 * time.Second); err != nil {
 		return nil, err
 	}
-	r.start = w.Sched.Now() + before
+	r.start = w.Sched.Now() + timeBefore
 	err = w.Do(time.Hour, func(ctx context.Context) error {
 		g := rt.NewGroup(w.Env, ctx)
 		for i := range 3 * clients {
 			draw := rand.New(rand.NewPCG(seed, uint64(i)))
-			g.Go("client", func(ctx context.Context) error { return r.client(ctx, draw, i, clients) })
+			g.Go("client", func(ctx context.Context) error { return r.runClient(ctx, draw, i, clients) })
 		}
-		g.Go("operator", r.operate)
+		g.Go("operator", r.runOperator)
 		return g.Wait()
 	})
 	if err != nil {
 		return nil, err
 	}
-	return r, w.Do(time.Hour, func(ctx context.Context) error { return r.count(ctx, 3*clients) })
+	return r, w.Do(time.Hour, func(ctx context.Context) error { return r.countLostKeys(ctx, 3*clients) })
 }
 
-// makeWorld returns three sites with three machines each: one stores at first, one stores later, and one is a
-// gateway.
+// makeWorld returns a cluster of three zones with three machines each: the old storage node, the new storage
+// node and a gateway.
 func makeWorld(v variant, seed uint64) (*world.World, error) {
 	topology := netsim.Regular("sites", 3, 3, netsim.Path{Delay: delay}, netsim.Path{})
 	o := world.Default(seed, topology)
-	o.Sched.Mutants = v.without
+	o.Sched.Mutants = v.mutants
 	for i, n := range topology.Nodes {
 		if i%3 > 0 {
 			o.Gateways = append(o.Gateways, n.Name)
@@ -105,41 +107,41 @@ func makeWorld(v variant, seed uint64) (*world.World, error) {
 	}
 	w, err := world.New(o)
 	if err == nil {
-		err = w.Form()
+		err = w.FormCluster()
 	}
 	return w, err
 }
 
-// gateway returns the machine that client i talks to.
-func (r *run) gateway(i int) int { return 3*(i%3) + 2 }
+// gatewayOf returns the machine that client i talks to.
+func (r *run) gatewayOf(i int) int { return 3*(i%3) + 2 }
 
-// operate moves all data from the first machines of the sites to the second ones. Meanwhile the gateway of
-// the first site is cut off.
-func (r *run) operate(ctx context.Context) error {
+// runOperator migrates all data from the first machine of each zone to the second, while the gateway of the
+// first zone is isolated.
+func (r *run) runOperator(ctx context.Context) error {
 	w, m := r.w, r.w.Machines
 	if err := w.Env.Sleep(ctx, r.start-w.Sched.Now()); err != nil {
 		return err
 	}
-	sleepy, live := m[r.gateway(0)].Name, m[3].Node.Cluster()
+	isolated, live := m[r.gatewayOf(0)].Name, m[3].Node.Cluster()
 	number := live.LayoutNumber()
-	err := w.Net.Model().Isolate(sleepy)
+	err := w.Net.Model().Isolate(isolated)
 	if err == nil {
-		err = w.Operate(ctx, m[3], func(ctx context.Context, c *membership.Cluster) error {
-			return move(ctx, c, m)
+		err = w.WithCluster(ctx, m[3], func(ctx context.Context, c *membership.Cluster) error {
+			return applyNewLayout(ctx, c, m)
 		})
 	}
 	changing := func() bool { return live.LayoutNumber() == number || live.Status().Before != nil }
-	for err == nil && changing() && w.Sched.Now() < r.start+after {
+	for err == nil && changing() && w.Sched.Now() < r.start+timeAfter {
 		err = w.Env.Sleep(ctx, 100*time.Millisecond)
 	}
-	r.settled = w.Sched.Now() - r.start
-	if err == nil && r.settled < cutOff {
-		err = w.Env.Sleep(ctx, cutOff-r.settled)
+	r.migrationTime = w.Sched.Now() - r.start
+	if err == nil && r.migrationTime < isolationTime {
+		err = w.Env.Sleep(ctx, isolationTime-r.migrationTime)
 	}
-	return errors.Join(err, w.Net.Model().Rejoin(sleepy))
+	return errors.Join(err, w.Net.Model().Rejoin(isolated))
 }
 
-func move(ctx context.Context, c *membership.Cluster, m []*world.Machine) error {
+func applyNewLayout(ctx context.Context, c *membership.Cluster, m []*world.Machine) error {
 	for i := 0; i < len(m); i += 3 {
 		role := layout.Role{Node: m[i+1].ID, Zone: layout.ZoneName(m[i+1].Zone), Capacity: 1 << 40}
 		if err := errors.Join(c.Stage(ctx, role), c.Retire(ctx, m[i].ID)); err != nil {
@@ -150,32 +152,33 @@ func move(ctx context.Context, c *membership.Cluster, m []*world.Machine) error 
 	return err
 }
 
-// client writes its own key and reads those of others, until the run is over.
-func (r *run) client(ctx context.Context, draw *rand.Rand, i, clients int) error {
-	mine, end := fmt.Sprintf("/bucket/%04d", i), r.start+after
+// runClient alternately writes its own key and reads a random client's key until the run ends.
+func (r *run) runClient(ctx context.Context, draw *rand.Rand, i, clients int) error {
+	mine, end := fmt.Sprintf("/bucket/%04d", i), r.start+timeAfter
 	for version := 1; r.w.Sched.Now() < end; version++ {
-		if err := r.w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*think)))); err != nil {
+		if err := r.w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*thinkTime)))); err != nil {
 			return err
 		}
-		s := r.now()
-		if status, _ := r.ask(i, "PUT", mine, fmt.Sprint(version)); status == http.StatusOK {
+		s := r.currentCounts()
+		if status, _ := r.sendRequest(i, "PUT", mine, fmt.Sprint(version)); status == http.StatusOK {
 			s.writes++
 			r.acked[mine] = version
 		} else {
 			s.failed++
 		}
-		if err := r.w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*think)))); err != nil {
+		if err := r.w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*thinkTime)))); err != nil {
 			return err
 		}
-		r.look(i, fmt.Sprintf("/bucket/%04d", draw.IntN(3*clients)))
+		r.checkRead(i, fmt.Sprintf("/bucket/%04d", draw.IntN(3*clients)))
 	}
 	return nil
 }
 
-// look reads a key. The result must be the version that was acknowledged before, or a newer one.
-func (r *run) look(i int, key string) (ok bool) {
-	want, s := r.acked[key], r.now()
-	status, body := r.ask(i, "GET", key, "")
+// checkRead reads a key and reports whether the result is at least as new as the version acknowledged before
+// the read began.
+func (r *run) checkRead(i int, key string) (ok bool) {
+	want, s := r.acked[key], r.currentCounts()
+	status, body := r.sendRequest(i, "GET", key, "")
 	var got int
 	if _, err := fmt.Sscan(body, &got); status == http.StatusOK && err != nil ||
 		status != http.StatusOK && status != http.StatusNotFound {
@@ -189,34 +192,34 @@ func (r *run) look(i int, key string) (ok bool) {
 	return got >= want
 }
 
-// count reads every key at the end of the run.
-func (r *run) count(ctx context.Context, keys int) error {
+// countLostKeys reads every key after the run and counts the keys that lack their last acknowledged version.
+func (r *run) countLostKeys(ctx context.Context, keys int) error {
 	if err := r.w.Env.Sleep(ctx, time.Minute); err != nil {
 		return err
 	}
-	r.start = r.w.Sched.Now() - time.Hour // these reads do not count for the run
+	r.start = r.w.Sched.Now() - time.Hour // exclude these reads from the per-second results
 	for i := range keys {
-		if !r.look(1, fmt.Sprintf("/bucket/%04d", i)) {
+		if !r.checkRead(1, fmt.Sprintf("/bucket/%04d", i)) {
 			r.lost++
 		}
 	}
 	return nil
 }
 
-// now returns the counts of the current second, counted from the change.
-func (r *run) now() *second {
-	at := int((r.w.Sched.Now() - r.start + before) / time.Second)
+// currentCounts returns the counters for the current second of the run.
+func (r *run) currentCounts() *counts {
+	at := int((r.w.Sched.Now() - r.start + timeBefore) / time.Second)
 	if r.seconds[at] == nil {
-		r.seconds[at] = &second{}
+		r.seconds[at] = &counts{}
 	}
 	return r.seconds[at]
 }
 
-// ask sends a request to client i's gateway; status 0 means no answer.
-func (r *run) ask(i int, method, path, text string) (status int, body string) {
+// sendRequest sends a request to the gateway of client i. Status 0 means that no response arrived.
+func (r *run) sendRequest(i int, method, path, text string) (status int, body string) {
 	c := r.w.S3Client(r.key, timeout)
 	c.Client.Link.Delay = time.Millisecond
-	resp, raw, err := c.Fetch(r.gateway(i),
+	resp, raw, err := c.Fetch(r.gatewayOf(i),
 		wire.Request{Method: method, Target: path, Body: strings.NewReader(text), Length: int64(len(text))})
 	if err != nil {
 		return 0, err.Error()

@@ -13,27 +13,28 @@ import (
 	"granary/sim/sched"
 )
 
-// TestSteps: with all steps no read is stale and nothing is lost. Reads are stale if new nodes answer at
-// once, or if a gateway uses an outdated layout for ever. Only the build with mutants can leave out steps.
-func TestSteps(t *testing.T) {
+// With the full protocol, no read is stale and no write is lost. Reads are stale if new nodes serve
+// immediately, or if a gateway uses an outdated layout indefinitely. Steps can be disabled only in a build
+// with mutants.
+func TestFullProtocolPreventsStaleReads(t *testing.T) {
 	for _, v := range variants {
-		if !sched.Fits(strings.Join(v.without, "")) {
+		if !sched.InThisBuild(strings.Join(v.mutants, "")) {
 			continue
 		}
-		r, err := rebalance(v, 1, 4)
+		r, err := runMigration(v, 1, 4)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var sum second
+		var sum counts
 		for _, s := range r.seconds {
 			sum = sum.plus(*s)
 		}
-		harmful := slices.Contains(v.without, "migration: a syncing store votes") ||
-			slices.Contains(v.without, "global lease: endless")
+		harmful := slices.Contains(v.mutants, "migration: a syncing store votes") ||
+			slices.Contains(v.mutants, "global lease: endless")
 		switch {
 		case sum.reads < 500 || sum.writes < 500:
 			t.Errorf("%s: %d reads, %d writes: too few to say anything", v.name, sum.reads, sum.writes)
-		case v.without == nil && (sum.stale > 0 || r.lost > 0):
+		case v.mutants == nil && (sum.stale > 0 || r.lost > 0):
 			t.Errorf("%s: %d stale reads, %d keys lost", v.name, sum.stale, r.lost)
 		case harmful && sum.stale == 0:
 			t.Errorf("%s: no stale read", v.name)
@@ -45,8 +46,7 @@ func TestSteps(t *testing.T) {
 var variantNames = map[string]string{"all steps": "all", "no fences": "no fences",
 	"no fences or lease": "no fences or lease", "at once": "at once"}
 
-// TestReadmeTable: the committed data gives the table of README.md and the numbers of its verdict, and
-// data.csv adds up to totals.csv.
+// The committed data matches the table and the verdict in README.md, and data.csv adds up to totals.csv.
 func TestReadmeTable(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {

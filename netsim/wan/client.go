@@ -19,19 +19,19 @@ import (
 // Client controls a network that another process serves.
 type Client struct{ name string }
 
-// ErrDown means that no network (of that name) is up.
+// ErrDown means that no network with the requested name is running.
 var ErrDown = errors.New("no such network is up")
 
-// Connect returns a client of the network of that name. Errors: ErrDown.
+// Connect returns a client for the named network. Errors: ErrDown.
 func Connect(name string) (*Client, error) {
 	c := &Client{name: name}
-	_, err := c.Places()
+	_, err := c.Nodes()
 	return c, err
 }
 
-// ask sends one request. space is the namespace that came with the answer, or nil.
-func (c *Client) ask(q request) (a answer, space *os.File, err error) {
-	conn, err := net.DialUnix("unix", nil, socketOf(c.name))
+// sendRequest sends one request and returns the response. ns is the namespace file passed with it, or nil.
+func (c *Client) sendRequest(q request) (a response, ns *os.File, err error) {
+	conn, err := net.DialUnix("unix", nil, socketAddr(c.name))
 	if errors.Is(err, unix.ECONNREFUSED) {
 		return a, nil, fmt.Errorf("%s: %w: start it with wan up", c.name, ErrDown)
 	}
@@ -39,7 +39,7 @@ func (c *Client) ask(q request) (a answer, space *os.File, err error) {
 		return a, nil, err
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(answerTimeout))
+	conn.SetDeadline(time.Now().Add(responseTimeout))
 	text, err := json.Marshal(q)
 	if err != nil {
 		return a, nil, err
@@ -53,21 +53,21 @@ func (c *Client) ask(q request) (a answer, space *os.File, err error) {
 		return a, nil, fmt.Errorf("network %s did not answer: %w", c.name, err)
 	}
 	if rightsLen > 0 {
-		if space, err = fileOf(rights[:rightsLen]); err != nil {
+		if ns, err = receivedFile(rights[:rightsLen]); err != nil {
 			return a, nil, err
 		}
 	}
 	if err := json.Unmarshal(buf[:n], &a); err != nil {
-		return a, space, err
+		return a, ns, err
 	}
 	if a.Error != "" {
-		return a, space, errors.New(a.Error)
+		return a, ns, errors.New(a.Error)
 	}
-	return a, space, nil
+	return a, ns, nil
 }
 
-// fileOf returns the file that a control message carries.
-func fileOf(rights []byte) (*os.File, error) {
+// receivedFile returns the file passed in an SCM_RIGHTS control message.
+func receivedFile(rights []byte) (*os.File, error) {
 	messages, err := unix.ParseSocketControlMessage(rights)
 	if err != nil || len(messages) == 0 {
 		return nil, errors.Join(errors.New("no file came with the answer"), err)
@@ -80,48 +80,48 @@ func fileOf(rights []byte) (*os.File, error) {
 	return os.NewFile(uintptr(fds[0]), "namespace"), nil
 }
 
-// Places returns all nodes.
-func (c *Client) Places() ([]Place, error) {
-	a, _, err := c.ask(request{Op: "places"})
+// Nodes returns all nodes of the network.
+func (c *Client) Nodes() ([]NodeInfo, error) {
+	a, _, err := c.sendRequest(request{Op: "places"})
 	return a.Places, err
 }
 
-// Cut loses every packet between a and b; see Network.Cut.
+// Cut drops all packets between a and b; see Network.Cut.
 func (c *Client) Cut(a, b string) error {
-	_, _, err := c.ask(request{Op: "cut", A: a, B: b})
+	_, _, err := c.sendRequest(request{Op: "cut", A: a, B: b})
 	return err
 }
 
 // Heal undoes Cut; see Network.Heal.
 func (c *Client) Heal(a, b string) error {
-	_, _, err := c.ask(request{Op: "heal", A: a, B: b})
+	_, _, err := c.sendRequest(request{Op: "heal", A: a, B: b})
 	return err
 }
 
-// Set changes settings of the path of two zones or two nodes, in one direction: delay, jitter, loss,
-// bandwidth, as a topology file has them. Other settings stay.
+// Set changes the delay, jitter, loss or bandwidth of the directed path between two zones or two nodes.
+// Values have the syntax of a topology file. Other settings are unchanged.
 func (c *Client) Set(from, to string, settings map[string]string) error {
-	_, _, err := c.ask(request{Op: "set", A: from, B: to, Settings: settings})
+	_, _, err := c.sendRequest(request{Op: "set", A: from, B: to, Settings: settings})
 	return err
 }
 
 // Stats returns the router's counters, and resets them if reset is set.
 func (c *Client) Stats(reset bool) (Stats, error) {
-	a, _, err := c.ask(request{Op: "stats", Reset: reset})
+	a, _, err := c.sendRequest(request{Op: "stats", Reset: reset})
 	if err != nil {
 		return Stats{}, err
 	}
 	return *a.Stats, nil
 }
 
-// Down ends the network, and waits until it has ended. Processes in its namespaces continue, without a
-// network.
+// Down shuts the network down and waits until it has stopped. Processes in its namespaces keep running
+// without connectivity.
 func (c *Client) Down() error {
-	if _, _, err := c.ask(request{Op: "down"}); err != nil {
+	if _, _, err := c.sendRequest(request{Op: "down"}); err != nil {
 		return err
 	}
 	for {
-		_, err := c.Places()
+		_, err := c.Nodes()
 		if errors.Is(err, ErrDown) {
 			return nil
 		}
@@ -131,23 +131,23 @@ func (c *Client) Down() error {
 
 // Enter runs f on a thread in the namespace of a node; see Network.Enter.
 func (c *Client) Enter(node string, f func() error) error {
-	_, space, err := c.ask(request{Op: "space", A: node})
+	_, ns, err := c.sendRequest(request{Op: "space", A: node})
 	if err != nil {
 		return err
 	}
-	defer space.Close()
-	return enter(space, f)
+	defer ns.Close()
+	return runInNamespace(ns, f)
 }
 
-// Exec replaces this process by a program that runs in the namespace of a node. The environment has the
-// addresses of the nodes, as WAN_NODE, and that of the program's own node as WAN_SELF. It returns only with
-// an error.
+// Exec replaces this process with a program that runs in a node's namespace. The environment contains each
+// node's address as WAN_<name>, and the address of the program's own node as WAN_SELF. Exec returns only on
+// error.
 func (c *Client) Exec(node string, argv []string) error {
-	a, space, err := c.ask(request{Op: "space", A: node})
+	a, ns, err := c.sendRequest(request{Op: "space", A: node})
 	if err != nil {
 		return err
 	}
-	defer space.Close()
+	defer ns.Close()
 	program, err := exec.LookPath(argv[0])
 	if err != nil {
 		return err
@@ -159,17 +159,18 @@ func (c *Client) Exec(node string, argv []string) error {
 			env = append(env, "WAN_SELF="+p.Addr.String())
 		}
 	}
-	runtime.LockOSThread() // the program takes over the namespace of the thread that starts it
+	runtime.LockOSThread() // the program inherits the namespace of the calling thread
 	defer runtime.UnlockOSThread()
-	if err := unix.Setns(int(space.Fd()), unix.CLONE_NEWNET); err != nil {
-		return explain(os.NewSyscallError("setns", err))
+	if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
+		return wrapPrivilegeError(os.NewSyscallError("setns", err))
 	}
 	return fmt.Errorf("run %s: %w", program, unix.Exec(program, argv, env))
 }
 
-// Only returns the name of the only network that is up. Errors: ErrDown; several networks are up.
-func Only() (string, error) {
-	// Abstract sockets are listed here and nowhere else; a listening one has the flag 10000.
+// DefaultName returns the name of the only running network. It fails if several are running, and with ErrDown
+// if none is.
+func DefaultName() (string, error) {
+	// Abstract sockets are listed only in this file. Listening sockets have the flag 10000.
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
 		return "", err
@@ -180,7 +181,7 @@ func Only() (string, error) {
 		if len(fields) < 8 || fields[3] != "00010000" {
 			continue
 		}
-		if name, ours := strings.CutPrefix(fields[7], socketOf("").Name); ours {
+		if name, ours := strings.CutPrefix(fields[7], socketAddr("").Name); ours {
 			names = append(names, name)
 		}
 	}

@@ -4,23 +4,23 @@ import (
 	"time"
 )
 
-// parcel is a packet on its way.
-type parcel struct {
+// queuedPacket is a packet waiting for its delivery time.
+type queuedPacket struct {
 	due   time.Duration
-	order uint64 // order of reading, which breaks ties
-	to    int    // index of the node
-	data  []byte // virtio header and packet, from a pool
+	order uint64 // sequence number, which breaks ties
+	to    int    // index of the destination node
+	data  []byte // virtio header and packet, in a buffer from bufferPool
 }
 
-func (p *parcel) before(q *parcel) bool {
+func (p *queuedPacket) before(q *queuedPacket) bool {
 	return p.due < q.due || p.due == q.due && p.order < q.order
 }
 
-// heap holds parcels, the one that is due first on top. It does not use container/heap, which would allocate
-// for each packet.
-type heap []parcel
+// packetHeap is a min-heap of packets by delivery time. It avoids container/heap, which would allocate for
+// each packet.
+type packetHeap []queuedPacket
 
-func (h *heap) push(p parcel) {
+func (h *packetHeap) push(p queuedPacket) {
 	*h = append(*h, p)
 	s := *h
 	for i := len(s) - 1; i > 0; {
@@ -33,12 +33,12 @@ func (h *heap) push(p parcel) {
 	}
 }
 
-// pop removes and returns the first parcel. There must be one.
-func (h *heap) pop() parcel {
+// pop removes and returns the earliest packet. The heap must not be empty.
+func (h *packetHeap) pop() queuedPacket {
 	s := *h
 	first, last := s[0], len(s)-1
 	s[0] = s[last]
-	s[last] = parcel{}
+	s[last] = queuedPacket{}
 	s = s[:last]
 	*h = s
 	for i := 0; ; {
@@ -57,16 +57,17 @@ func (h *heap) pop() parcel {
 	}
 }
 
-// pool keeps buffers of two sizes, since most packets are small and a train is large.
-type pool struct{ small, large [][]byte }
+// bufferPool recycles packet buffers in two sizes, because most packets are small but segment trains are
+// large.
+type bufferPool struct{ small, large [][]byte }
 
 const (
 	smallBytes = 2 << 10
 	largeBytes = 64<<10 + headerBytes
 )
 
-// get returns a buffer with a copy of data, which fits into largeBytes.
-func (p *pool) get(data []byte) []byte {
+// get returns a pooled copy of data, which must not exceed largeBytes.
+func (p *bufferPool) get(data []byte) []byte {
 	list, size := &p.small, smallBytes
 	if len(data) > smallBytes {
 		list, size = &p.large, largeBytes
@@ -80,7 +81,7 @@ func (p *pool) get(data []byte) []byte {
 	return append(b[:0], data...)
 }
 
-func (p *pool) put(b []byte) {
+func (p *bufferPool) put(b []byte) {
 	if cap(b) == smallBytes {
 		p.small = append(p.small, b)
 	} else {

@@ -19,7 +19,7 @@ import (
 	"granary/netsim"
 )
 
-// NodesMax bounds the nodes of a network.
+// NodesMax is the maximum number of nodes in a network.
 const NodesMax = 250
 
 // BufferMax limits the bytes that are in flight in one network.
@@ -27,13 +27,14 @@ const BufferMax = 256 << 20
 
 // Options configure a network. The zero value is valid.
 type Options struct {
-	// Queue is how long a packet waits for links before it is dropped instead. 0: 100 ms.
+	// Queue is the longest time that a packet may wait for busy links; it is dropped otherwise. The default
+	// is 100 ms.
 	Queue time.Duration
-	// Seed is the seed of jitter and losses. The machine decides when packets are sent, so equal seeds do not
-	// give equal runs.
+	// Seed seeds the random jitter and loss. Runs with equal seeds still differ, because real processes
+	// decide when packets are sent.
 	Seed uint64
-	// Sysctl are kernel settings of every namespace, such as net.ipv4.tcp_congestion_control. A namespace
-	// begins with the settings of the machine.
+	// Sysctl holds kernel settings to apply in every namespace, such as net.ipv4.tcp_congestion_control. A
+	// namespace starts with the host's settings.
 	Sysctl map[string]string
 }
 
@@ -43,49 +44,51 @@ var ErrPrivilege = errors.New(
 
 // Network is a running network. Its methods are safe for concurrent use.
 type Network struct {
-	nodes  []node
-	trains bool
-	router *router
-	ended  chan struct{}
-	err    error // of the router, valid after ended
-	once   sync.Once
+	nodes   []node
+	offload bool
+	router  *router
+	ended   chan struct{}
+	err     error // the router's error; valid once ended is closed
+	once    sync.Once
 }
 
 // node is a node of the topology and its namespace.
 type node struct {
 	netsim.Node
-	addr  netip.Addr
-	space *space
+	addr netip.Addr
+	ns   *namespace
 }
 
-// first is the address before that of the first node.
-var first = netip.AddrFrom4([4]byte{10, 86, 0, 0})
+// baseAddr is the network address. The nodes' addresses follow it consecutively.
+var baseAddr = netip.AddrFrom4([4]byte{10, 86, 0, 0})
 
-// addrOf is the address of the node with that index in the topology.
+// addrOf returns the address of the node at the given index in the topology.
 func addrOf(index int) netip.Addr {
-	b := first.As4()
+	b := baseAddr.As4()
 	binary.BigEndian.PutUint16(b[2:], uint16(index+1))
 	return netip.AddrFrom4(b)
 }
 
-// Check reports whether this process may make a network: nil, or what is missing and how to get it.
-func Check() error {
-	s, err := newSpace(addrOf(0), true)
+// CheckPrivileges returns nil if this process can create a network, or an error that explains the missing
+// requirement.
+func CheckPrivileges() error {
+	s, err := newNamespace(addrOf(0), true)
 	if err != nil {
-		return explain(err)
+		return wrapPrivilegeError(err)
 	}
 	return s.close()
 }
 
-func explain(err error) error {
+func wrapPrivilegeError(err error) error {
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) {
 		return fmt.Errorf("%w: %w", ErrPrivilege, err)
 	}
 	return err
 }
 
-// Up creates a network for t and starts its router. Node i of the topology, from 0, has the address 10.86.0.0
-// + i + 1. Errors: ErrPrivilege; netsim.ErrTopology; those of the system. Nothing is left after an error.
+// Up creates a network for t and starts its router. The node at index i has the address 10.86.0.0 + i + 1.
+//
+// Errors: ErrPrivilege, netsim.ErrTopology, or a system error. All resources are released on error.
 func Up(t netsim.Topology, o Options) (_ *Network, err error) {
 	if o.Queue == 0 {
 		o.Queue = 100 * time.Millisecond
@@ -98,19 +101,19 @@ func Up(t netsim.Topology, o Options) (_ *Network, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Network{trains: !lossy(t), ended: make(chan struct{})}
+	n := &Network{offload: !hasLoss(t), ended: make(chan struct{})}
 	defer func() {
 		if err != nil {
-			n.closeSpaces()
+			n.closeNamespaces()
 		}
 	}()
 	for i, one := range t.Nodes {
-		s, err := newSpace(addrOf(i), n.trains)
+		s, err := newNamespace(addrOf(i), n.offload)
 		if err != nil {
-			return nil, fmt.Errorf("node %s: %w", one.Name, explain(err))
+			return nil, fmt.Errorf("node %s: %w", one.Name, wrapPrivilegeError(err))
 		}
-		n.nodes = append(n.nodes, node{Node: one, addr: addrOf(i), space: s})
-		if err := s.set(o.Sysctl); err != nil {
+		n.nodes = append(n.nodes, node{Node: one, addr: addrOf(i), ns: s})
+		if err := s.setSysctls(o.Sysctl); err != nil {
 			return nil, fmt.Errorf("node %s: %w", one.Name, err)
 		}
 	}
@@ -125,59 +128,59 @@ func Up(t netsim.Topology, o Options) (_ *Network, err error) {
 	return n, nil
 }
 
-// lossy reports whether a topology loses packets anywhere.
-func lossy(t netsim.Topology) bool {
+// hasLoss reports whether any path in the topology has a nonzero loss rate.
+func hasLoss(t netsim.Topology) bool {
 	return t.Between.Loss > 0 || t.Inside.Loss > 0 ||
 		slices.ContainsFunc(t.Links, func(l netsim.Link) bool { return l.Loss > 0 })
 }
 
-// Close stops the router and releases the namespaces. Packets in flight are lost. Errors: the one that
-// stopped the router before, if any.
+// Close stops the router and releases the namespaces, dropping packets in flight. If the router had already
+// failed, Close returns its error.
 func (n *Network) Close() error {
 	n.once.Do(func() {
 		n.router.stop()
 		<-n.ended
-		n.err = errors.Join(n.err, n.closeSpaces())
+		n.err = errors.Join(n.err, n.closeNamespaces())
 	})
 	return n.err
 }
 
-func (n *Network) closeSpaces() error {
+func (n *Network) closeNamespaces() error {
 	var errs []error
 	for _, one := range n.nodes {
-		errs = append(errs, one.space.close())
+		errs = append(errs, one.ns.close())
 	}
 	if n.router != nil {
-		errs = append(errs, unix.Close(n.router.bell))
+		errs = append(errs, unix.Close(n.router.wakeFD))
 	}
 	return errors.Join(errs...)
 }
 
-// Place is the name, zone and address of a node.
-type Place struct {
+// NodeInfo is the name, zone and address of a node.
+type NodeInfo struct {
 	Name, Zone string
 	Addr       netip.Addr
 }
 
-// Places returns all nodes, in the order of the topology.
-func (n *Network) Places() []Place {
-	var all []Place
+// Nodes returns all nodes, in topology order.
+func (n *Network) Nodes() []NodeInfo {
+	var all []NodeInfo
 	for _, one := range n.nodes {
-		all = append(all, Place{one.Name, one.Zone, one.addr})
+		all = append(all, NodeInfo{one.Name, one.Zone, one.addr})
 	}
 	return all
 }
 
-func (n *Network) node(name string) (*node, error) {
+func (n *Network) findNode(name string) (*node, error) {
 	for i := range n.nodes {
 		if n.nodes[i].Name == name {
 			return &n.nodes[i], nil
 		}
 	}
-	return nil, fmt.Errorf("node %q: %w: there are %s", name, netsim.ErrName, n.names())
+	return nil, fmt.Errorf("node %q: %w: there are %s", name, netsim.ErrUnknownName, n.nodeNames())
 }
 
-func (n *Network) names() string {
+func (n *Network) nodeNames() string {
 	var names []string
 	for _, one := range n.nodes {
 		names = append(names, one.Name)
@@ -187,31 +190,32 @@ func (n *Network) names() string {
 
 // Start starts a command in the namespace of a node.
 func (n *Network) Start(name string, cmd *exec.Cmd) error {
-	one, err := n.node(name)
+	one, err := n.findNode(name)
 	if err != nil {
 		return err
 	}
-	return enter(one.space.file, cmd.Start)
+	return runInNamespace(one.ns.file, cmd.Start)
 }
 
-// Enter runs f on a thread in the namespace of a node: sockets that f opens stay in that namespace. f must
-// not leave its goroutine.
+// Enter runs f on a thread in a node's namespace. Sockets that f opens stay in that namespace. f must not
+// hand such work to other goroutines, which run outside the namespace.
 func (n *Network) Enter(name string, f func() error) error {
-	one, err := n.node(name)
+	one, err := n.findNode(name)
 	if err != nil {
 		return err
 	}
-	return enter(one.space.file, f)
+	return runInNamespace(one.ns.file, f)
 }
 
-// Cut loses every packet between a and b, which are nodes, zones or netsim.Any. Errors: netsim.ErrName.
+// Cut drops all packets between a and b, which are nodes, zones or netsim.Any. Errors: netsim.ErrUnknownName.
 func (n *Network) Cut(a, b string) error {
-	return n.change(func(m *netsim.Model) error { return m.Cut(a, b) })
+	return n.updateModel(func(m *netsim.Model) error { return m.Cut(a, b) })
 }
 
-// Heal undoes Cut of the same names; of Any and Any every cut. Errors: netsim.ErrName.
+// Heal undoes a Cut with the same names. If both are netsim.Any, it undoes all cuts. Errors:
+// netsim.ErrUnknownName.
 func (n *Network) Heal(a, b string) error {
-	return n.change(func(m *netsim.Model) error {
+	return n.updateModel(func(m *netsim.Model) error {
 		if a == netsim.Any && b == netsim.Any {
 			m.HealAll()
 			return nil
@@ -220,18 +224,18 @@ func (n *Network) Heal(a, b string) error {
 	})
 }
 
-// SetLink replaces the path of two zones or two nodes in one direction. A path that loses packets is
-// refused if the topology had none: see DESIGN.md, "Large packets". Errors: netsim.ErrTopology.
+// SetLink replaces the directed path between two zones or two nodes. It rejects a lossy path if the network
+// was started without any loss; see DESIGN.md, "Large packets". Errors: netsim.ErrTopology.
 func (n *Network) SetLink(l netsim.Link) error {
-	if l.Loss > 0 && n.trains {
+	if l.Loss > 0 && n.offload {
 		return fmt.Errorf("loss of %s from %s to %s: %w: the network was brought up without any loss; "+
 			"give its topology a loss of 1ppm somewhere, and bring it up again", l.Loss, l.From, l.To,
 			netsim.ErrTopology)
 	}
-	return n.change(func(m *netsim.Model) error { return m.SetLink(l) })
+	return n.updateModel(func(m *netsim.Model) error { return m.SetLink(l) })
 }
 
-// Link returns the path of two zones or two nodes, in one direction. Errors: netsim.ErrName.
+// Link returns the directed path between two zones or two nodes. Errors: netsim.ErrUnknownName.
 func (n *Network) Link(from, to string) (netsim.Path, error) {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
@@ -251,11 +255,11 @@ func (n *Network) Link(from, to string) (netsim.Path, error) {
 		}
 	}
 	p, err := n.router.model.Path(from, to)
-	p.Bandwidth = 0 // the bandwidth belongs to the zones
+	p.Bandwidth = 0 // the bandwidth limit belongs to the zone link
 	return p, err
 }
 
-func (n *Network) change(f func(*netsim.Model) error) error {
+func (n *Network) updateModel(f func(*netsim.Model) error) error {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
 	return f(n.router.model)

@@ -26,7 +26,7 @@ import (
 // up starts a topology for a test. The test is skipped if the process may not do that.
 func up(t *testing.T, topo netsim.Topology, o Options) *Network {
 	t.Helper()
-	if err := Check(); errors.Is(err, ErrPrivilege) || errors.Is(err, os.ErrNotExist) {
+	if err := CheckPrivileges(); errors.Is(err, ErrPrivilege) || errors.Is(err, os.ErrNotExist) {
 		t.Skipf("no network can be made here: %v", err)
 	} else if err != nil {
 		t.Fatal(err)
@@ -65,8 +65,8 @@ func two(p netsim.Path) netsim.Topology {
 	return netsim.Regular("two", 2, 1, p, netsim.Path{})
 }
 
-// No round trip of a ping-pong is shorter than the topology allows, and the router counts a timing error for
-// every packet. The test logs the errors, which depend on the machine.
+// No ping-pong round trip is shorter than the topology allows, and the router records a timing error for
+// every packet. The errors depend on the machine, so they are only logged.
 func TestPingPong(t *testing.T) {
 	path := netsim.Path{Delay: 5 * time.Millisecond, Jitter: 2 * time.Millisecond}
 	n := up(t, two(path), Options{})
@@ -110,7 +110,7 @@ func TestPingPong(t *testing.T) {
 	}
 }
 
-// Packets that are sent together, with very different delays, arrive in the order of sending.
+// Packets sent together arrive in order, even if their random delays differ widely.
 func TestFirstInFirstOut(t *testing.T) {
 	const delay = 10 * time.Millisecond
 	n := up(t, two(netsim.Path{Delay: delay, Jitter: delay}), Options{Seed: 5})
@@ -133,8 +133,8 @@ func TestFirstInFirstOut(t *testing.T) {
 	}
 }
 
-// A cut loses only packets that are sent during it. Of three marks, sent before, during and after the cut,
-// the second is missing.
+// A cut drops only the packets sent while it is active: of three packets sent before, during and after it,
+// only the second is lost.
 func TestCutAndHeal(t *testing.T) {
 	n := up(t, two(netsim.Path{Delay: time.Millisecond}), Options{})
 	a, b := socket(t, n, "a1"), socket(t, n, "b1")
@@ -160,8 +160,8 @@ func TestCutAndHeal(t *testing.T) {
 	for n.Stats(false).Lost == 0 { // it counts as lost once the router has read it
 		runtime.Gosched()
 	}
-	err := n.change(func(m *netsim.Model) error {
-		return m.Degrade("b", "a", netsim.Extra{Loss: netsim.Certain})
+	err := n.updateModel(func(m *netsim.Model) error {
+		return m.Degrade("b", "a", netsim.Degradation{Loss: netsim.TotalLoss})
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestCutAndHeal(t *testing.T) {
 	}
 	send("after")
 	receive("after")
-	if err := n.Cut("a", "nobody"); !errors.Is(err, netsim.ErrName) {
+	if err := n.Cut("a", "nobody"); !errors.Is(err, netsim.ErrUnknownName) {
 		t.Errorf("a cut of nobody: %v", err)
 	}
 }
@@ -206,8 +206,8 @@ func TestBandwidthAndQueue(t *testing.T) {
 	}
 }
 
-// TCP delivers every byte, in trains and segment by segment, over a path with delay and one with losses.
-func TestStreamsAreWhole(t *testing.T) {
+// TCP delivers every byte, with and without segmentation offload, over a delayed path and over a lossy one.
+func TestTCPDeliversEveryByte(t *testing.T) {
 	for name, path := range map[string]netsim.Path{
 		"trains": {Delay: time.Millisecond, Jitter: time.Millisecond},
 		"lossy":  {Delay: time.Millisecond, Loss: 5000},
@@ -270,7 +270,7 @@ func transfer(n *Network, data []byte) ([]byte, error) {
 	return io.ReadAll(l)
 }
 
-// A network can be controlled under its name while it is up, and no longer.
+// A network can be controlled by name only while it is up.
 func TestServeAndConnect(t *testing.T) {
 	n := up(t, two(netsim.Path{Delay: time.Millisecond}), Options{})
 	name := fmt.Sprint("test-", os.Getpid())
@@ -286,8 +286,8 @@ func TestServeAndConnect(t *testing.T) {
 	if err := Serve(t.Context(), name, n); !errors.Is(err, ErrUp) {
 		t.Errorf("a second one of the name: %v", err)
 	}
-	places, err := c.Places()
-	if err != nil || len(places) != 2 || places[1] != (Place{"b1", "b", addrOf(1)}) {
+	places, err := c.Nodes()
+	if err != nil || len(places) != 2 || places[1] != (NodeInfo{"b1", "b", addrOf(1)}) {
 		t.Errorf("places %v, %v", places, err)
 	}
 	if err := c.Set("a", "b", map[string]string{"delay": "3ms", "bandwidth": "1Mbit/s"}); err != nil {
@@ -345,7 +345,7 @@ func TestStart(t *testing.T) {
 	if got := run(); !strings.Contains(got, deviceName+":") || strings.Contains(got, "eth") {
 		t.Errorf("the command sees\n%s", got)
 	}
-	if err := n.Start("b2", exec.Command("true")); !errors.Is(err, netsim.ErrName) {
+	if err := n.Start("b2", exec.Command("true")); !errors.Is(err, netsim.ErrUnknownName) {
 		t.Errorf("at an unknown node: %v", err)
 	}
 	own, err := os.ReadFile("/proc/thread-self/net/dev")
@@ -354,7 +354,7 @@ func TestStart(t *testing.T) {
 	}
 }
 
-func TestUpRefusesNonsense(t *testing.T) {
+func TestUpRejectsInvalidInput(t *testing.T) {
 	for name, topo := range map[string]netsim.Topology{
 		"empty": {}, "large": netsim.Regular("large", 2, 126, netsim.Path{}, netsim.Path{}),
 		"bad": two(netsim.Path{Jitter: 1}),
@@ -365,8 +365,8 @@ func TestUpRefusesNonsense(t *testing.T) {
 	}
 }
 
-// The router reads the destination and the size on the wire off a packet.
-func TestPacketsAreUnderstood(t *testing.T) {
+// The router extracts the destination and the wire size from a packet.
+func TestPacketParsing(t *testing.T) {
 	r := &router{nodes: make([]node, 3)}
 	packet := func(size int, to netip.Addr, edit func(b []byte)) []byte {
 		b := make([]byte, headerBytes+size)
@@ -385,7 +385,7 @@ func TestPacketsAreUnderstood(t *testing.T) {
 	}{
 		"plain":     {packet(100, addrOf(2), nil), 2, 100},
 		"beyond":    {packet(100, addrOf(3), nil), -1, 100},
-		"first":     {packet(100, first, nil), -1, 100},
+		"first":     {packet(100, baseAddr, nil), -1, 100},
 		"foreign":   {packet(100, netip.MustParseAddr("10.87.0.1"), nil), -1, 100},
 		"IPv6":      {packet(100, addrOf(0), func(b []byte) { b[headerBytes] = 0x60 }), -1, 100},
 		"short":     {make([]byte, headerBytes+19), -1, 19},
@@ -394,7 +394,7 @@ func TestPacketsAreUnderstood(t *testing.T) {
 		"uneven":    {packet(52+2*1448+1, addrOf(0), train), 0, 2*1500 + 53},
 		"one of it": {packet(52+1448, addrOf(0), train), 0, 1500},
 	} {
-		if got := r.destination(tt.data); got != tt.to {
+		if got := r.destinationIndex(tt.data); got != tt.to {
 			t.Errorf("%s: to %d, want %d", name, got, tt.to)
 		}
 		if got := wireSize(tt.data); got != tt.size {

@@ -8,18 +8,18 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The heap returns parcels in the order of their due times, and in reading order if those are equal.
+// The heap returns packets by due time, breaking ties in the order in which they were read.
 func TestHeapSorts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var h heap
-		var model []parcel // ascending
+		var h packetHeap
+		var model []queuedPacket // ascending
 		var order uint64
 		t.Repeat(map[string]func(*rapid.T){
 			"push": func(t *rapid.T) {
 				order++
-				p := parcel{due: time.Duration(rapid.IntRange(0, 9).Draw(t, "due")), order: order}
+				p := queuedPacket{due: time.Duration(rapid.IntRange(0, 9).Draw(t, "due")), order: order}
 				h.push(p)
-				i, _ := slices.BinarySearchFunc(model, p, func(a, b parcel) int {
+				i, _ := slices.BinarySearchFunc(model, p, func(a, b queuedPacket) int {
 					if a.before(&b) {
 						return -1
 					}
@@ -47,7 +47,7 @@ func TestHeapSorts(t *testing.T) {
 }
 
 func TestErrorQuantiles(t *testing.T) {
-	var e Errors
+	var e DelayHistogram
 	if got := e.Quantile(990); got != 0 {
 		t.Errorf("of nothing: %v", got)
 	}
@@ -58,7 +58,7 @@ func TestErrorQuantiles(t *testing.T) {
 	e.add(time.Second)
 	for perMille, want := range map[int64]time.Duration{1: 10 * time.Microsecond, 500: 510 * time.Microsecond,
 		990: 1000 * time.Microsecond, 999: time.Millisecond, 1000: time.Second} {
-		if got := e.Quantile(perMille); (got - want).Abs() > step {
+		if got := e.Quantile(perMille); (got - want).Abs() > bucketWidth {
 			t.Errorf("%d of 1000: %v, want %v", perMille, got, want)
 		}
 	}
@@ -68,7 +68,7 @@ func TestErrorQuantiles(t *testing.T) {
 }
 
 func TestPoolKeepsSizes(t *testing.T) {
-	var p pool
+	var p bufferPool
 	for _, size := range []int{1, smallBytes, smallBytes + 1, largeBytes} {
 		b := p.get(make([]byte, size))
 		if len(b) != size {

@@ -17,79 +17,79 @@ import (
 	"granary/netsim"
 )
 
-// readsMax is the number of packets that are read from one device before the next device gets its turn.
+// readsMax is the number of packets read from one device before moving on to the next.
 const readsMax = 32
 
-// The router reserves nine tenths of every millisecond of a processor. If the kernel refuses that, it gets a
-// real-time priority above ordinary processes and below the kernel's own. Priority alone is not enough on a
-// busy machine: see DESIGN.md.
+// The router thread reserves 90 % of each millisecond of one CPU with SCHED_DEADLINE. If the kernel denies
+// that, it falls back to a SCHED_FIFO priority above ordinary processes and below kernel threads. Priority
+// alone is not enough on a busy machine; see DESIGN.md.
 const (
-	claimPeriod  = 1_000_000 // ns
-	claimRuntime = 900_000   // ns
-	priority     = 20
+	deadlinePeriod  = 1_000_000 // ns
+	deadlineRuntime = 900_000   // ns
+	fifoPriority    = 20
 )
 
-// router carries packets between the devices of nodes. One thread runs it; mu protects the fields that other
-// goroutines read or change.
+// router forwards packets between the nodes' devices. It runs on one thread; mu guards the fields that other
+// goroutines access.
 type router struct {
-	nodes   []node
-	queue   time.Duration
-	draw    netsim.Draw
-	start   time.Time
-	bell    int // an eventfd that wakes the thread
-	stopped atomic.Bool
+	nodes         []node
+	queueDelayMax time.Duration
+	draw          netsim.RandFunc
+	start         time.Time
+	wakeFD        int // an eventfd that wakes the thread
+	stopped       atomic.Bool
 
-	heap   heap
-	pool   pool
-	held   int // bytes of the buffers in heap
-	order  uint64
-	packet [largeBytes]byte
-	polled []unix.PollFd // the devices, then bell
+	heap          packetHeap
+	pool          bufferPool
+	bufferedBytes int // total size of the buffers in heap
+	order         uint64
+	packet        [largeBytes]byte
+	polled        []unix.PollFd // the devices, then wakeFD
 
 	mu    sync.Mutex
 	model *netsim.Model
 	stats Stats
 }
 
-func newRouter(m *netsim.Model, nodes []node, queue time.Duration, draw netsim.Draw) (*router, error) {
-	bell, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
+func newRouter(m *netsim.Model, nodes []node, queue time.Duration, draw netsim.RandFunc) (*router, error) {
+	wakeFD, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	r := &router{nodes: nodes, queue: queue, draw: draw, start: time.Now(), bell: bell, model: m}
+	r := &router{nodes: nodes, queueDelayMax: queue, draw: draw, start: time.Now(), wakeFD: wakeFD, model: m}
 	for _, n := range nodes {
-		r.polled = append(r.polled, unix.PollFd{Fd: int32(n.space.tun), Events: unix.POLLIN})
+		r.polled = append(r.polled, unix.PollFd{Fd: int32(n.ns.tun), Events: unix.POLLIN})
 	}
-	r.polled = append(r.polled, unix.PollFd{Fd: int32(bell), Events: unix.POLLIN})
+	r.polled = append(r.polled, unix.PollFd{Fd: int32(wakeFD), Events: unix.POLLIN})
 	return r, nil
 }
 
 // stop makes run return.
 func (r *router) stop() {
 	r.stopped.Store(true)
-	unix.Write(r.bell, []byte{1, 0, 0, 0, 0, 0, 0, 0})
+	unix.Write(r.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0})
 }
 
 func (r *router) now() time.Duration { return time.Since(r.start) }
 
-// run is the loop of DESIGN.md, "Shape".
+// run is the router's main loop; see DESIGN.md, "Shape".
 func (r *router) run() error {
-	runtime.LockOSThread() // never unlocked: no other goroutine may get the thread's priority
-	real := claim()
+	runtime.LockOSThread() // never unlocked, so that no other goroutine inherits the thread's priority
+	realTime := enableRealTime()
 	unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	r.mu.Lock()
-	r.stats.RealTime = real
+	r.stats.RealTime = realTime
 	r.mu.Unlock()
 	for !r.stopped.Load() {
-		r.deliver()
-		if err := r.wait(); err != nil {
+		r.deliverDue()
+		if err := r.waitForWork(); err != nil {
 			return err
 		}
 		for i := range r.nodes {
 			if r.polled[i].Revents == 0 {
 				continue
 			}
-			if err := r.read(i); err != nil {
+			if err := r.readDevice(i); err != nil {
 				return fmt.Errorf("device of %s: %w", r.nodes[i].Name, err)
 			}
 		}
@@ -97,20 +97,20 @@ func (r *router) run() error {
 	return nil
 }
 
-// claim gives the thread real-time scheduling, and reports whether it succeeded.
-func claim() bool {
+// enableRealTime gives the calling thread real-time scheduling, and reports whether it succeeded.
+func enableRealTime() bool {
 	err := unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_DEADLINE,
-		Flags: unix.SCHED_FLAG_RESET_ON_FORK, Runtime: claimRuntime, Deadline: claimPeriod,
-		Period: claimPeriod}, 0)
+		Flags: unix.SCHED_FLAG_RESET_ON_FORK, Runtime: deadlineRuntime, Deadline: deadlinePeriod,
+		Period: deadlinePeriod}, 0)
 	if err == nil {
 		return true
 	}
 	return unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO,
-		Priority: priority}, 0) == nil
+		Priority: fifoPriority}, 0) == nil
 }
 
-// wait sleeps until a device has packets or the first parcel is due.
-func (r *router) wait() error {
+// waitForWork blocks until a device is readable or the earliest packet is due.
+func (r *router) waitForWork() error {
 	var timeout *unix.Timespec
 	if len(r.heap) > 0 {
 		t := unix.NsecToTimespec(int64(max(0, r.heap[0].due-r.now())))
@@ -122,15 +122,15 @@ func (r *router) wait() error {
 	return nil
 }
 
-// deliver writes the packets that are due to the devices.
-func (r *router) deliver() {
+// deliverDue writes all due packets to their destination devices.
+func (r *router) deliverDue() {
 	for len(r.heap) > 0 && r.heap[0].due <= r.now() {
 		p := r.heap.pop()
 		late := r.now() - p.due
-		// The raw call avoids the runtime's bookkeeping, since it never blocks.
-		_, _, code := unix.RawSyscall(unix.SYS_WRITE, uintptr(r.nodes[p.to].space.tun),
+		// The write never blocks, so a raw system call can skip the runtime's bookkeeping.
+		_, _, code := unix.RawSyscall(unix.SYS_WRITE, uintptr(r.nodes[p.to].ns.tun),
 			uintptr(unsafe.Pointer(&p.data[0])), uintptr(len(p.data)))
-		r.held -= cap(p.data)
+		r.bufferedBytes -= cap(p.data)
 		r.mu.Lock()
 		if code != 0 {
 			r.stats.Overflown++
@@ -144,10 +144,10 @@ func (r *router) deliver() {
 	}
 }
 
-// read takes packets from the device of a node and decides when they arrive.
-func (r *router) read(from int) error {
+// readDevice reads up to readsMax packets from a node's device and schedules them.
+func (r *router) readDevice(from int) error {
 	for range readsMax {
-		n, _, code := unix.RawSyscall(unix.SYS_READ, uintptr(r.nodes[from].space.tun),
+		n, _, code := unix.RawSyscall(unix.SYS_READ, uintptr(r.nodes[from].ns.tun),
 			uintptr(unsafe.Pointer(&r.packet)), largeBytes)
 		switch code {
 		case 0:
@@ -158,28 +158,28 @@ func (r *router) read(from int) error {
 		default:
 			return os.NewSyscallError("read", code)
 		}
-		r.take(from, r.packet[:n])
-		r.deliver()
+		r.schedulePacket(from, r.packet[:n])
+		r.deliverDue()
 	}
 	return nil
 }
 
-// take schedules one packet, or drops it. data begins with the virtio header.
-func (r *router) take(from int, data []byte) {
+// schedulePacket queues one packet for delivery or drops it. data starts with the virtio header.
+func (r *router) schedulePacket(from int, data []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	to, size := r.destination(data), wireSize(data)
+	to, size := r.destinationIndex(data), wireSize(data)
 	if to < 0 || size > netsim.PacketMax {
 		r.stats.Strange++
 		return
 	}
 	now := r.now()
 	a, b := r.nodes[from].Name, r.nodes[to].Name
-	wait, err := r.model.Wait(now, a, b, size)
+	wait, err := r.model.QueueDelay(now, a, b, size)
 	if err != nil {
 		panic(fmt.Sprintf("wan: nodes of the topology itself: %v", err))
 	}
-	if wait > r.queue {
+	if wait > r.queueDelayMax {
 		r.stats.Dropped++
 		return
 	}
@@ -189,23 +189,23 @@ func (r *router) take(from int, data []byte) {
 		panic(fmt.Sprintf("wan: nodes of the topology itself: %v", err))
 	case !ok:
 		r.stats.Lost++
-	case r.held+largeBytes > BufferMax:
+	case r.bufferedBytes+largeBytes > BufferMax:
 		r.stats.Overflown++
 	default:
 		b := r.pool.get(data)
-		r.held += cap(b)
+		r.bufferedBytes += cap(b)
 		r.order++
-		r.heap.push(parcel{due: due, order: r.order, to: to, data: b})
+		r.heap.push(queuedPacket{due: due, order: r.order, to: to, data: b})
 	}
 }
 
-// destination returns the index of the node that a packet is for, or -1.
-func (r *router) destination(data []byte) int {
+// destinationIndex returns the index of a packet's destination node, or -1 if there is none.
+func (r *router) destinationIndex(data []byte) int {
 	const ipHeader, at = 20, headerBytes + 16
 	if len(data) < headerBytes+ipHeader || data[headerBytes]>>4 != 4 {
 		return -1
 	}
-	prefix := first.As4()
+	prefix := baseAddr.As4()
 	index := int(binary.BigEndian.Uint16(data[at+2:])) - 1
 	if [2]byte(data[at:]) != [2]byte(prefix[:2]) || index >= len(r.nodes) {
 		return -1

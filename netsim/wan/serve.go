@@ -16,40 +16,41 @@ import (
 	"granary/netsim"
 )
 
-// socketOf returns the abstract socket of a network: it has no file, and ends with its process.
-func socketOf(name string) *net.UnixAddr {
+// socketAddr returns the address of a network's control socket. The socket is abstract, so it has no file and
+// disappears with its process.
+func socketAddr(name string) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unix", Name: "@netsim-wan/" + name}
 }
 
 const (
-	messageMax    = 64 << 10
-	answerTimeout = 10 * time.Second
+	messageMax      = 64 << 10
+	responseTimeout = 10 * time.Second
 )
 
-// request is sent by a client, one per connection, and answer is the reply. A "space" answer carries the
+// A client sends one request per connection and receives a response. The response to "space" carries the
 // namespace as a file descriptor.
 type (
 	request struct {
 		Op       string
 		A, B     string            // names of nodes or zones
-		Settings map[string]string // of a path
+		Settings map[string]string // path settings, for "set"
 		Reset    bool
 	}
-	answer struct {
-		Error  string  `json:",omitempty"`
-		Places []Place `json:",omitempty"`
-		Stats  *Stats  `json:",omitempty"`
+	response struct {
+		Error  string     `json:",omitempty"`
+		Places []NodeInfo `json:",omitempty"`
+		Stats  *Stats     `json:",omitempty"`
 	}
 )
 
-// ErrUp means that a network of that name is already up.
+// ErrUp means that a network with the same name is already running.
 var ErrUp = errors.New("a network of that name is up already")
 
-// Serve lets other processes control the network under a name. It returns when ctx ends, when a client ends
-// the network, or when the router stops. The caller closes the network. Only root and the user of this
-// process get answers. Errors: ErrUp; those of the system.
+// Serve lets other processes control the network under the given name. It returns when ctx is done, a client
+// shuts the network down, or the router stops; the caller must then close the network. Only root and this
+// process's user may connect. Errors: ErrUp, or a system error.
 func Serve(ctx context.Context, name string, n *Network) error {
-	l, err := net.ListenUnix("unix", socketOf(name))
+	l, err := net.ListenUnix("unix", socketAddr(name))
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("%s: %w: end it with wan down", name, ErrUp)
 	}
@@ -71,15 +72,15 @@ func Serve(ctx context.Context, name string, n *Network) error {
 		if err != nil {
 			return err
 		}
-		go n.talk(c, end)
+		go n.serveConn(c, end)
 	}
 }
 
-// talk answers one request.
-func (n *Network) talk(c *net.UnixConn, end context.CancelFunc) {
+// serveConn handles the single request of a control connection.
+func (n *Network) serveConn(c *net.UnixConn, end context.CancelFunc) {
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(answerTimeout))
-	if !friend(c) {
+	c.SetDeadline(time.Now().Add(responseTimeout))
+	if !isTrustedPeer(c) {
 		return
 	}
 	buf := make([]byte, messageMax)
@@ -88,27 +89,27 @@ func (n *Network) talk(c *net.UnixConn, end context.CancelFunc) {
 		return
 	}
 	var (
-		q     request
-		a     answer
-		space []byte
+		q      request
+		a      response
+		rights []byte
 	)
 	if err := json.Unmarshal(buf[:size], &q); err != nil {
 		a.Error = err.Error()
-	} else if err := n.answer(q, &a, &space); err != nil {
-		a = answer{Error: err.Error()}
+	} else if err := n.handleRequest(q, &a, &rights); err != nil {
+		a = response{Error: err.Error()}
 	}
 	text, err := json.Marshal(a)
 	if err != nil {
 		return
 	}
-	c.WriteMsgUnix(text, space, nil)
+	c.WriteMsgUnix(text, rights, nil)
 	if q.Op == "down" {
 		end()
 	}
 }
 
-// friend reports whether the other end belongs to root or to this process's user.
-func friend(c *net.UnixConn) bool {
+// isTrustedPeer reports whether the peer process runs as root or as this process's user.
+func isTrustedPeer(c *net.UnixConn) bool {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return false
@@ -120,15 +121,15 @@ func friend(c *net.UnixConn) bool {
 	return controlErr == nil && err == nil && (who.Uid == 0 || int(who.Uid) == os.Getuid())
 }
 
-func (n *Network) answer(q request, a *answer, space *[]byte) error {
-	a.Places = n.Places()
+func (n *Network) handleRequest(q request, a *response, rights *[]byte) error {
+	a.Places = n.Nodes()
 	switch q.Op {
 	case "places", "down":
 		return nil
 	case "space":
-		one, err := n.node(q.A)
+		one, err := n.findNode(q.A)
 		if err == nil {
-			*space = unix.UnixRights(int(one.space.file.Fd()))
+			*rights = unix.UnixRights(int(one.ns.file.Fd()))
 		}
 		return err
 	case "cut":

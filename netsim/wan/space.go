@@ -16,42 +16,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// deviceName is the TUN device in each namespace.
+// deviceName is the name of the TUN device in each namespace.
 const deviceName = "wan0"
 
-// Numbers of a device.
+// Parameters of the TUN devices.
 const (
-	queueLen     = 10_000 // packets that wait for the router
-	trainMax     = 10     // segments handed over as one
-	prefixBits   = 16     // of the network that all nodes are in
-	headerBytes  = 10     // virtio_net_hdr
+	queueLen     = 10_000 // packets queued for the router
+	trainMax     = 10     // segments per offloaded packet
+	prefixBits   = 16     // prefix length of the subnet that contains all nodes
+	headerBytes  = 10     // size of virtio_net_hdr
 	offloadFlags = unix.TUN_F_CSUM | unix.TUN_F_TSO4
 )
 
-// space is a network namespace with a TUN device in it.
-type space struct {
+// namespace is a network namespace and its TUN device.
+type namespace struct {
 	file *os.File // the namespace
-	tun  int      // the device
+	tun  int      // file descriptor of the device
 }
 
-func (s *space) close() error {
+func (s *namespace) close() error {
 	return errors.Join(unix.Close(s.tun), s.file.Close())
 }
 
-// enter runs f on a thread that is in the namespace, or in a new one if ns is nil.
+// runInNamespace runs f on a thread in the namespace ns, or in a new namespace if ns is nil.
 //
-// Afterwards the thread returns to its old namespace. If that fails the thread ends, since no other goroutine
-// may run on it.
-func enter(ns *os.File, f func() error) error {
+// The thread then returns to its original namespace. If that fails, the thread is terminated, so that no
+// other goroutine runs in the wrong namespace.
+func runInNamespace(ns *os.File, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with this goroutine
-		home, err := os.Open("/proc/thread-self/ns/net")
+		runtime.LockOSThread() // unless unlocked below, the thread exits with this goroutine
+		original, err := os.Open("/proc/thread-self/ns/net")
 		if err != nil {
 			done <- err
 			return
 		}
-		defer home.Close()
+		defer original.Close()
 		if ns == nil {
 			err = os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNET))
 		} else {
@@ -60,7 +60,7 @@ func enter(ns *os.File, f func() error) error {
 		if err == nil {
 			err = f()
 		}
-		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+		if unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil {
 			runtime.UnlockOSThread()
 		}
 		done <- err
@@ -68,9 +68,9 @@ func enter(ns *os.File, f func() error) error {
 	return <-done
 }
 
-// set changes kernel settings of the namespace.
-func (s *space) set(sysctl map[string]string) error {
-	return enter(s.file, func() error {
+// setSysctls applies kernel settings inside the namespace.
+func (s *namespace) setSysctls(sysctl map[string]string) error {
+	return runInNamespace(s.file, func() error {
 		for name, value := range sysctl {
 			path := "/proc/sys/" + strings.ReplaceAll(name, ".", "/")
 			if err := os.WriteFile(path, []byte(value), 0); err != nil {
@@ -81,10 +81,10 @@ func (s *space) set(sysctl map[string]string) error {
 	})
 }
 
-// newSpace creates a namespace with a loopback and a device with that address.
-func newSpace(addr netip.Addr, trains bool) (*space, error) {
-	s := &space{tun: -1}
-	err := enter(nil, func() (err error) {
+// newNamespace creates a namespace with a loopback interface and a TUN device that has the given address.
+func newNamespace(addr netip.Addr, trains bool) (*namespace, error) {
+	s := &namespace{tun: -1}
+	err := runInNamespace(nil, func() (err error) {
 		if s.file, err = os.Open("/proc/thread-self/ns/net"); err != nil {
 			return err
 		}
@@ -99,7 +99,8 @@ func newSpace(addr netip.Addr, trains bool) (*space, error) {
 	return s, err
 }
 
-// newDevice creates the device, and enables it and the loopback, in the namespace of the thread.
+// newDevice creates the TUN device in the calling thread's namespace, and brings it and the loopback
+// interface up.
 func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
 	tun, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -128,16 +129,17 @@ func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
 		return -1, os.NewSyscallError("socket", err)
 	}
 	defer unix.Close(sock)
-	index, err := configure(sock, addr)
+	index, err := configureDevice(sock, addr)
 	if err == nil {
-		err = limitTrain(index)
+		err = setMaxSegments(index)
 	}
 	return tun, err
 }
 
-// configure sets address and queue of the device, enables it and the loopback, and returns its index.
-func configure(sock int, addr netip.Addr) (index uint32, err error) {
-	ask := func(what string, request uint, name string, fill func(*unix.Ifreq) error) *unix.Ifreq {
+// configureDevice sets the device's address and queue length, brings it and the loopback interface up, and
+// returns its interface index.
+func configureDevice(sock int, addr netip.Addr) (index uint32, err error) {
+	ioctl := func(what string, request uint, name string, fill func(*unix.Ifreq) error) *unix.Ifreq {
 		req, reqErr := unix.NewIfreq(name)
 		if reqErr == nil {
 			reqErr = fill(req)
@@ -151,24 +153,24 @@ func configure(sock int, addr netip.Addr) (index uint32, err error) {
 	mask := netip.PrefixFrom(addr, prefixBits)
 	ip := addr.As4()
 	up := func(r *unix.Ifreq) error { r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING); return nil }
-	ask("SIOCSIFADDR", unix.SIOCSIFADDR, deviceName,
+	ioctl("SIOCSIFADDR", unix.SIOCSIFADDR, deviceName,
 		func(r *unix.Ifreq) error { return r.SetInet4Addr(ip[:]) })
-	ask("SIOCSIFNETMASK", unix.SIOCSIFNETMASK, deviceName, func(r *unix.Ifreq) error {
+	ioctl("SIOCSIFNETMASK", unix.SIOCSIFNETMASK, deviceName, func(r *unix.Ifreq) error {
 		var m [4]byte
 		binary.BigEndian.PutUint32(m[:], ^uint32(0)<<(32-mask.Bits()))
 		return r.SetInet4Addr(m[:])
 	})
-	ask("SIOCSIFTXQLEN", unix.SIOCSIFTXQLEN, deviceName,
+	ioctl("SIOCSIFTXQLEN", unix.SIOCSIFTXQLEN, deviceName,
 		func(r *unix.Ifreq) error { r.SetUint32(queueLen); return nil })
-	ask("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, deviceName, up)
-	ask("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, "lo", up)
-	got := ask("SIOCGIFINDEX", unix.SIOCGIFINDEX, deviceName, func(*unix.Ifreq) error { return nil })
+	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, deviceName, up)
+	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, "lo", up)
+	got := ioctl("SIOCGIFINDEX", unix.SIOCGIFINDEX, deviceName, func(*unix.Ifreq) error { return nil })
 	return got.Uint32(), err
 }
 
-// limitTrain sets the maximum number of segments that the device gets as one, by a netlink message: there is
-// no ioctl for it.
-func limitTrain(index uint32) error {
+// setMaxSegments limits the number of segments per offloaded packet. It uses netlink because there is no
+// ioctl for this setting.
+func setMaxSegments(index uint32) error {
 	sock, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 	if err != nil {
 		return os.NewSyscallError("socket", err)
@@ -185,23 +187,23 @@ func limitTrain(index uint32) error {
 	msg = append(msg, unix.AF_UNSPEC, 0, 0, 0)
 	msg = le.AppendUint32(msg, index)
 	msg = le.AppendUint32(msg, 0) // flags
-	msg = le.AppendUint32(msg, 0) // change none
+	msg = le.AppendUint32(msg, 0) // change mask
 	msg = le.AppendUint16(msg, 8)
 	msg = le.AppendUint16(msg, unix.IFLA_GSO_MAX_SEGS)
 	msg = le.AppendUint32(msg, trainMax)
 	if err := unix.Sendto(sock, msg, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return os.NewSyscallError("netlink send", err)
 	}
-	answer := make([]byte, 4096)
-	n, _, err := unix.Recvfrom(sock, answer, 0)
+	reply := make([]byte, 4096)
+	n, _, err := unix.Recvfrom(sock, reply, 0)
 	if err != nil {
 		return os.NewSyscallError("netlink receive", err)
 	}
 	head := int(unsafe.Sizeof(unix.NlMsghdr{}))
-	if n < head+4 || le.Uint16(answer[4:]) != unix.NLMSG_ERROR {
-		return fmt.Errorf("netlink answered %d bytes of type %d", n, le.Uint16(answer[4:]))
+	if n < head+4 || le.Uint16(reply[4:]) != unix.NLMSG_ERROR {
+		return fmt.Errorf("netlink answered %d bytes of type %d", n, le.Uint16(reply[4:]))
 	}
-	if code := int32(le.Uint32(answer[head:])); code != 0 {
+	if code := int32(le.Uint32(reply[head:])); code != 0 {
 		return fmt.Errorf("set the greatest train of %s: %w", deviceName, syscall.Errno(-code))
 	}
 	return nil

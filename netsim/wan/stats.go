@@ -5,44 +5,44 @@ import (
 	"time"
 )
 
-// Stats are a router's counters since its start, or since the last reset.
+// Stats holds a router's counters since its start or the last reset.
 type Stats struct {
 	Packets   int64 // delivered; a train counts as one
 	Bytes     int64
-	Lost      int64 // by random loss, or by a cut
-	Dropped   int64 // because the queue of a link was full
-	Overflown int64 // because the router held BufferMax bytes already, or a device refused the packet
-	Strange   int64 // without a destination: not IPv4, or an unknown address
-	// RealTime tells whether the router has real-time scheduling.
+	Lost      int64 // dropped by random loss or a cut
+	Dropped   int64 // dropped because a link's queue was full
+	Overflown int64 // dropped because the router held BufferMax bytes, or a device rejected the packet
+	Strange   int64 // unroutable: not IPv4, or an unknown destination address
+	// RealTime reports whether the router has real-time scheduling.
 	RealTime bool
-	// Errors has the delays of packets beyond their due time.
-	Errors Errors
+	// Errors is the distribution of how late packets were delivered.
+	Errors DelayHistogram
 }
 
-// step is the width of a class of timing errors.
-const step = 10 * time.Microsecond
+// bucketWidth is the resolution of a DelayHistogram.
+const bucketWidth = 10 * time.Microsecond
 
-// Errors counts timing errors in steps of 10 µs up to 10 ms, and has the largest one.
-type Errors struct {
-	Count [1001]int64 // the last one: all beyond
+// DelayHistogram counts timing errors in 10 µs buckets up to 10 ms, and tracks the maximum.
+type DelayHistogram struct {
+	Count [1001]int64 // the last bucket counts all larger values
 	Total int64
 	Max   time.Duration
 }
 
-func (e *Errors) add(d time.Duration) {
+func (e *DelayHistogram) add(d time.Duration) {
 	d = max(d, 0)
-	e.Count[min(int(d/step), len(e.Count)-1)]++
+	e.Count[min(int(d/bucketWidth), len(e.Count)-1)]++
 	e.Total++
 	e.Max = max(e.Max, d)
 }
 
-// Quantile returns an upper bound, rounded up to a step, for the errors of that share of the packets. It is
-// at most Max, and 0 if there were no packets.
-func (e *Errors) Quantile(perMille int64) time.Duration {
+// Quantile returns the given quantile of the timing errors, in thousandths, rounded up to a bucket boundary.
+// The result is at most Max, and 0 if there were no packets.
+func (e *DelayHistogram) Quantile(perMille int64) time.Duration {
 	need := (e.Total*perMille + 999) / 1000
 	for i, n := range e.Count {
 		if need -= n; need <= 0 && i < len(e.Count)-1 && e.Total > 0 {
-			return min(time.Duration(i+1)*step, e.Max)
+			return min(time.Duration(i+1)*bucketWidth, e.Max)
 		}
 	}
 	return e.Max

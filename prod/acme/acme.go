@@ -1,8 +1,10 @@
-// Package acme obtains and renews the TLS certificates of a node's endpoints by ACME (RFC 8555), from Let's
-// Encrypt or another authority. It asks for a certificate when a client first requests a name.
+// Package acme obtains and renews the TLS certificates of a node's endpoints with ACME (RFC 8555), from Let's
+// Encrypt or another certificate authority. A certificate is ordered on demand, when a client first requests
+// its host name.
 //
-// Certificates and challenge answers are files that every node has (bucket.File). So the authority and
-// clients may ask any node. One node at a time requests a certificate, and the others wait for it.
+// Certificates and challenge responses are stored as files replicated to every node (bucket.File), so the
+// authority and clients may contact any node. A cluster-wide lock ensures that one node orders a certificate
+// while the others wait.
 package acme
 
 import (
@@ -28,58 +30,63 @@ import (
 	"granary/prod/inbound"
 )
 
-// Protocol is the ALPN protocol of the authority's TLS challenge. An endpoint offers it beside its own
+// Protocol is the ALPN identifier of the TLS-ALPN-01 challenge. An endpoint offers it in addition to its own
 // protocols.
 const Protocol = "acme-tls/1"
 
 const (
-	// nameMax is the length of the longest host name (RFC 1035 §2.3.4).
+	// nameMax is the maximum length of a host name (RFC 1035 §2.3.4).
 	nameMax = 253
-	// waitingMax bounds the handshakes that wait for a certificate. They go on when their connection ends.
+	// waitingMax limits the handshakes waiting for a certificate. They keep waiting even after their
+	// connection closes.
 	waitingMax = 512
-	// A node orders a name ordersMax times at once, and then once in each orderCost. Any client can cause an
-	// order, and the authority limits those of all names together.
-	ordersMax = 5
-	orderCost = 15 * time.Minute
+	// A node may place a burst of orderBurst orders per host name, and then one per orderInterval. The limit
+	// is needed because any client can trigger an order, and the authority's rate limit is shared by all host
+	// names.
+	orderBurst    = 5
+	orderInterval = 15 * time.Minute
 )
 
-// Refusals of a handshake or an order.
+// Errors that reject a handshake.
 var (
-	errName    = errors.New("the client asks for a name that is too long")
-	errWaiting = errors.New("too many connections of this address wait for a certificate")
+	errNameTooLong    = errors.New("the client asks for a name that is too long")
+	errTooManyWaiting = errors.New("too many connections of this address wait for a certificate")
 )
 
-// Options say where certificates come from. All fields but Root must be set.
+// Options configures the certificate authority and the challenge listeners. All fields except Root are
+// required.
 type Options struct {
 	Env       rt.Env
 	Directory string // URL of the authority's directory
-	Email     string // address to which the authority reports problems
-	// Root is a PEM file with the root certificates of the authority. Empty: the system's.
+	Email     string // contact address for the authority
+	// Root is a PEM file with the authority's root certificates. If empty, the system roots are used.
 	Root  string
 	Files *bucket.Store
-	// Allow returns the tenant that has chosen a name, empty for a name of the operator. Its error says why
-	// the name gets no certificate.
+	// Allow decides whether a host name may get a certificate, and returns an error if not. It returns the
+	// tenant that owns the name, or "" for the operator's own names.
 	Allow func(ctx context.Context, name string) (tenant string, err error)
-	// TenantNamesMax is for how many new names of tenants the cluster orders certificates in a week.
+	// TenantNamesMax limits the number of new tenant host names per week for which the cluster orders
+	// certificates.
 	TenantNamesMax int
 	Log            io.Writer
-	// Host and TLSPort are where this node listens with TLS, HTTPPort where it listens without. 0: nowhere.
+	// Host and TLSPort are the address of this node's TLS listener, and HTTPPort is the port of its plain
+	// HTTP listener. A port of 0 disables the corresponding challenge.
 	Host              string
 	TLSPort, HTTPPort int
 }
 
-// Certificates are the certificates of a node. Safe for concurrent use.
+// Certificates manages a node's ACME certificates. It is safe for concurrent use.
 type Certificates struct {
 	cache  *certmagic.Cache
 	config *certmagic.Config
 	issuer *certmagic.ACMEIssuer
 
 	waiting *limit.Semaphore
-	orders  *limit.Limiter // by name, in seconds
+	orders  *limit.Limiter // keyed by host name; tokens are seconds
 	tenants *tenantLimits
 }
 
-// New returns the certificates of a node. It sends no request yet.
+// New returns a certificate manager. It does not contact the authority.
 func New(o Options) (*Certificates, error) {
 	var roots *x509.CertPool
 	if o.Root != "" {
@@ -94,7 +101,7 @@ func New(o Options) (*Certificates, error) {
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
 	c := &Certificates{waiting: limit.NewSemaphore(o.Env, waitingMax),
-		orders: limit.NewLimiter(o.Env, 1, ordersMax*orderCost), tenants: newTenantLimits(o)}
+		orders: limit.NewLimiter(o.Env, 1, orderBurst*orderInterval), tenants: newTenantLimits(o)}
 	decide := func(ctx context.Context, name string) error {
 		_, err := o.Allow(ctx, name)
 		return err
@@ -102,9 +109,9 @@ func New(o Options) (*Certificates, error) {
 	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
 	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &storage{files: o.Files},
-		DisableStorageCheck: true, // the check leaves a file with a new name each time
+		DisableStorageCheck: true, // each check would leave behind a file with a new name
 		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: decide},
-		ShouldEmitFunc:      func(event string) bool { return event == ordering }, OnEvent: c.limitOrders})
+		ShouldEmitFunc:      func(event string) bool { return event == eventObtaining }, OnEvent: c.limitOrders})
 	c.issuer = certmagic.NewACMEIssuer(c.config, certmagic.ACMEIssuer{CA: o.Directory, Email: o.Email,
 		Agreed: true, TrustedRoots: roots, Logger: log, ListenHost: o.Host,
 		AltTLSALPNPort: o.TLSPort, DisableTLSALPNChallenge: o.TLSPort == 0,
@@ -113,56 +120,59 @@ func New(o Options) (*Certificates, error) {
 	return c, nil
 }
 
-// ordering is the event before each order of a certificate. An error prevents the order.
-const ordering = "cert_obtaining"
+// eventObtaining is the certmagic event that precedes each order. An error from its handler cancels the
+// order.
+const eventObtaining = "cert_obtaining"
 
-// limitOrders refuses the order of a name that was ordered too often, or beyond the limits for tenants.
-// certmagic then backs off. With ErrNoRetry, each handshake would take the cluster's lock of the name again.
+// limitOrders rejects an order that exceeds the per-name or per-tenant rate limit, after which certmagic
+// backs off. It does not return ErrNoRetry, because every handshake would then acquire the name's
+// cluster-wide lock again.
 func (c *Certificates) limitOrders(ctx context.Context, event string, data map[string]any) error {
-	if event != ordering {
+	if event != eventObtaining {
 		return nil
 	}
 	name := fmt.Sprint(data["identifier"])
-	if wait, ok := c.orders.Reserve(name, int(orderCost.Seconds()), 0); !ok {
+	if wait, ok := c.orders.Reserve(name, int(orderInterval.Seconds()), 0); !ok {
 		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
 			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
 	}
 	return c.tenants.admitOrder(ctx, c.config.Storage, name, data["renewal"] == true)
 }
 
-// Get returns the certificate for a client, or for a TLS challenge of the authority. The first client of a
-// name waits until the authority has issued it.
+// Get returns the certificate for a client's handshake or for a TLS-ALPN challenge. The first handshake for a
+// host name blocks until the certificate is issued.
 func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if len(hello.ServerName) > nameMax {
-		return nil, errName
+		return nil, errNameTooLong
 	}
-	if c.ready(hello) {
+	if c.canServeNow(hello) {
 		return c.config.GetCertificate(hello)
 	}
 	client := limit.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
-	if !c.waiting.TryShare(client, 1) {
-		return nil, errWaiting
+	if !c.waiting.TryAcquireShare(client, 1) {
+		return nil, errTooManyWaiting
 	}
 	defer c.waiting.Release(client, 1)
 	return c.config.GetCertificate(hello)
 }
 
-// ready reports whether a handshake waits for no order: it is a challenge, or its certificate is here.
-func (c *Certificates) ready(hello *tls.ClientHelloInfo) bool {
+// canServeNow reports whether a handshake can complete without an order, because it is a challenge or its
+// certificate is cached.
+func (c *Certificates) canServeNow(hello *tls.ClientHelloInfo) bool {
 	return IsChallenge(hello) ||
 		slices.ContainsFunc(c.cache.AllMatchingCertificates(strings.ToLower(hello.ServerName)),
 			func(cert certmagic.Certificate) bool { return !cert.Expired() })
 }
 
-// IsChallenge reports whether a handshake asks for the answer to a TLS challenge, not for a certificate.
+// IsChallenge reports whether a handshake is a TLS-ALPN challenge from the authority.
 func IsChallenge(hello *tls.ClientHelloInfo) bool {
 	return hello.ServerName != "" && slices.Equal(hello.SupportedProtos, []string{Protocol})
 }
 
-// Answer returns a handler that answers the authority's HTTP challenges and passes other requests to next.
-func (c *Certificates) Answer(next http.Handler) http.Handler {
+// ChallengeHandler returns a handler that responds to HTTP-01 challenges and passes other requests to next.
+func (c *Certificates) ChallengeHandler(next http.Handler) http.Handler {
 	return c.issuer.HTTPChallengeHandler(next)
 }
 
-// Close stops the renewals.
+// Close stops certificate renewal.
 func (c *Certificates) Close() { c.cache.Stop() }

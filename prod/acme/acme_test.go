@@ -38,8 +38,8 @@ func newCertificates(t *testing.T, allow func(context.Context, string) (string, 
 	return c
 }
 
-// TestHandshakesAreBounded: a name that no host can have is refused at once. One address may have half of the
-// handshakes that wait, and then another one is still served. One that need not wait is always served.
+// TestHandshakesAreBounded checks that an invalid host name is rejected immediately, that one address can use
+// only half of the waiting handshakes, and that a handshake that needs no order is always served.
 func TestHandshakesAreBounded(t *testing.T) {
 	errUnknown, entered, leave := errors.New("no such site"), make(chan bool), make(chan bool)
 	c := newCertificates(t, func(_ context.Context, name string) (string, error) {
@@ -53,7 +53,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 		_, err := c.Get(&tls.ClientHelloInfo{ServerName: name, Conn: from{host: host}})
 		return err
 	}
-	if err := get(1, strings.Repeat("a", nameMax+1)); !errors.Is(err, errName) {
+	if err := get(1, strings.Repeat("a", nameMax+1)); !errors.Is(err, errNameTooLong) {
 		t.Errorf("a long name: %v", err)
 	}
 	defer close(leave)
@@ -61,7 +61,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 		go get(1, string(rune('a'+i/26))+string(rune('a'+i%26))+".slow")
 		<-entered
 	}
-	for host, want := range map[byte]error{1: errWaiting, 2: errUnknown} {
+	for host, want := range map[byte]error{1: errTooManyWaiting, 2: errUnknown} {
 		if err := get(host, "a.example"); !errors.Is(err, want) {
 			t.Errorf("address %d: %v, want %v", host, err, want)
 		}
@@ -78,14 +78,14 @@ func TestHandshakesAreBounded(t *testing.T) {
 	}
 }
 
-// TestOrdersAreLimited: a name whose orders fail does not use up those of the other names.
+// TestOrdersAreLimited checks that failing orders for one host name do not use up the orders of other names.
 func TestOrdersAreLimited(t *testing.T) {
 	c := newCertificates(t, func(context.Context, string) (string, error) { return "", nil })
 	order := func(name string) error {
-		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name})
+		return c.config.OnEvent(t.Context(), eventObtaining, map[string]any{"identifier": name})
 	}
-	for i := range ordersMax + 1 {
-		if err := order("a.example"); (err != nil) != (i == ordersMax) ||
+	for i := range orderBurst + 1 {
+		if err := order("a.example"); (err != nil) != (i == orderBurst) ||
 			errors.As(err, new(certmagic.ErrNoRetry)) {
 			t.Errorf("order %d: %v", i+1, err)
 		}
@@ -104,12 +104,12 @@ func newTenantNode(t *testing.T, folder string) func(name string, renewal bool) 
 	})
 	c.config.Storage = &certmagic.FileStorage{Path: folder}
 	return func(name string, renewal bool) error {
-		return c.config.OnEvent(t.Context(), ordering, map[string]any{"identifier": name, "renewal": renewal})
+		return c.config.OnEvent(t.Context(), eventObtaining, map[string]any{"identifier": name, "renewal": renewal})
 	}
 }
 
-// TestTenantNamesAreLimited: over all nodes, one tenant gets half of the new names of a week. Retries,
-// renewals, names of an earlier week and the operator's names do not count.
+// TestTenantNamesAreLimited checks that one tenant gets half of the week's new host names, across all nodes.
+// Retries, renewals, names from earlier weeks and the operator's names do not count.
 func TestTenantNamesAreLimited(t *testing.T) {
 	folder := t.TempDir()
 	const old = `[{"name":"old.a","tenant":"a","time":"2020-01-01T00:00:00Z"}]`
@@ -130,18 +130,18 @@ func TestTenantNamesAreLimited(t *testing.T) {
 	}
 }
 
-// TestTenantOrdersAreLimited: failing orders of many names use up neither the operator's orders, nor, if they
-// are of one tenant, those of another.
+// TestTenantOrdersAreLimited checks that one tenant's failing orders use up neither the operator's orders nor
+// another tenant's.
 func TestTenantOrdersAreLimited(t *testing.T) {
 	order := newTenantNode(t, t.TempDir())
 	for i, tenant := range []string{"a", "b", "c"} {
 		placed := 0
-		for n := range 2 * tenantOrdersMax {
+		for n := range 2 * tenantOrderBurst {
 			if order(fmt.Sprintf("%d.%s", n, tenant), true) == nil {
 				placed++
 			}
 		}
-		if want := [...]int{tenantOrdersMax, tenantOrdersMax, 0}[i]; placed != want {
+		if want := [...]int{tenantOrderBurst, tenantOrderBurst, 0}[i]; placed != want {
 			t.Errorf("tenant %s placed %d orders, want %d", tenant, placed, want)
 		}
 	}

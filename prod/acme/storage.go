@@ -12,10 +12,10 @@ import (
 	"granary/core/store/bucket"
 )
 
-// prefix begins the names of the files.
-const prefix = "acme/"
+// filePrefix is the name prefix of all ACME files in the cluster.
+const filePrefix = "acme/"
 
-// storage implements certmagic.Storage by the files and locks of the cluster.
+// storage implements certmagic.Storage with the cluster's replicated files and locks.
 type storage struct {
 	files *bucket.Store
 	held  sync.Map // release functions of held locks, by name
@@ -25,7 +25,7 @@ var _ certmagic.Storage = (*storage)(nil)
 
 // Lock implements certmagic.Locker.
 func (s *storage) Lock(ctx context.Context, name string) error {
-	release, err := s.files.Lock(ctx, prefix+name)
+	release, err := s.files.Lock(ctx, filePrefix+name)
 	if err == nil {
 		s.held.Store(name, release)
 	}
@@ -45,11 +45,11 @@ func (s *storage) Store(ctx context.Context, key string, value []byte) error {
 	if value == nil {
 		value = []byte{}
 	}
-	return s.files.WriteFile(ctx, prefix+key, value)
+	return s.files.WriteFile(ctx, filePrefix+key, value)
 }
 
-func (s *storage) read(ctx context.Context, key string) (bucket.File, error) {
-	f, err := s.files.ReadFile(ctx, prefix+key)
+func (s *storage) readFile(ctx context.Context, key string) (bucket.File, error) {
+	f, err := s.files.ReadFile(ctx, filePrefix+key)
 	if errors.Is(err, bucket.ErrNoSuchFile) {
 		err = fs.ErrNotExist
 	}
@@ -58,15 +58,15 @@ func (s *storage) read(ctx context.Context, key string) (bucket.File, error) {
 
 // Load implements certmagic.Storage.
 func (s *storage) Load(ctx context.Context, key string) ([]byte, error) {
-	f, err := s.read(ctx, key)
+	f, err := s.readFile(ctx, key)
 	return f.Data, err
 }
 
-// Delete implements certmagic.Storage. Of a folder it deletes everything inside.
+// Delete implements certmagic.Storage. It deletes directories recursively.
 func (s *storage) Delete(ctx context.Context, key string) error {
-	names, err := s.files.Files(prefix + key)
+	names, err := s.files.Files(filePrefix + key)
 	for _, name := range names {
-		if rest := name[len(prefix+key):]; err == nil && (rest == "" || rest[0] == '/') {
+		if rest := name[len(filePrefix+key):]; err == nil && (rest == "" || rest[0] == '/') {
 			err = s.files.WriteFile(ctx, name, nil)
 		}
 	}
@@ -80,15 +80,15 @@ func (s *storage) Exists(ctx context.Context, key string) bool {
 }
 
 // List implements certmagic.Storage.
-func (s *storage) List(_ context.Context, folder string, recursive bool) (keys []string, err error) {
-	if folder != "" {
-		folder = strings.TrimSuffix(folder, "/") + "/"
+func (s *storage) List(_ context.Context, dir string, recursive bool) (keys []string, err error) {
+	if dir != "" {
+		dir = strings.TrimSuffix(dir, "/") + "/"
 	}
-	names, err := s.files.Files(prefix + folder)
+	names, err := s.files.Files(filePrefix + dir)
 	for _, name := range names {
-		key := strings.TrimPrefix(name, prefix)
-		if end := strings.IndexByte(key[len(folder):], '/'); end >= 0 && !recursive {
-			key = key[:len(folder)+end]
+		key := strings.TrimPrefix(name, filePrefix)
+		if end := strings.IndexByte(key[len(dir):], '/'); end >= 0 && !recursive {
+			key = key[:len(dir)+end]
 		}
 		if len(keys) == 0 || keys[len(keys)-1] != key {
 			keys = append(keys, key)
@@ -102,9 +102,9 @@ func (s *storage) List(_ context.Context, folder string, recursive bool) (keys [
 
 // Stat implements certmagic.Storage.
 func (s *storage) Stat(ctx context.Context, key string) (certmagic.KeyInfo, error) {
-	if names, err := s.files.Files(prefix + key + "/"); err != nil || len(names) > 0 {
+	if names, err := s.files.Files(filePrefix + key + "/"); err != nil || len(names) > 0 {
 		return certmagic.KeyInfo{Key: key}, err
 	}
-	f, err := s.read(ctx, key)
+	f, err := s.readFile(ctx, key)
 	return certmagic.KeyInfo{Key: key, Modified: f.Modified, Size: int64(len(f.Data)), IsTerminal: true}, err
 }

@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// namesWindow is the period for which an authority limits the new certificates of a domain.
+	// namesWindow is the period over which the authority limits new certificates per domain.
 	namesWindow = 7 * 24 * time.Hour
-	// namesFile lists the tenants' names that were first ordered within namesWindow.
+	// namesFile lists the tenant host names first ordered within the last namesWindow.
 	namesFile = "tenant-names.json"
-	// A node places tenantOrdersMax orders at once for one tenant, and then one in each orderCost. All
-	// tenants together get twice as many.
-	tenantOrdersMax = 20
+	// A node may place a burst of tenantOrderBurst orders per tenant, and then one per orderInterval. The
+	// limit for all tenants together is twice as high.
+	tenantOrderBurst = 20
 )
 
-// tenantLimits keeps tenants, who can invent any number of names, from using up the authority's limits. The
-// operator's own names are not counted. Safe for concurrent use.
+// tenantLimits prevents tenants, who can create any number of host names, from exhausting the authority's
+// rate limits. The operator's own names are exempt. It is safe for concurrent use.
 //
-// Source: Let's Encrypt allows 50 new certificates a week for a domain, and 300 orders in three hours for an
-// account.
+// Source: Let's Encrypt allows 50 new certificates per domain per week, and 300 orders per account in three
+// hours.
 type tenantLimits struct {
 	Options
-	orders *limit.Limiter // in seconds
+	orders *limit.Limiter // tokens are seconds
 }
 
 // orderedName is an entry of namesFile.
@@ -42,17 +42,17 @@ type orderedName struct {
 }
 
 func newTenantLimits(o Options) *tenantLimits {
-	return &tenantLimits{Options: o, orders: limit.NewLimiter(o.Env, 1, tenantOrdersMax*orderCost)}
+	return &tenantLimits{Options: o, orders: limit.NewLimiter(o.Env, 1, tenantOrderBurst*orderInterval)}
 }
 
-// admitOrder counts an order, or returns why it must not be placed.
+// admitOrder charges an order to its tenant, or returns an error if a limit is exceeded.
 func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, name string,
 	renewal bool) error {
 	tenant, err := l.Allow(ctx, name)
 	if err != nil || tenant == "" {
 		return err
 	}
-	cost := int(orderCost.Seconds())
+	cost := int(orderInterval.Seconds())
 	wait, ok := l.orders.Reserve("tenant "+tenant, cost, 0)
 	if ok && !renewal {
 		if err := l.recordName(ctx, files, name, tenant); err != nil {
@@ -69,8 +69,8 @@ func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, 
 	return nil
 }
 
-// recordName adds a name to the cluster's list, unless it is there. It fails if the list is full, or if the
-// tenant has half of its places.
+// recordName adds a host name to namesFile unless it is already listed. It fails if the list is full or the
+// tenant already has half of the allowed entries.
 func (l *tenantLimits) recordName(ctx context.Context, files certmagic.Storage, name, tenant string) error {
 	if err := files.Lock(ctx, namesFile); err != nil {
 		return err

@@ -206,7 +206,7 @@ func BenchmarkOpen(b *testing.B) {
 func BenchmarkLookup(b *testing.B) {
 	s, _ := open(b, filepath.Join(b.TempDir(), "kv"), fast())
 	fill(b, s, rows, randomKey)
-	if err := (*engine)(s).flush(); err != nil {
+	if err := (*engine)(s).flushLog(); err != nil {
 		b.Fatal(err)
 	}
 	for first, name := range []string{"hit", "miss"} {

@@ -24,41 +24,41 @@ import (
 	"granary/prod/wal"
 )
 
-// Options shape a store; start from DefaultOptions.
+// Options configures a Store. Start from DefaultOptions.
 type Options struct {
-	// Fsync waits for the disk at every commit. Without it a power cut may damage the whole store, not just
-	// its end: for tests, and for data that may be lost.
+	// Fsync syncs every commit to disk. Without it, a power failure can corrupt the whole store, not only the
+	// latest writes, so disable it only for tests and disposable data.
 	Fsync bool
-	// FillPercent is how full a page is made when it is split, in percent, 10 to 100: high suits keys that
-	// arrive in order, low suits random ones.
+	// FillPercent is the fill level at which bbolt splits pages, from 10 to 100. High values suit sequential
+	// keys, and low values suit random keys.
 	FillPercent int
-	// CheckpointBytes is the size of the writes, in memory, at which they are moved from the log into the
-	// file. While that happens as many again may come. More means fewer bytes written for each.
+	// CheckpointBytes is the size of the in-memory writes that triggers a checkpoint into the bbolt file. The
+	// same amount can accumulate again during the checkpoint. Larger values reduce write amplification.
 	CheckpointBytes int64
 	// VerifyBytes is the file size up to which Open verifies all keys and pages. A larger file is verified
-	// only after a transaction has met damage in it.
+	// only after a transaction has detected corruption in it.
 	VerifyBytes int64
-	// Encryption encrypts the values, but not the keys of the records. nil: nothing is encrypted. A file is
-	// read as it was written: with the same one, or without any.
+	// Encryption, if not nil, encrypts the values of the records, but not their keys. A file must always be
+	// opened with the setting that it was written with.
 	Encryption *encryption.Key
-	// LockTimeout is how long Open waits while another process uses the file. Zero waits for ever.
+	// LockTimeout is how long Open waits for another process to release the file. Zero means no timeout.
 	LockTimeout time.Duration
-	// Failed, if not nil, is called once, on a goroutine of the store, when the store fails. The process must
-	// then end.
+	// Failed, if not nil, is called once when the store fails, on one of the store's goroutines. The process
+	// must then exit.
 	Failed func(error)
 }
 
-// DefaultOptions returns what a daemon should use.
+// DefaultOptions returns the options for production use.
 func DefaultOptions() Options {
 	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, VerifyBytes: 64 << 20,
 		LockTimeout: time.Second}
 }
 
-// mapBytes is the address space reserved for the file, which costs no memory; four times the size of a large
-// file. Small ARM machines have 512 GiB of it.
-const mapBytes = 128 << 30
+// mmapBytes is the minimum address space reserved for the file; a large file gets four times its size. The
+// reservation uses no memory. Small ARM machines have only 512 GiB of address space.
+const mmapBytes = 128 << 30
 
-// Validate reports every fault at once.
+// Validate reports all invalid options at once.
 func (o Options) Validate() error {
 	var errs []error
 	if o.FillPercent < 10 || o.FillPercent > 100 {
@@ -70,13 +70,13 @@ func (o Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// valueKey returns the key of the values, nil if they are stored plain.
-func (o Options) valueKey() *encryption.Key { return o.Encryption.For("metadata") }
+// valueKey returns the key that encrypts values, or nil if encryption is disabled.
+func (o Options) valueKey() *encryption.Key { return o.Encryption.Derive("metadata") }
 
-// bucketName is the bucket with the records. Their values have the form of package keysum.
+// bucketName is the bbolt bucket that holds the records. Values are in the format of package keysum.
 var bucketName = []byte("records")
 
-// openBucket returns the bucket with the records.
+// openBucket returns the bbolt bucket that holds the records.
 func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 	if bucket := tx.Bucket(bucketName); bucket != nil {
 		return bucket, nil
@@ -84,41 +84,43 @@ func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 	if tx.Bucket([]byte("kv")) != nil {
 		return nil, errors.New("the file has an older format, without checksums of its keys")
 	}
-	return nil, damaged("the bucket is missing")
+	return nil, damageError("the bucket is missing")
 }
 
 // Store implements kv.Store.
 type Store struct {
 	env     rt.Env
 	opts    Options
-	key     *encryption.Key // of the values; nil: they are stored plain
+	key     *encryption.Key // encrypts values; nil if encryption is disabled
 	db      *bbolt.DB
 	commits *group.Committer
-	views   views
+	views   viewManager
 
-	turn     sync.Mutex // held by a commit, and to begin a checkpoint; guards the fields below
-	log      *wal.Log
-	position position
-	running  *rt.Group // the last checkpoint
-	closed   bool
-	oldest   time.Duration // no write since the last checkpoint is older
+	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
+	log            *wal.Log
+	position       logPosition
+	checkpointTask *rt.Group // the most recent checkpoint
+	closed         bool
+	oldestWrite    time.Duration // lower bound on the time of the writes since the last checkpoint
 
-	batch int // how many writes the next transaction of a checkpoint has at most
+	batchSize int // maximum number of writes in the next checkpoint transaction
 
-	size, free, logged atomic.Int64 // bytes: of the file and its free pages, after the last checkpoint; of
-	// the log since then
+	size, free, logged atomic.Int64 // in bytes: the file and its free pages at the last checkpoint,
+	// and the log written since
 }
 
-// Open opens the store in the file at path, and the log beside it. It creates missing files.
+// Open opens the store in the file at path and its write-ahead log. It creates missing files.
 //
-// Errors: kv.ErrFailed if a file is damaged; an error that says so if another process uses them. Cost: some
-// syncs; after a crash also the writes of the last minute, 12 MiB at most; see Options.VerifyBytes.
+// Errors: kv.ErrFailed if a file is corrupt, or a lock timeout if another process has the store open.
+//
+// Cost: a few syncs, plus verification (see Options.VerifyBytes). After a crash, Open also replays the last
+// minute of writes, at most 12 MiB.
 func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{env: env, opts: opts, key: opts.valueKey(), running: rt.NewGroup(env, env.Background()),
-		batch: batchFirst}
+	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
+		batchSize: batchInitial}
 	if err := s.openFile(path); err != nil {
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
@@ -139,10 +141,10 @@ func (s *Store) openFile(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	mapped := max(mapBytes, 4*size)
+	mapped := max(mmapBytes, 4*size)
 	defer func() {
 		if v := recover(); v != nil {
-			err = damaged(v)
+			err = damageError(v)
 		}
 	}()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -151,14 +153,14 @@ func (s *Store) openFile(path string) (err error) {
 		NoSync:          !s.opts.Fsync,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: int(mapped),
-		MaxSize:         int(mapped), // a larger map would wait for the snapshot of views, for ever
+		MaxSize:         int(mapped), // remapping would wait forever for the read transaction that viewManager holds
 	})
 	if err != nil {
 		return openError(err)
 	}
 	s.db = db
-	if err = s.create(path); err == nil {
-		err = (*engine)(s).recover(path)
+	if err = s.createBucket(path); err == nil {
+		err = (*engine)(s).replayLog(path)
 	}
 	if err == nil {
 		err = s.views.init(db)
@@ -166,12 +168,13 @@ func (s *Store) openFile(path string) (err error) {
 	if err != nil {
 		return errors.Join(err, s.closeFiles())
 	}
-	s.measure()
+	s.updateSizes()
 	return nil
 }
 
-// create makes the bucket and makes the file's name durable, unless the bucket exists.
-func (s *Store) create(path string) error {
+// createBucket initializes a new file: it creates the records bucket and syncs the directory. For an existing
+// store, it only checks that the bucket is present.
+func (s *Store) createBucket(path string) error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
@@ -191,10 +194,10 @@ func (s *Store) create(path string) error {
 	if err != nil || !s.opts.Fsync {
 		return err
 	}
-	return durable.SyncFolder(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }
 
-// openError adds kinds and hints to bbolt's errors.
+// openError adds error kinds and explanations to the errors of bbolt.Open.
 func openError(err error) error {
 	switch {
 	case errors.Is(err, berrors.ErrTimeout):
@@ -206,12 +209,12 @@ func openError(err error) error {
 	return err
 }
 
-// errDamaged is the kind of all errors that damaged returns.
+// errDamaged is wrapped by every error that damageError returns.
 var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
 
-// damaged turns a fault of the file into an error: a panic of bbolt or of a read of the mapped file, or the
-// result of a check.
-func damaged(v any) error {
+// damageError converts evidence of corruption to an error. v is a panic value from bbolt or from reading the
+// mapped file, or the result of an integrity check.
+func damageError(v any) error {
 	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
 		return fmt.Errorf("%w: %w: a start corrects single bits; if it fails, the node must sync again",
 			errDamaged, err)
@@ -239,14 +242,15 @@ func (s *Store) Stats() kv.Stats {
 	return stats
 }
 
-// Snapshot writes a consistent copy of the store that Open can read, without a log. Commits and views go on
-// meanwhile; the file grows by the pages that checkpoints replace. begin, if not nil, gets the size of the
-// copy first, and may refuse it.
+// Snapshot writes a consistent copy of the store, as a single file that Open can read. Commits and views
+// continue meanwhile, and the store's file grows because pages replaced by checkpoints cannot be reused. If
+// begin is not nil, it is first called with the size of the copy, and can abort the snapshot by returning an
+// error.
 func (s *Store) Snapshot(w io.Writer, begin func(bytes int64) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
-	if err := (*engine)(s).flush(); err != nil {
+	if err := (*engine)(s).flushLog(); err != nil {
 		return err
 	}
 	snap, _, err := s.views.acquire()
@@ -265,21 +269,21 @@ func (s *Store) Snapshot(w io.Writer, begin func(bytes int64) error) error {
 	return nil
 }
 
-// Close implements kv.Store. It leaves one file, without a log.
+// Close implements kv.Store. It checkpoints and removes the log, so a cleanly closed store is a single file.
 func (s *Store) Close() error {
 	err := s.commits.Close()
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
 	if s.closed {
 		return err
 	}
 	s.closed = true
-	if err = errors.Join(err, s.running.Wait()); err == nil {
-		err = (*engine)(s).finish((*engine)(s).seal())
+	if err = errors.Join(err, s.checkpointTask.Wait()); err == nil {
+		err = (*engine)(s).runCheckpoint((*engine)(s).sealSegment())
 	}
 	s.views.close()
 	if err == nil {
-		err = wal.Remove(s.db.Path()) // while the lock of the file is held
+		err = wal.Remove(s.db.Path()) // while the file lock is still held
 	}
 	return errors.Join(err, s.closeFiles())
 }
@@ -292,8 +296,8 @@ func (s *Store) closeFiles() error {
 	return err
 }
 
-// measure updates the sizes that Stats returns. Call it only between transactions.
-func (s *Store) measure() {
+// updateSizes refreshes the sizes that Stats returns. Call it only between write transactions.
+func (s *Store) updateSizes() {
 	info, err := os.Stat(s.db.Path())
 	if err == nil {
 		s.size.Store(info.Size())

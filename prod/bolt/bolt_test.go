@@ -73,7 +73,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// TestEncryptedLog: the log shows a value only if there is no key. Close would remove it.
+// TestEncryptedLog checks that the log contains plaintext values only without encryption. It reads the log
+// before Close removes it.
 func TestEncryptedLog(t *testing.T) {
 	for _, key := range []*encryption.Key{nil, encryption.New([]byte("a key of a test, of thirty-two b"))} {
 		opts, folder := fast(), t.TempDir()
@@ -93,8 +94,8 @@ func TestEncryptedLog(t *testing.T) {
 	}
 }
 
-// TestEncryptedValues: the file has no value in plain. A value that was changed, or that has moved to another
-// key, becomes zeros of its length, and spoils no other.
+// TestEncryptedValues checks that the file contains no plaintext value, and that a modified or relocated
+// value reads as zeros of the same length without affecting other values.
 func TestEncryptedValues(t *testing.T) {
 	opts := fast()
 	opts.Encryption = encryption.New([]byte("a key of a test, of thirty-two b"))
@@ -184,7 +185,7 @@ func TestOptionsReportAllFaults(t *testing.T) {
 	}
 }
 
-func TestLocked(t *testing.T) {
+func TestFileIsLocked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	open(t, path, DefaultOptions())
 	opts := DefaultOptions()
@@ -195,7 +196,7 @@ func TestLocked(t *testing.T) {
 	}
 }
 
-// A copy taken while others write is a sound store of one moment.
+// A snapshot taken during concurrent writes is a valid store with the state of one instant.
 func TestSnapshot(t *testing.T) {
 	s, env := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	g := rt.NewGroup(env, env.Background())
@@ -306,7 +307,7 @@ var damages = map[string]func(r *rand.Rand, page []byte){
 	},
 }
 
-// Check finds damage, which does not end the process.
+// Check reports corruption without crashing the process.
 func TestCheckFindsDamage(t *testing.T) {
 	for name, f := range damages {
 		if _, err := Check(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
@@ -315,15 +316,15 @@ func TestCheckFindsDamage(t *testing.T) {
 	}
 }
 
-// Damage that a transaction meets fails the store. The store does not take it for a panic of the caller, nor
-// for an absent key.
-func TestDamageMet(t *testing.T) {
+// Corruption encountered by a transaction fails the store, and is not mistaken for a caller's panic or a
+// missing key.
+func TestDamageFailsTheStore(t *testing.T) {
 	uses := map[string]func(s *Store) error{
 		"get":     viewed(func(r kv.Reader) { r.Get([]byte{9}) }),
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(nil, nil, all) }),
 		"descend": viewed(func(r kv.Reader) { r.Descend(nil, nil, all) }),
 		"checkpoint": func(s *Store) error {
-			return errors.Join(put(s, "k", "v"), (*engine)(s).flush())
+			return errors.Join(put(s, "k", "v"), (*engine)(s).flushLog())
 		},
 		"update": func(s *Store) error {
 			return s.Update(context.Background(), func(w kv.Writer) error { w.Get([]byte{9}); return nil })
@@ -360,7 +361,7 @@ func viewed(f func(r kv.Reader)) func(s *Store) error {
 	}
 }
 
-// A panic of the caller passes through a View, and leaves the store intact.
+// A caller's panic propagates through View and leaves the store intact.
 func TestPanicInView(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	put(s, "k", "v")
@@ -380,7 +381,7 @@ func TestPanicInView(t *testing.T) {
 	}
 }
 
-// A file whose creation was interrupted before the bucket existed is a new store.
+// A file whose creation was interrupted before the bucket existed opens as a new store.
 func TestHalfCreated(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	db, err := bbolt.Open(path, 0o600, nil)
@@ -403,7 +404,7 @@ func TestNotAStore(t *testing.T) {
 	}
 }
 
-// A key that changes all the time does not make the log long.
+// Repeatedly overwriting one key does not grow the log without bound.
 func TestLogIsBounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	opts := fast()
@@ -444,8 +445,9 @@ func FuzzWrite(f *testing.F) {
 	})
 }
 
-// A checkpoint changes a bounded part of the file at a time: each of these small rows has a large neighbour.
-func TestBatchesFollowMemory(t *testing.T) {
+// A checkpoint modifies a bounded part of the file per transaction, even when each small row shares its page
+// with a large one.
+func TestCheckpointBatchesAreBounded(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	const size = 256 << 10
 	for _, value := range []string{strings.Repeat("x", size), ""} {
@@ -454,16 +456,17 @@ func TestBatchesFollowMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := (*engine)(s).flush(); err != nil {
+		if err := (*engine)(s).flushLog(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := s.batch * size; got > 2*changedMax {
+	if got := s.batchSize * size; got > 2*dirtyBytesMax {
 		t.Errorf("the next transaction may change %d MiB", got>>20)
 	}
 }
 
-// A transaction ends at its budget although the writes are tiny: each of them touches another page.
+// A checkpoint transaction stops at its budget even if the writes are tiny, when each touches a different
+// page.
 func TestScatteredWritesEndTransaction(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	var scattered []overlay.Write
@@ -473,30 +476,31 @@ func TestScatteredWritesEndTransaction(t *testing.T) {
 		}
 		scattered = append(scattered, overlay.Write{Key: fmt.Appendf(nil, "%03d+", i), Value: []byte{}})
 	}
-	if err := (*engine)(s).flush(); err != nil {
+	if err := (*engine)(s).flushLog(); err != nil {
 		t.Fatal(err)
 	}
-	s.batch = batchMax
+	s.batchSize = batchMax
 	budget := 20 * int64(os.Getpagesize())
-	n, changed, err := (*engine)(s).write(scattered, budget, s.position)
+	n, changed, err := (*engine)(s).writeBatch(scattered, budget, s.position)
 	if err != nil || changed > 2*budget {
 		t.Errorf("%d writes changed %d bytes, want about %d: %v", n, changed, budget, err)
 	}
 }
 
-// A snapshot that comes beside Close leaves the closed store alone.
+// A snapshot that races with Close does not touch the closed store.
 func TestFlushAfterClose(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	if err := errors.Join(put(s, "k", "v"), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := (*engine)(s).flush(); !errors.Is(err, kv.ErrClosed) {
+	if err := (*engine)(s).flushLog(); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("flush: %v", err)
 	}
 }
 
-// A file that outgrows its map fails the store. The next start has a larger map, and all that was answered.
-func TestOutgrownMap(t *testing.T) {
+// A file that outgrows its memory map fails the store. The next Open has a larger map and all acknowledged
+// writes.
+func TestFileOutgrowsMmap(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	s, _ := open(t, path, fast())
 	s.db.MaxSize = 8 << 20

@@ -14,7 +14,7 @@ import (
 	"granary/prod/wal"
 )
 
-// Report is what Check found in a sound file.
+// Report holds the statistics that Check collects from an intact file.
 type Report struct {
 	Keys       int64
 	KeyBytes   int64
@@ -22,11 +22,12 @@ type Report struct {
 	FileBytes  int64
 }
 
-// Check reads the whole file, and the log that a crash left beside it; no store may have them open. The pages
-// must form one tree, each used or free exactly once, with keys in order. Then visit, if not nil, gets the
-// content, and may refuse it. Check changes nothing. Of opts it needs Encryption and LockTimeout.
+// Check verifies a store that is not open, including any log left by a crash. The pages must form one tree
+// with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
+// called with the content and may return an error. Check modifies nothing, and uses only the Encryption and
+// LockTimeout options.
 //
-// Errors: all faults joined, up to faultsMax. Each fault of the file wraps kv.ErrFailed.
+// Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
 func Check(path string, opts Options, visit func(kv.Reader) error) (Report, error) {
 	var report Report
 	size, err := fileSize(path)
@@ -48,12 +49,12 @@ func Check(path string, opts Options, visit func(kv.Reader) error) (Report, erro
 				return err
 			}
 			stored := log.Over(&reader{bucket: bucket})
-			// The walk comes first: it survives damage that would crash bbolt's own check.
-			walk(stored, &report)
+			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
+			scanRecords(stored, &report)
 			if err := checkPages(tx); err != nil || visit == nil {
 				return err
 			}
-			return visit(&values{encrypter{key: opts.valueKey()}, stored})
+			return visit(&decryptingReader{encrypter{key: opts.valueKey()}, stored})
 		})
 	})
 	if err != nil {
@@ -62,14 +63,14 @@ func Check(path string, opts Options, visit func(kv.Reader) error) (Report, erro
 	return report, nil
 }
 
-// faultsMax bounds how many faults Check lists.
+// faultsMax is the maximum number of faults that Check reports.
 const faultsMax = 100
 
 func checkPages(tx *bbolt.Tx) error {
 	var faults []error
 	for err := range tx.Check() {
 		if len(faults) < faultsMax {
-			faults = append(faults, damaged(err))
+			faults = append(faults, damageError(err))
 		}
 	}
 	return errors.Join(faults...)
@@ -79,7 +80,7 @@ func withReadOnly(path string, lockTimeout time.Duration, f func(db *bbolt.DB) e
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if v := recover(); v != nil {
-			err = damaged(v)
+			err = damageError(v)
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
@@ -90,12 +91,13 @@ func withReadOnly(path string, lockTimeout time.Duration, f func(db *bbolt.DB) e
 	return f(db)
 }
 
-// walk visits every pair. The reader verifies the keys and their order, and panics at damage.
-func walk(stored kv.Reader, report *Report) {
+// scanRecords reads every record and adds it to the report. The reader verifies the keys and their order, and
+// panics on corruption.
+func scanRecords(stored kv.Reader, report *Report) {
 	var sum byte
 	stored.Ascend(nil, nil, func(k, v []byte) bool {
 		if len(v) > 0 {
-			sum += v[0] + v[len(v)-1] // both ends lie inside the file, or this faults
+			sum += v[0] + v[len(v)-1] // faults unless both ends of the value lie inside the file
 		}
 		report.Keys++
 		report.KeyBytes += int64(len(k))
@@ -105,10 +107,10 @@ func walk(stored kv.Reader, report *Report) {
 	_ = sum
 }
 
-// Files returns the paths of all files that a store at path may have: its own, then those of the log.
+// Files returns the paths that a store at path can occupy: the bbolt file, followed by the log files.
 func Files(path string) []string { return append([]string{path}, wal.Files(path)...) }
 
-// Remove removes the files of a store, which nobody may have open. Missing ones are no error.
+// Remove deletes the files of a store that is not open. It ignores missing files.
 func Remove(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,7 +119,7 @@ func Remove(path string) error {
 	return errors.Join(err, wal.Remove(path))
 }
 
-// fileSize is 0 for a file that does not exist.
+// fileSize returns the size of a file, or 0 if it does not exist.
 func fileSize(path string) (int64, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {

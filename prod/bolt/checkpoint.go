@@ -13,27 +13,28 @@ import (
 	"granary/prod/wal"
 )
 
-// A checkpoint moves the writes of the log into the file, beside commits. Then their part of the log, and of
-// the memory, is free for the next.
+// A checkpoint moves logged writes into the bbolt file, concurrently with commits. This frees their log
+// segment and their memory for reuse.
 
 const (
-	// checkpointEvery is how long a write stays in memory while others come.
-	checkpointEvery = time.Minute
-	// changedMax is about how many bytes of pages a transaction changes: bbolt keeps them in memory until the
-	// end, and as much again for their entries.
-	changedMax = 2 << 20
-	// batchFirst is how many writes the first transaction has, and batchMax bounds those of the others.
-	batchFirst, batchMax = 64, 1 << 16
+	// checkpointInterval is the age of the oldest in-memory write at which a commit starts a checkpoint.
+	checkpointInterval = time.Minute
+	// dirtyBytesMax is the target size of the pages modified by one checkpoint transaction. bbolt keeps them
+	// in memory until the commit, and as much again for their entries.
+	dirtyBytesMax = 2 << 20
+	// batchInitial is the number of writes in the first checkpoint transaction, and batchMax is the limit for
+	// later ones.
+	batchInitial, batchMax = 64, 1 << 16
 )
 
-// recover moves the log of an earlier life into the file, and starts a new one.
-func (e *engine) recover(path string) error {
+// replayLog applies the log of the previous run to the file, and starts a new log.
+func (e *engine) replayLog(path string) error {
 	writes, err := readLog(e.db, path)
 	if err != nil {
 		return err
 	}
-	at := position{log: rand.Uint64() | 1}
-	if err := e.apply(writes, at); err != nil {
+	at := logPosition{log: rand.Uint64() | 1}
+	if err := e.applyWrites(writes, at); err != nil {
 		return err
 	}
 	if n := writes.Len(); n > 0 {
@@ -44,45 +45,47 @@ func (e *engine) recover(path string) error {
 	return err
 }
 
-// apply makes writes part of the file, in the order of their keys, and then the position.
-func (e *engine) apply(writes *overlay.Layer, at position) error {
-	left := make([]overlay.Write, 0, writes.Len())
-	writes.Each(func(w overlay.Write) { left = append(left, w) })
+// applyWrites stores writes in the file in key order, and records the log position in the last transaction.
+func (e *engine) applyWrites(writes *overlay.Layer, at logPosition) error {
+	remaining := make([]overlay.Write, 0, writes.Len())
+	writes.Each(func(w overlay.Write) { remaining = append(remaining, w) })
 	for {
-		// Each transaction writes the list of free pages, so a long list needs large transactions.
-		budget := max(changedMax, int64(e.db.Stats().FreelistInuse))
-		n, changed, err := e.write(left, budget, at)
-		if left = left[n:]; err != nil || len(left) == 0 {
+		// Every transaction rewrites the freelist, so a long freelist needs larger transactions.
+		budget := max(dirtyBytesMax, int64(e.db.Stats().FreelistInuse))
+		n, changed, err := e.writeBatch(remaining, budget, at)
+		if remaining = remaining[n:]; err != nil || len(remaining) == 0 {
 			return err
 		}
-		// Pages with large values are longer than others. Only the commit tells by how much.
-		e.batch = int(max(1, min(int64(n)*budget/max(changed, 1), int64(min(2*e.batch, batchMax)))))
+		// Pages with large values are bigger, by an amount known only after the commit. Adapt the batch size
+		// to it.
+		e.batchSize = int(max(1, min(int64(n)*budget/max(changed, 1), int64(min(2*e.batchSize, batchMax)))))
 	}
 }
 
-// checkpointIfDue begins a checkpoint if there is reason. Under turn.
+// checkpointIfDue starts a checkpoint if the pending writes are large or old enough. The caller holds
+// commitMu.
 func (e *engine) checkpointIfDue() error {
 	now := e.env.Now()
 	_, size := e.log.Segment()
 	if size == 0 {
-		e.oldest = now
+		e.oldestWrite = now
 	}
-	if max(size, e.views.recentBytes()) < e.opts.CheckpointBytes && now-e.oldest < checkpointEvery {
+	if max(size, e.views.recentBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < checkpointInterval {
 		return nil
 	}
-	return e.checkpoint()
+	return e.startCheckpoint()
 }
 
-// checkpoint begins to move all that is committed into the file. It waits for the checkpoint before. Under
-// turn.
-func (e *engine) checkpoint() error {
-	if err := e.running.Wait(); err != nil {
+// startCheckpoint waits for the previous checkpoint, and then starts moving all committed writes into the
+// file in the background. The caller holds commitMu.
+func (e *engine) startCheckpoint() error {
+	if err := e.checkpointTask.Wait(); err != nil {
 		return err
 	}
-	writes, at := e.seal()
-	e.running = rt.NewGroup(e.env, e.env.Background())
-	e.running.Go("kv checkpoint", func(context.Context) error {
-		err := e.finish(writes, at)
+	writes, at := e.sealSegment()
+	e.checkpointTask = rt.NewGroup(e.env, e.env.Background())
+	e.checkpointTask.Go("kv checkpoint", func(context.Context) error {
+		err := e.runCheckpoint(writes, at)
 		if err != nil {
 			e.commits.Fail(err)
 		}
@@ -91,44 +94,45 @@ func (e *engine) checkpoint() error {
 	return nil
 }
 
-// seal ends the segment of the log. It returns its writes, and the position after them. Under turn.
-func (e *engine) seal() (*overlay.Layer, position) {
+// sealSegment ends the current log segment, and returns its writes and the log position after them. The
+// caller holds commitMu.
+func (e *engine) sealSegment() (*overlay.Layer, logPosition) {
 	e.position.applied, _ = e.log.Segment()
-	e.log.Next()
+	e.log.Rotate()
 	e.logged.Store(0)
-	e.oldest = e.env.Now()
-	return e.views.seal(), e.position
+	e.oldestWrite = e.env.Now()
+	return e.views.sealLayer(), e.position
 }
 
-// finish does the work of a checkpoint.
-func (e *engine) finish(writes *overlay.Layer, at position) error {
+// runCheckpoint applies sealed writes to the file and publishes the result to new views.
+func (e *engine) runCheckpoint(writes *overlay.Layer, at logPosition) error {
 	began := e.env.Now()
-	if err := e.apply(writes, at); err != nil {
+	if err := e.applyWrites(writes, at); err != nil {
 		return fmt.Errorf("kv: checkpoint: %w", err)
 	}
-	if err := e.views.publish(); err != nil {
+	if err := e.views.publishSnapshot(); err != nil {
 		return err
 	}
-	(*Store)(e).measure()
+	(*Store)(e).updateSizes()
 	e.env.Observe("kv_checkpoint_seconds", (e.env.Now() - began).Seconds())
 	return point.Pass("bolt/checkpoint-after")
 }
 
-// flush returns when all that was committed before is in the file.
-func (e *engine) flush() error {
-	e.turn.Lock()
-	running := e.running
-	e.turn.Unlock()
-	if err := running.Wait(); err != nil { // commits go on meanwhile
+// flushLog blocks until all previously committed writes are in the bbolt file.
+func (e *engine) flushLog() error {
+	e.commitMu.Lock()
+	running := e.checkpointTask
+	e.commitMu.Unlock()
+	if err := running.Wait(); err != nil { // wait without the lock, so that commits continue
 		return err
 	}
-	e.turn.Lock()
+	e.commitMu.Lock()
 	err := kv.ErrClosed
 	if !e.closed {
-		err = e.checkpoint()
+		err = e.startCheckpoint()
 	}
-	running = e.running
-	e.turn.Unlock()
+	running = e.checkpointTask
+	e.commitMu.Unlock()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
-// Package bolt is the kv engine of production: one file of go.etcd.io/bbolt behind a write-ahead log.
+// Package bolt is the production kv engine: a go.etcd.io/bbolt file behind a write-ahead log.
 //
-// The group commit of core/lib/kv/group collects updates. Each group is one record of the log, with one sync.
-// Checkpoints move the writes into the file, sorted by key. DESIGN.md lists what bbolt does not guarantee,
-// and how this package adds it.
+// Updates are batched by the group commit of core/lib/kv/group. Each group becomes one log record and costs
+// one sync. Checkpoints move the logged writes into the bbolt file in key order. DESIGN.md lists the
+// guarantees that this package adds to bbolt's.
 package bolt

@@ -13,7 +13,7 @@ import (
 	"granary/prod/point"
 )
 
-// engine is the Store as its committer sees it.
+// engine is the view of a Store that implements group.Engine.
 type engine Store
 
 // View implements group.Engine.
@@ -25,29 +25,29 @@ func (e *engine) View(f func(kv.Reader) error) (err error) {
 	r := reader{bucket: snap.bucket}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if r.inside { // bbolt panicked, or the mapped file could not be read
-			cause := recover() // nil if the committer has recovered already
+		if r.inBolt { // bbolt panicked, or reading the mapped file faulted
+			cause := recover() // nil if the committer has already recovered the panic
 			if r.damage != nil {
 				cause = r.damage
 			}
-			err = damaged(cause)
+			err = damageError(cause)
 			e.commits.Fail(err)
 		}
 		r.bucket = nil
 		e.views.release(snap)
 	}()
-	return f(&values{encrypter{key: e.key}, recent.over(&r)})
+	return f(&decryptingReader{encrypter{key: e.key}, recent.overlayOn(&r)})
 }
 
 // Commit implements group.Engine.
 func (e *engine) Commit(_ context.Context, writes *overlay.Overlay) error {
 	began := e.env.Now()
-	e.turn.Lock()
-	defer e.turn.Unlock()
+	e.commitMu.Lock()
+	defer e.commitMu.Unlock()
 	if err := e.checkpointIfDue(); err != nil {
 		return err
 	}
-	stored := e.stored(writes)
+	stored := e.encryptWrites(writes)
 	err := e.log.Append(func(b []byte) []byte {
 		for _, w := range stored {
 			b = appendWrite(b, w)
@@ -57,7 +57,7 @@ func (e *engine) Commit(_ context.Context, writes *overlay.Overlay) error {
 	if err != nil {
 		return fmt.Errorf("kv: commit: %w", err)
 	}
-	e.views.add(stored)
+	e.views.addWrites(stored)
 	if err := point.Pass("bolt/published"); err != nil {
 		return err
 	}
@@ -67,19 +67,20 @@ func (e *engine) Commit(_ context.Context, writes *overlay.Overlay) error {
 	return nil
 }
 
-// stored returns the writes of a commit as the log and the file have them.
-func (e *engine) stored(writes *overlay.Overlay) []overlay.Write {
+// encryptWrites returns a commit's writes in the form in which the log and the file store them.
+func (e *engine) encryptWrites(writes *overlay.Overlay) []overlay.Write {
 	list := make([]overlay.Write, 0, writes.Len())
 	encrypt := encrypter{key: e.key}
 	writes.Each(func(w overlay.Write) {
-		list = append(list, overlay.Write{Key: w.Key, Value: encrypt.stored(w.Key, w.Value)})
+		list = append(list, overlay.Write{Key: w.Key, Value: encrypt.encryptValue(w.Key, w.Value)})
 	})
 	return list
 }
 
-// write applies the first n of writes in one bbolt transaction, and at if they are all. They are durable when
-// it returns nil. changed is the size of the pages that it wrote, which should be about budget.
-func (e *engine) write(writes []overlay.Write, budget int64, at position) (n int, changed int64, err error) {
+// writeBatch applies a prefix of writes in one durable bbolt transaction, and returns its length n. If the
+// prefix is all of writes, it also records the log position at. changed is the size of the pages written,
+// which should be close to budget.
+func (e *engine) writeBatch(writes []overlay.Write, budget int64, at logPosition) (n int, changed int64, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	tx, err := e.db.Begin(true)
 	if err != nil {
@@ -87,11 +88,11 @@ func (e *engine) write(writes []overlay.Write, budget int64, at position) (n int
 	}
 	defer func() {
 		if v := recover(); v != nil {
-			err = damaged(v)
-			abandon(tx)
+			err = damageError(v)
+			abandonTx(tx)
 		}
 	}()
-	n, err = e.putSome(tx, writes[:min(len(writes), e.batch)], budget)
+	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget)
 	if err == nil && n == len(writes) {
 		err = at.put(tx)
 	}
@@ -110,15 +111,17 @@ func (e *engine) write(writes []overlay.Write, budget int64, at position) (n int
 	return n, changed, point.Pass("bolt/commit-after")
 }
 
-// putSome applies writes until they and the pages that they touch have budget bytes. It returns how many.
-func (e *engine) putSome(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n int, err error) {
+// putWithinBudget applies writes until their size plus that of the pages they touch reaches budget bytes. It
+// returns the number of writes applied.
+func (e *engine) putWithinBudget(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n int, err error) {
 	bucket, page := tx.Bucket(bucketName), int64(e.db.Info().PageSize)
 	bucket.FillPercent = float64(e.opts.FillPercent) / 100
 	cursor := bucket.Cursor()
 	for i, w := range writes {
-		// A damaged key would misdirect the write, and the misplaced record would hide the damage from reads.
+		// Verify the neighboring keys first. A corrupt key would misdirect the write, and the misplaced
+		// record would hide the corruption from reads.
 		if _, err := keysum.Get(cursor, w.Key); err != nil {
-			return i, damaged(err)
+			return i, damageError(err)
 		}
 		if w.Value == nil {
 			err = bucket.Delete(w.Key)
@@ -133,62 +136,65 @@ func (e *engine) putSome(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n 
 	return len(writes), nil
 }
 
-// abandon releases the write lock of a transaction in which bbolt panicked. Close would wait for it.
-func abandon(tx *bbolt.Tx) {
-	defer func() { recover() }() // the damage is reported already
+// abandonTx releases the write lock of a transaction in which bbolt panicked. Otherwise Close would block on
+// it.
+func abandonTx(tx *bbolt.Tx) {
+	defer func() { recover() }() // the corruption has already been reported
 	tx.Rollback()
 }
 
-// reader reads the stored values of a snapshot of the file, and verifies their keys. inside is true while
-// bbolt runs: a panic then is bbolt's. A damaged key ends the transaction's function in the same way.
+// reader reads stored values from a snapshot of the file and verifies their keys. inBolt is true while bbolt
+// code runs, so that its panics can be distinguished from the caller's. A corrupt key also aborts the
+// transaction's function with a panic.
 type reader struct {
 	bucket *bbolt.Bucket
-	inside bool
-	damage error // of a key
+	inBolt bool
+	damage error // set if a key failed its checksum
 }
 
 // Get implements kv.Reader.
 func (r *reader) Get(key []byte) []byte {
-	r.enter()
+	r.enterBolt()
 	v, err := keysum.Get(r.bucket.Cursor(), key)
-	r.leave(err)
+	r.leaveBolt(err)
 	return v
 }
 
 // Ascend implements kv.Reader.
 func (r *reader) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	r.enter()
-	r.leave(keysum.Ascend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.yield(f, k, v) }))
+	r.enterBolt()
+	r.leaveBolt(keysum.Ascend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.callVisitor(f, k, v) }))
 }
 
 // Descend implements kv.Reader.
 func (r *reader) Descend(start, end []byte, f func(key, value []byte) bool) {
-	r.enter()
-	r.leave(keysum.Descend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.yield(f, k, v) }))
+	r.enterBolt()
+	r.leaveBolt(keysum.Descend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.callVisitor(f, k, v) }))
 }
 
-// yield calls the caller's function in the middle of a scan.
-func (r *reader) yield(f func(key, value []byte) bool, key, value []byte) bool {
-	r.inside = false
+// callVisitor calls the scan's callback with inBolt cleared, so that a panic in it is not mistaken for
+// corruption.
+func (r *reader) callVisitor(f func(key, value []byte) bool, key, value []byte) bool {
+	r.inBolt = false
 	more := f(key, value)
-	r.enter()
+	r.enterBolt()
 	return more
 }
 
-func (r *reader) leave(damage error) {
+func (r *reader) leaveBolt(damage error) {
 	if damage != nil {
 		r.damage = damage
 		panic(damage)
 	}
-	r.inside = false
+	r.inBolt = false
 }
 
-func (r *reader) enter() {
+func (r *reader) enterBolt() {
 	if r.bucket == nil {
 		panic("kv reader used after its transaction")
 	}
-	if r.inside {
+	if r.inBolt {
 		panic("the transaction met damaged data before")
 	}
-	r.inside = true
+	r.inBolt = true
 }

@@ -76,7 +76,7 @@ func openWithOld(t *testing.T, opts Options) (path string, s *Store) {
 	return path, s
 }
 
-// A crash at any step of a commit leaves the commit whole or absent. It is visible only once it is durable.
+// A commit is atomic across a crash at any step, and becomes visible only once it is durable.
 func TestFailpointCrashInCommit(t *testing.T) {
 	for _, tt := range []struct{ at, survives, visible string }{
 		{"wal/append-before", "old", "old"},
@@ -101,7 +101,7 @@ func TestFailpointCrashInCommit(t *testing.T) {
 	}
 }
 
-// A crash at any step of a checkpoint loses nothing.
+// A crash at any step of a checkpoint loses no writes.
 func TestFailpointCrashInCheckpoint(t *testing.T) {
 	for _, name := range []string{"bolt/commit-before", "bolt/commit-after", "bolt/checkpoint-after"} {
 		t.Run(name, func(t *testing.T) {
@@ -114,14 +114,14 @@ func TestFailpointCrashInCheckpoint(t *testing.T) {
 					t.Errorf("after a crash: %q; visible: %q", got, keys(s))
 				}
 			})
-			if err := (*engine)(s).flush(); err != nil || keys(s) != "new old" {
+			if err := (*engine)(s).flushLog(); err != nil || keys(s) != "new old" {
 				t.Errorf("flush: %v; keys %q", err, keys(s))
 			}
 		})
 	}
 }
 
-// The node stops while a checkpoint fails. Close keeps the log.
+// If a checkpoint fails while the node is stopping, Close keeps the log.
 func TestFailpointCloseAfterFailedCheckpoint(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	env := sched.New(rt.NodeID{1}, sched.Options{})
@@ -138,9 +138,9 @@ func TestFailpointCloseAfterFailedCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer failpoint.Disable("bolt/commit-before")
-	s.turn.Lock()
-	err = (*engine)(s).checkpoint()
-	s.turn.Unlock()
+	s.commitMu.Lock()
+	err = (*engine)(s).startCheckpoint()
+	s.commitMu.Unlock()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func syncFails(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	defer failpoint.Disable(name)
-	err := errors.Join(put(s, "new", ""), (*engine)(s).flush())
+	err := errors.Join(put(s, "new", ""), (*engine)(s).flushLog())
 	if err == nil {
 		t.Error("nothing failed")
 	}
@@ -205,10 +205,9 @@ func visibleTooEarly(t *testing.T, read func(s *Store) string) (early string) {
 	return early
 }
 
-// TestRule10: nothing uncommitted is ever read, and a failed fsync stops the node (see
-// TestFailpointSyncFails). The log does have the commit at that moment, so the test would notice a store that
-// read it.
-func TestRule10(t *testing.T) {
+// TestUncommittedWritesAreInvisible checks that a commit cannot be read before its sync, although the log
+// already contains it. TestFailpointSyncFails checks that a failed sync stops the node.
+func TestUncommittedWritesAreInvisible(t *testing.T) {
 	if early := visibleTooEarly(t, func(s *Store) string { return keys(s) }); early != "" {
 		t.Errorf("seen before it was durable: %q", early)
 	}

@@ -87,8 +87,8 @@ func checkNamedKeys(t *testing.T, s *Store, extra int) {
 	}
 }
 
-// A bit that flips in a key while the store is open fails the store, however the key is used. The next Open
-// corrects the key, and has the writes that were only in the log.
+// A bit flip in a key of an open store fails the store, whichever operation touches the key. The next Open
+// corrects the key and recovers the writes that were only in the log.
 func TestFlippedKeyFailsTheStore(t *testing.T) {
 	key := namedKey(250)
 	uses := map[string]func(s *Store) error{
@@ -96,7 +96,7 @@ func TestFlippedKeyFailsTheStore(t *testing.T) {
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(key, kv.PrefixEnd(key), all) }),
 		"descend": viewed(func(r kv.Reader) { r.Descend(key, kv.PrefixEnd(key), all) }),
 		"checkpoint": func(s *Store) error {
-			return errors.Join(put(s, string(key), "value 250"), (*engine)(s).flush())
+			return errors.Join(put(s, string(key), "value 250"), (*engine)(s).flushLog())
 		},
 	}
 	for name, use := range uses {
@@ -137,7 +137,7 @@ func TestOpenCorrectsFlippedKey(t *testing.T) {
 	}
 }
 
-// Open refuses a file with damage that it cannot correct.
+// Open rejects a file with corruption that it cannot correct.
 func TestOpenRefusesDamagedFile(t *testing.T) {
 	twoBits, branch := createNamedKeys(t), createNamedKeys(t)
 	corruptKey(t, twoBits, namedKey(250), 7, 0x03, false)
@@ -154,7 +154,8 @@ func TestOpenRefusesDamagedFile(t *testing.T) {
 	}
 }
 
-// A damaged key of a branch page sends a search to the wrong leaf, where all checksums are right.
+// A corrupt key in a branch page sends a search to the wrong leaf, in which all checksums are valid. The
+// store must still fail.
 func TestMisdirectedSearchFailsTheStore(t *testing.T) {
 	for _, mask := range []byte{0x01, 0x02} {
 		path := createNamedKeys(t)

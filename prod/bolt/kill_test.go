@@ -17,7 +17,7 @@ import (
 
 const killEnv = "GRANARY_BOLT_KILL_TEST"
 
-// TestMain turns the test binary into a writer to be killed when killEnv names a file.
+// TestMain runs the test binary as a writer process, to be killed by its parent, if killEnv names a file.
 func TestMain(m *testing.M) {
 	if path := os.Getenv(killEnv); path != "" {
 		writeUntilKilled(path)
@@ -65,9 +65,9 @@ func number(b []byte) uint64 {
 	return binary.BigEndian.Uint64(b)
 }
 
-// A process that is killed while it writes leaves a sound file, with everything that it answered and a prefix
-// of the rest.
-func TestKilled(t *testing.T) {
+// A process killed while writing leaves a valid store with all acknowledged writes and a prefix of the
+// others.
+func TestKilledWriterLosesNoCommits(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kv")
 	var acked uint64
 	for life := range 5 {

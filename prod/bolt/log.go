@@ -12,40 +12,40 @@ import (
 	"granary/prod/wal"
 )
 
-// position says which records of which log are in the file.
-type position struct {
-	log     uint64 // its id
-	applied uint64 // the last segment that is in the file
+// logPosition records how much of which write-ahead log has been applied to the file.
+type logPosition struct {
+	log     uint64 // ID of the log
+	applied uint64 // last segment applied to the file
 }
 
-// positionName is the bucket that has the position, under itself as a key.
-var positionName = []byte("log")
+// positionBucket is the name of both the bbolt bucket and the key that store the logPosition.
+var positionBucket = []byte("log")
 
-func (p position) put(tx *bbolt.Tx) error {
-	bucket, err := tx.CreateBucketIfNotExists(positionName)
+func (p logPosition) put(tx *bbolt.Tx) error {
+	bucket, err := tx.CreateBucketIfNotExists(positionBucket)
 	if err != nil {
 		return err
 	}
 	b := binary.BigEndian.AppendUint64(nil, p.log)
-	return bucket.Put(positionName, binary.BigEndian.AppendUint64(b, p.applied))
+	return bucket.Put(positionBucket, binary.BigEndian.AppendUint64(b, p.applied))
 }
 
-// readPosition returns the position, zero if the file never had a log.
-func readPosition(tx *bbolt.Tx) (p position, err error) {
-	bucket := tx.Bucket(positionName)
+// readPosition returns the file's log position, which is zero if the file never had a log.
+func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
+	bucket := tx.Bucket(positionBucket)
 	if bucket == nil {
 		return p, nil
 	}
-	b := bucket.Get(positionName)
+	b := bucket.Get(positionBucket)
 	if len(b) != 16 {
-		return p, damaged("the position in the log is missing")
+		return p, damageError("the position in the log is missing")
 	}
-	return position{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
+	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }
 
-// readLog returns the writes that are in the log and not in the file.
+// readLog returns the logged writes that have not been applied to the file.
 func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
-	var at position
+	var at logPosition
 	err := db.View(func(tx *bbolt.Tx) (err error) {
 		at, err = readPosition(tx)
 		return err
@@ -70,7 +70,8 @@ func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
 	return writes, err
 }
 
-// A write is the length of its key, the key, 0 for a deletion or the length of the value plus 1, the value.
+// appendWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),
+// and the value. Lengths are uvarints.
 
 func appendWrite(b []byte, w overlay.Write) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(w.Key))), w.Key...)
@@ -80,7 +81,7 @@ func appendWrite(b []byte, w overlay.Write) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(w.Value))+1), w.Value...)
 }
 
-// readWrite returns the first write of a record, and the rest; without a key if there is none.
+// readWrite decodes the first write in b and returns the remaining bytes. If b is malformed, w.Key is nil.
 func readWrite(b []byte) (w overlay.Write, rest []byte) {
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n == 0 || n > uint64(len(b)-used) {

@@ -5,36 +5,37 @@ import (
 	"granary/prod/encryption"
 )
 
-// encrypter turns values into what the log and the file have of them, and back. Without a key both are the
-// same.
+// encrypter converts values to and from the form stored in the log and the file. Without an encryption key,
+// it returns values unchanged.
 //
-// The key of a record stays plain, and is the context of its value: no value can take the place of another.
-// An empty value stays empty. Damage becomes zeros, for the checksums of records to find.
+// A record's key is not encrypted, but is authenticated with its value, so values cannot be swapped between
+// records. An empty value stays empty. A corrupt value decrypts to zeros, which the record's checksum
+// detects.
 type encrypter struct {
 	key  *encryption.Key
-	mem  []byte // the free part of the last chunk; the rest holds results, and never changes
-	size int    // of the last chunk
+	mem  []byte // unused tail of the current chunk; the rest holds returned values and is immutable
+	size int    // size of the current chunk
 }
 
-// chunkMax bounds a chunk that several values share, in bytes.
+// chunkMax is the maximum size of a buffer shared by several values, in bytes.
 const chunkMax = 64 << 10
 
-func (e *encrypter) stored(key, value []byte) []byte {
+func (e *encrypter) encryptValue(key, value []byte) []byte {
 	if e.key == nil || len(value) == 0 {
 		return value
 	}
-	return e.key.Encrypt(e.room(len(value)+encryption.Overhead), value, key)
+	return e.key.Encrypt(e.allocBuffer(len(value)+encryption.Overhead), value, key)
 }
 
-func (e *encrypter) plain(key, stored []byte) []byte {
+func (e *encrypter) decryptValue(key, stored []byte) []byte {
 	if e.key == nil || len(stored) == 0 {
 		return stored
 	}
-	return e.key.DecryptOrZeros(e.room(len(stored)), stored, key) // never nil, however damaged
+	return e.key.DecryptOrZeros(e.allocBuffer(len(stored)), stored, key) // never nil, even for a corrupt value
 }
 
-// room returns an empty slice for n bytes.
-func (e *encrypter) room(n int) []byte {
+// allocBuffer returns an empty slice with capacity n, taken from the current chunk.
+func (e *encrypter) allocBuffer(n int) []byte {
 	if len(e.mem) < n {
 		e.size = min(2*e.size+n, chunkMax)
 		e.mem = make([]byte, max(n, e.size))
@@ -44,21 +45,21 @@ func (e *encrypter) room(n int) []byte {
 	return free
 }
 
-// values implements kv.Reader over a reader of stored values.
-type values struct {
+// decryptingReader is a kv.Reader that decrypts the values of an underlying reader.
+type decryptingReader struct {
 	encrypter
 	base kv.Reader
 }
 
 // Get implements kv.Reader.
-func (v *values) Get(key []byte) []byte { return v.plain(key, v.base.Get(key)) }
+func (v *decryptingReader) Get(key []byte) []byte { return v.decryptValue(key, v.base.Get(key)) }
 
 // Ascend implements kv.Reader.
-func (v *values) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	v.base.Ascend(start, end, func(k, stored []byte) bool { return f(k, v.plain(k, stored)) })
+func (v *decryptingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	v.base.Ascend(start, end, func(k, stored []byte) bool { return f(k, v.decryptValue(k, stored)) })
 }
 
 // Descend implements kv.Reader.
-func (v *values) Descend(start, end []byte, f func(key, value []byte) bool) {
-	v.base.Descend(start, end, func(k, stored []byte) bool { return f(k, v.plain(k, stored)) })
+func (v *decryptingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
+	v.base.Descend(start, end, func(k, stored []byte) bool { return f(k, v.decryptValue(k, stored)) })
 }

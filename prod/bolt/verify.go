@@ -14,18 +14,18 @@ import (
 	"granary/prod/durable"
 )
 
-// Suffixes of files beside the store's.
+// Suffixes of auxiliary files next to the store's file.
 const (
-	// markerSuffix names an empty file that makes the next Open verify the store, whatever its size.
+	// markerSuffix names an empty file that makes the next Open verify the store regardless of its size.
 	markerSuffix = ".damaged"
-	// repairSuffix names the copy with corrected keys while it is written.
+	// repairSuffix names the temporary copy in which keys are corrected.
 	repairSuffix = ".repair"
 )
 
-// repairBatchBytes is the size of the records that one transaction of a repair copies.
+// repairBatchBytes is the size of the records copied per transaction during a repair.
 const repairBatchBytes = 8 << 20
 
-// markIfDamaged makes the next Open verify the whole file, if err says that the file is damaged.
+// markIfDamaged makes the next Open verify the whole file if err indicates corruption.
 func (s *Store) markIfDamaged(path string, err error) {
 	if !errors.Is(err, errDamaged) {
 		return
@@ -36,9 +36,9 @@ func (s *Store) markIfDamaged(path string, err error) {
 }
 
 // verifyFile verifies the keys and pages of a file that is small or marked as damaged, before it is opened
-// for writing. If keys have single flipped bits, it replaces the file by a corrected copy.
+// for writing. If keys have single-bit errors, it replaces the file with a corrected copy.
 //
-// Errors: kv.ErrFailed for damage that cannot be corrected.
+// Errors: kv.ErrFailed if the corruption cannot be corrected.
 func (s *Store) verifyFile(path string, size int64) error {
 	_, err := os.Stat(path + markerSuffix)
 	marked := err == nil
@@ -58,7 +58,7 @@ func (s *Store) verifyFile(path string, size int64) error {
 
 func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if first, _ := tx.Cursor().First(); first == nil {
-		return nil // its creation was interrupted
+		return nil // the file's creation was interrupted
 	}
 	corrected, err := walkCorrected(tx, func(_, _ []byte) error { return nil })
 	if err != nil {
@@ -75,8 +75,8 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	return nil
 }
 
-// walkCorrected calls f for every record of the file, with its original key. It returns how many keys it
-// corrected.
+// walkCorrected calls f for every record in the file, after correcting any single-bit error in its key. It
+// returns the number of corrected keys.
 func walkCorrected(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int, err error) {
 	bucket, err := openBucket(tx)
 	if err != nil {
@@ -87,10 +87,10 @@ func walkCorrected(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int
 	for k, stored := c.First(); k != nil; k, stored = c.Next() {
 		key, flipped, err := keysum.Correct(k, stored)
 		if err != nil {
-			return corrected, damaged(err)
+			return corrected, damageError(err)
 		}
 		if bytes.Compare(previous, key) >= 0 {
-			return corrected, damaged(fmt.Sprintf("key %.80x comes after %.80x", key, previous))
+			return corrected, damageError(fmt.Sprintf("key %.80x comes after %.80x", key, previous))
 		}
 		if previous = key; flipped {
 			corrected++
@@ -102,15 +102,15 @@ func walkCorrected(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int
 	return corrected, nil
 }
 
-// replaceByCorrectedCopy copies the store, since bbolt cannot find a key that is out of order to delete it.
-// The copy has the same position in the log. The rename is the only step that changes the store, so an
-// interrupted repair begins again at the next Open.
+// replaceByCorrectedCopy rewrites the whole store, because bbolt cannot find an out-of-order key in order to
+// delete it. The copy has the same log position. Only the final rename changes the store, so an interrupted
+// repair starts over at the next Open.
 func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	fresh := path + repairSuffix
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	defer os.Remove(fresh) // unless it was renamed
+	defer os.Remove(fresh) // a no-op after the rename
 	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{NoSync: true, FreelistType: bbolt.FreelistMapType})
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	if err != nil {
 		return err
 	}
-	return durable.SyncFolder(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {

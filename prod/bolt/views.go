@@ -10,86 +10,91 @@ import (
 	"granary/core/lib/kv/overlay"
 )
 
-// views hands out the state after the last durable commit: a snapshot of the file, and the writes that it
-// lacks.
+// viewManager provides views of the state after the last durable commit, each consisting of a snapshot of the
+// file and the writes not yet checkpointed.
 //
-// All Views between two checkpoints share one bbolt read transaction. This is cheap (a counter), and it is
-// needed: bbolt shows a transaction to new ones before the fsync, and a checkpoint makes several.
-type views struct {
+// All views between two checkpoints share one reference-counted bbolt read transaction. Besides being cheap,
+// this is necessary: bbolt exposes a transaction to new readers before its fsync, and a checkpoint consists
+// of several transactions.
+type viewManager struct {
 	db *bbolt.DB
 
 	mu      sync.Mutex
-	changed sync.Cond // a snapshot was released
+	changed sync.Cond // signaled when a snapshot is released
 	current *snapshot
-	recent  recent
-	open    int // snapshots whose transaction is open
+	recent  pendingWrites
+	open    int // number of snapshots with an open transaction
 	closed  bool
 }
 
-// snapshot is a shared read transaction. Several goroutines may read one: once its bucket is open, only
-// counters in it change.
+// snapshot is a shared bbolt read transaction. Concurrent reads are safe because, once the bucket is open,
+// they modify only statistics counters.
 type snapshot struct {
 	tx     *bbolt.Tx
 	bucket *bbolt.Bucket
-	refs   int // under views.mu; views.current counts as one
+	refs   int // guarded by viewManager.mu; being the current snapshot counts as a reference
 }
 
-// recent has the writes that the file lacks. Neither layer is ever changed, only replaced.
-type recent struct {
-	sealed *overlay.Layer // of the running checkpoint, nil if there is none
-	newer  *overlay.Layer
+// pendingWrites holds the committed writes that are not yet in the file. Both layers are immutable, and are
+// replaced rather than modified.
+type pendingWrites struct {
+	sealed *overlay.Layer // being checkpointed; nil if no checkpoint is running
+	active *overlay.Layer
 }
 
-// over returns a reader of base with the writes.
-func (r recent) over(base kv.Reader) kv.Reader {
+// overlayOn returns a reader that sees the pending writes on top of base.
+func (r pendingWrites) overlayOn(base kv.Reader) kv.Reader {
 	if r.sealed != nil {
 		base = r.sealed.Over(base)
 	}
-	if r.newer.Len() > 0 {
-		base = r.newer.Over(base)
+	if r.active.Len() > 0 {
+		base = r.active.Over(base)
 	}
 	return base
 }
 
-// add makes the writes of a commit visible. Only one task calls it and seal.
-func (v *views) add(writes []overlay.Write) {
-	next := v.recent.newer.Copy()
+// addWrites makes a commit's writes visible to new views. It must not run concurrently with itself or
+// sealLayer.
+func (v *viewManager) addWrites(writes []overlay.Write) {
+	next := v.recent.active.Copy()
 	for _, w := range writes {
 		next.Set(w)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.recent.newer = next
+	v.recent.active = next
 }
 
-// seal returns the writes for a checkpoint, whose end is publish.
-func (v *views) seal() *overlay.Layer {
+// sealLayer freezes the active layer for a checkpoint and returns it. The checkpoint ends with
+// publishSnapshot.
+func (v *viewManager) sealLayer() *overlay.Layer {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.recent = recent{sealed: v.recent.newer, newer: overlay.NewLayer()}
+	v.recent = pendingWrites{sealed: v.recent.active, active: overlay.NewLayer()}
 	return v.recent.sealed
 }
 
-// recentBytes is the size of the writes since the last seal.
-func (v *views) recentBytes() int64 {
+// recentBytes returns the size of the writes since the last sealLayer.
+func (v *viewManager) recentBytes() int64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.recent.newer.Bytes()
+	return v.recent.active.Bytes()
 }
 
-func (v *views) init(db *bbolt.DB) error {
+func (v *viewManager) init(db *bbolt.DB) error {
 	v.db = db
 	v.changed.L = &v.mu
-	v.recent.newer = overlay.NewLayer()
-	return v.publish()
+	v.recent.active = overlay.NewLayer()
+	return v.publishSnapshot()
 }
 
-// publish makes the file as of now the one that views see. It has the sealed writes.
-func (v *views) publish() (err error) {
+// publishSnapshot switches new views to the current state of the file and drops the sealed layer, whose
+// writes the file must now contain.
+func (v *viewManager) publishSnapshot() (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = damaged(p)
+			err = damageError(p)
 		}
 	}()
 	tx, err := v.db.Begin(false)
@@ -99,7 +104,7 @@ func (v *views) publish() (err error) {
 	next := &snapshot{tx: tx, bucket: tx.Bucket(bucketName), refs: 1}
 	if next.bucket == nil {
 		tx.Rollback()
-		return damaged("the bucket is missing")
+		return damageError("the bucket is missing")
 	}
 	v.mu.Lock()
 	v.open++
@@ -110,18 +115,18 @@ func (v *views) publish() (err error) {
 	return nil
 }
 
-// acquire returns the current state. The caller must release the snapshot.
-func (v *views) acquire() (*snapshot, recent, error) {
+// acquire returns the current snapshot and pending writes. The caller must release the snapshot.
+func (v *viewManager) acquire() (*snapshot, pendingWrites, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.closed {
-		return nil, recent{}, kv.ErrClosed
+		return nil, pendingWrites{}, kv.ErrClosed
 	}
 	v.current.refs++
 	return v.current, v.recent, nil
 }
 
-func (v *views) release(s *snapshot) {
+func (v *viewManager) release(s *snapshot) {
 	if s == nil {
 		return
 	}
@@ -139,8 +144,8 @@ func (v *views) release(s *snapshot) {
 	v.mu.Unlock()
 }
 
-// close refuses new views and waits for the running ones.
-func (v *views) close() {
+// close rejects new views and waits for the open ones to finish.
+func (v *viewManager) close() {
 	v.mu.Lock()
 	v.closed = true
 	old := v.current

@@ -13,14 +13,15 @@ import (
 	"granary/core/s3/policy"
 )
 
-// editPolicy changes a bucket's policy and shows the bucket.
+// editPolicy fetches a bucket's policy, applies edit to it, stores the result and prints the bucket. It
+// rejects a prefix that contains policy wildcards or variables.
 func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy.Policy, error)) error {
 	if strings.ContainsAny(prefix, "*?$") {
 		return usageError{fmt.Errorf("--prefix %q must not contain *, ? or $, which are wildcards and "+
 			"variables in policies", prefix)}
 	}
 	var b admin.Bucket
-	if err := a.ask("GET", bucketPath(name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketPath(name), nil, &b); err != nil {
 		return err
 	}
 	p, err := edit(policy.Load(name, string(b.Policy)))
@@ -29,36 +30,37 @@ func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy
 	}
 	in := admin.Policy{Policy: json.RawMessage(p.Document())}
 	var changed admin.Bucket
-	if err := a.ask("PUT", bucketPath(name)+"/policy", in, &changed); err != nil {
+	if err := a.callAdmin("PUT", bucketPath(name)+"/policy", in, &changed); err != nil {
 		return err
 	}
-	return a.print(changed, func() { a.bucket(changed) })
+	return a.printResult(changed, func() { a.printBucket(changed) })
 }
 
-// folder allows or denies a key the use of objects below a prefix, by the bucket's policy.
-func (g grantFlags) folder(a *app, what string) error {
-	var uses []policy.Use
+// changePrefixGrant grants or revokes an access key's permissions on a key prefix by editing the bucket
+// policy. action is "allow" or "deny".
+func (g grantFlags) changePrefixGrant(a *app, action string) error {
+	var uses []policy.Access
 	if g.Read {
-		uses = append(uses, policy.Reads, policy.Lists)
+		uses = append(uses, policy.AccessRead, policy.AccessList)
 	}
 	if g.Write {
-		uses = append(uses, policy.Writes)
+		uses = append(uses, policy.AccessWrite)
 	}
 	if g.Owner || len(uses) == 0 {
 		return usageError{errors.New("--prefix requires --read or --write, and cannot be combined with --owner")}
 	}
-	var key admin.Key // a policy has ids, not names
-	if err := a.ask("GET", keyPath(g.Key), nil, &key); err != nil {
+	var key admin.Key // policies refer to access keys by ID, so resolve the name
+	if err := a.callAdmin("GET", keyPath(g.Key), nil, &key); err != nil {
 		return err
 	}
 	return a.editPolicy(g.Name, g.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
 		var sids []string
 		var add []policy.Statement
 		for _, use := range uses {
-			sids = append(sids, policy.FolderName(g.Prefix, key.ID, use))
-			add = append(add, policy.Folder(g.Name, g.Prefix, key.ID, use))
+			sids = append(sids, policy.FolderSid(g.Prefix, key.ID, use))
+			add = append(add, policy.FolderStatement(g.Name, g.Prefix, key.ID, use))
 		}
-		if what == "deny" {
+		if action == "deny" {
 			return p.Without(g.Name, sids...)
 		}
 		return p.With(g.Name, add...)
@@ -71,12 +73,12 @@ type bucketPublicCmd struct {
 	List   bool   `help:"Also allow anonymous listing."`
 }
 
-// Run makes a bucket, or a folder of it, public.
+// Run allows anonymous reads of a bucket or prefix.
 func (c bucketPublicCmd) Run(a *app) error {
 	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
-		add := []policy.Statement{policy.Folder(c.Name, c.Prefix, "", policy.Reads)}
+		add := []policy.Statement{policy.FolderStatement(c.Name, c.Prefix, "", policy.AccessRead)}
 		if c.List {
-			add = append(add, policy.Folder(c.Name, c.Prefix, "", policy.Lists))
+			add = append(add, policy.FolderStatement(c.Name, c.Prefix, "", policy.AccessList))
 		}
 		return p.With(c.Name, add...)
 	})
@@ -91,10 +93,10 @@ type bucketPrivateCmd struct {
 func (c bucketPrivateCmd) Run(a *app) error {
 	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
 		if c.Prefix == "" {
-			return p.Private(c.Name)
+			return p.WithoutPublic(c.Name)
 		}
-		return p.Without(c.Name, policy.FolderName(c.Prefix, "", policy.Reads),
-			policy.FolderName(c.Prefix, "", policy.Lists))
+		return p.Without(c.Name, policy.FolderSid(c.Prefix, "", policy.AccessRead),
+			policy.FolderSid(c.Prefix, "", policy.AccessList))
 	})
 }
 
@@ -104,7 +106,7 @@ type bucketPolicyCmd struct {
 	Delete bool   `xor:"change" help:"Delete the policy."`
 }
 
-// Run shows or sets a policy.
+// Run shows, sets or deletes a bucket policy.
 func (c bucketPolicyCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
@@ -113,14 +115,14 @@ func (c bucketPolicyCmd) Run(a *app) error {
 		if in.Policy, err = readPolicy(c.Name, c.Set); err != nil {
 			return err
 		}
-		err = a.ask("PUT", bucketPath(c.Name)+"/policy", in, &b)
+		err = a.callAdmin("PUT", bucketPath(c.Name)+"/policy", in, &b)
 	} else {
-		err = a.ask("GET", bucketPath(c.Name), nil, &b)
+		err = a.callAdmin("GET", bucketPath(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(b.Policy, func() {
+	return a.printResult(b.Policy, func() {
 		var text bytes.Buffer
 		if len(b.Policy) == 0 || json.Indent(&text, b.Policy, "", "  ") != nil {
 			text.WriteString("no bucket policy: only key permissions apply; see granary bucket info")
@@ -129,7 +131,7 @@ func (c bucketPolicyCmd) Run(a *app) error {
 	})
 }
 
-// readPolicy reads a policy from a file. Without a file name it returns nil.
+// readPolicy reads and validates a bucket policy file. It returns nil if file is empty.
 func readPolicy(bucket, file string) (json.RawMessage, error) {
 	if file == "" {
 		return nil, nil
@@ -158,18 +160,18 @@ type accessExplainCmd struct {
 	Prefix string `placeholder:"PREFIX" help:"Prefix of a list request."`
 }
 
-// Run says whether a request is allowed.
+// Run reports whether a request would be allowed, and by which rule.
 func (c accessExplainCmd) Run(a *app) error {
 	name, object, _ := strings.Cut(c.Where, "/")
-	in := admin.Access{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
+	in := admin.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
-	var d admin.Decision
-	if err := a.ask("POST", bucketPath(name)+"/explain", in, &d); err != nil {
+	var d admin.AccessDecision
+	if err := a.callAdmin("POST", bucketPath(name)+"/explain", in, &d); err != nil {
 		return err
 	}
-	return a.print(d, func() {
+	return a.printResult(d, func() {
 		if d.Allowed {
 			a.printf("allowed by %s\n", escapeLine(d.Rule))
 			return

@@ -24,43 +24,44 @@ const (
 	ExitUsage  = 2
 )
 
-// World is the process around a command: arguments, environment and standard streams.
-type World struct {
-	Args []string // without the program's name
-	// Program is the path by which the user called the program. Printed commands repeat it. Without a slash:
-	// granary.
+// Invocation holds the process state that a command runs with: arguments, environment and standard streams.
+type Invocation struct {
+	Args []string // excluding the program name
+	// Program is the path by which the program was invoked, for use in suggested commands. If it contains no
+	// slash, "granary" is used.
 	Program string
-	Env     []string // as os.Environ returns it
+	Env     []string // in the format of os.Environ
 	In      io.Reader
 	Out     io.Writer
 	Err     io.Writer
 }
 
-// app is one run of the program.
+// app holds the state of one command invocation.
 type app struct {
-	World
-	globals
+	Invocation
+	globalFlags
 	ctx     context.Context
-	fromDev bool // the node that starts was a --dev store
-	dev     bool // the command starts a --dev store, which the service of the machine does not concern
+	fromDev bool // init is converting a --dev store into a cluster node
+	dev     bool // the command starts a --dev store, so the system service's configuration is ignored
 
-	signals chan os.Signal // see untilSignal
+	signals chan os.Signal // receives SIGINT and SIGTERM; set by trapSignals
 }
 
-// usageError is a fault of the command line or the configuration.
+// usageError marks an error in the command line or the configuration. It causes the exit code ExitUsage.
 type usageError struct{ error }
 
-// Unwrap returns the fault.
+// Unwrap returns the underlying error.
 func (u usageError) Unwrap() error { return u.error }
 
-// exited is the panic with which kong's --help returns, instead of ending the process.
-type exited int
+// exitPanic carries an exit code from kong's exit hook to Main, so that --help returns instead of terminating
+// the process.
+type exitPanic int
 
-// Main runs one command and returns the exit code. It ends early when ctx does.
-func Main(ctx context.Context, w World) (code int) {
+// Main runs one command and returns its exit code. Cancelling ctx aborts the command.
+func Main(ctx context.Context, w Invocation) (code int) {
 	defer func() {
 		if v := recover(); v != nil {
-			e, ok := v.(exited)
+			e, ok := v.(exitPanic)
 			if !ok {
 				panic(v)
 			}
@@ -68,12 +69,12 @@ func Main(ctx context.Context, w World) (code int) {
 		}
 	}()
 	var g grammar
-	command, err := g.parser(w).Parse(expandShortcuts(w.Args))
+	command, err := g.newParser(w).Parse(expandShortcuts(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
 		return ExitUsage
 	}
-	a := &app{World: w, globals: g.globals, ctx: ctx}
+	a := &app{Invocation: w, globalFlags: g.globalFlags, ctx: ctx}
 	if err = command.Run(a); err == nil {
 		return 0
 	}
@@ -85,29 +86,29 @@ func Main(ctx context.Context, w World) (code int) {
 	return ExitFailed
 }
 
-// parser returns the parser of the command line, which fills g.
-func (g *grammar) parser(w World) *kong.Kong {
+// newParser returns a kong parser that stores the parsed command line in g.
+func (g *grammar) newParser(w Invocation) *kong.Kong {
 	return kong.Must(g, kong.Name("granary"),
 		kong.Description("granary is a geo-distributed, S3-compatible object store."),
 		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")},
-		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exited(code)) }),
+		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
 }
 
-// printError writes to standard error why a command failed.
+// printError writes a command's error to standard error, as JSON if --json is set.
 func (a *app) printError(err error) {
 	if !a.JSON {
 		fmt.Fprintf(a.Err, "granary: %s\n", escapeText(err.Error()))
 		return
 	}
-	var refused *admin.Error
-	if !errors.As(err, &refused) {
-		refused = &admin.Error{Code: "failed", Message: err.Error()}
+	var apiErr *admin.Error
+	if !errors.As(err, &apiErr) {
+		apiErr = &admin.Error{Code: "failed", Message: err.Error()}
 	}
-	json.NewEncoder(a.Err).Encode(refused)
+	json.NewEncoder(a.Err).Encode(apiErr)
 }
 
-// getenv returns a variable.
+// getenv returns the value of an environment variable of the invocation, or "" if it is unset.
 func (a *app) getenv(name string) string {
 	value := ""
 	for _, pair := range a.Env {
@@ -118,8 +119,8 @@ func (a *app) getenv(name string) string {
 	return value
 }
 
-// folder returns the data folder that the command line or the environment names, or the default one.
-func (a *app) folder() string {
+// dataDir returns the data directory from --data or GRANARY_DATA_FOLDER, or else the default.
+func (a *app) dataDir() string {
 	if a.Data != "" {
 		return a.Data
 	}
@@ -129,40 +130,41 @@ func (a *app) folder() string {
 	return config.DefaultFolder
 }
 
-// file returns the configuration file: the one that is named, or the one in the data folder. If neither
-// exists, and no data folder was named or is here, it is that of the machine's service.
-func (a *app) file() string {
+// configFile returns the path of the configuration file, or "" if there is none. It tries --config,
+// GRANARY_CONFIG and the data directory, in that order. The system service's file is the fallback, but only
+// if no data directory was specified and the default one does not exist.
+func (a *app) configFile() string {
 	if a.Config != "" {
 		return a.Config
 	}
 	if v := a.getenv("GRANARY_CONFIG"); v != "" {
 		return v
 	}
-	if path := filepath.Join(a.folder(), config.FileName); exists(path) {
+	if path := filepath.Join(a.dataDir(), config.FileName); pathExists(path) {
 		return path
 	}
-	none := a.folder() == config.DefaultFolder && !exists(config.DefaultFolder)
-	if none && !a.dev && exists(config.SystemFile) {
+	none := a.dataDir() == config.DefaultFolder && !pathExists(config.DefaultFolder)
+	if none && !a.dev && pathExists(config.SystemFile) {
 		return config.SystemFile
 	}
 	return ""
 }
 
-// exists reports whether there is a file or folder at path.
-func exists(path string) bool {
+// pathExists reports whether a file or directory exists at path.
+func pathExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-// load reads the configuration. The settings s override the environment and the file.
-func (a *app) load(s settings) (*config.Loaded, error) {
-	flags, err := s.flags()
+// loadConfig loads the configuration. The flags in s override the environment and the configuration file.
+func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
+	flags, err := s.overrides()
 	if err != nil {
 		return nil, usageError{err}
 	}
-	file := a.file()
-	if a.Data != "" || file == filepath.Join(a.folder(), config.FileName) {
-		flags = append(flags, config.Setting{Key: "data.folder", Value: a.folder(), Flag: "--data"})
+	file := a.configFile()
+	if a.Data != "" || file == filepath.Join(a.dataDir(), config.FileName) {
+		flags = append(flags, config.Setting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
 	}
 	loaded, err := config.Load(config.Sources{File: file, Env: a.Env, Flags: flags})
 	if err != nil {
@@ -174,7 +176,7 @@ func (a *app) load(s settings) (*config.Loaded, error) {
 	return loaded, nil
 }
 
-func parseSets(sets []string) (list []config.Setting, err error) {
+func parseSetFlags(sets []string) (list []config.Setting, err error) {
 	for _, s := range sets {
 		key, value, ok := strings.Cut(s, "=")
 		if !ok {
@@ -185,29 +187,29 @@ func parseSets(sets []string) (list []config.Setting, err error) {
 	return list, nil
 }
 
-// program returns the name of the program for a command that the user may paste.
-func (a *app) program() string {
+// programName returns the program's name, shell-quoted, for suggested commands that the user can paste.
+func (a *app) programName() string {
 	if !strings.Contains(a.Program, "/") {
 		return "granary"
 	}
-	return shellWord(a.Program)
+	return shellQuoteIfNeeded(a.Program)
 }
 
-// isTerminal reports whether a person is at the other end of a stream.
+// isTerminal reports whether stream is an interactive terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// printf writes to standard output.
+// printf writes formatted text to standard output, escaping control characters.
 func (a *app) printf(format string, args ...any) {
 	io.WriteString(a.Out, escapeText(fmt.Sprintf(format, args...)))
 }
 
-// print writes v as JSON with --json, and calls human otherwise.
-func (a *app) print(v any, human func()) error {
+// printResult writes v as JSON if --json is set, and calls printText otherwise.
+func (a *app) printResult(v any, printText func()) error {
 	if !a.JSON {
-		human()
+		printText()
 		return nil
 	}
 	e := json.NewEncoder(a.Out)
@@ -215,7 +217,8 @@ func (a *app) print(v any, human func()) error {
 	return e.Encode(v)
 }
 
-// Version is the version of the program, as the build knows it.
+// Version returns the program's version: the value set at link time, or else the module version or VCS
+// revision from the build information.
 func Version() string {
 	if version != "" {
 		return version
@@ -242,12 +245,13 @@ func Version() string {
 	return "devel"
 }
 
-// version names a build that git cannot name: go build -ldflags "-X granary/prod/cli.version=NAME".
+// version overrides the version for builds outside a git checkout: go build -ldflags "-X
+// granary/prod/cli.version=NAME".
 var version string
 
 type versionCmd struct{}
 
 // Run prints the version.
 func (versionCmd) Run(a *app) error {
-	return a.print(map[string]string{"version": Version()}, func() { a.printf("granary %s\n", Version()) })
+	return a.printResult(map[string]string{"version": Version()}, func() { a.printf("granary %s\n", Version()) })
 }

@@ -22,55 +22,55 @@ type applyCmd struct {
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
 }
 
-// declaration says which keys and buckets exist, and which keys may use the buckets. Nothing else is changed
-// by it: not the keys and buckets without a name in it.
-type declaration struct {
+// manifest is the TOML file of granary apply. It declares access keys, buckets and the keys' permissions on
+// those buckets. Keys and buckets that it does not mention are left unchanged.
+type manifest struct {
 	Keys map[string]struct {
 		CreateBuckets    bool `toml:"create_buckets"`
 		EnableObjectLock bool `toml:"enable_object_lock"`
 	} `toml:"keys"`
 	Buckets map[string]struct {
-		Owner string      `toml:"owner"`
-		Read  []string    `toml:"read"`
-		Write []string    `toml:"write"`
-		Site  *admin.Site `toml:"site"`
+		Owner string         `toml:"owner"`
+		Read  []string       `toml:"read"`
+		Write []string       `toml:"write"`
+		Site  *admin.Website `toml:"site"`
 	} `toml:"buckets"`
 }
 
-// declarationMax bounds such a file, in bytes.
-const declarationMax = 1 << 20
+// maxManifestSize is the maximum size of a manifest file in bytes.
+const maxManifestSize = 1 << 20
 
-// Run shows what the file would change, and with --yes changes it.
+// Run lists the changes needed to match the manifest, and applies them if --yes is set.
 func (c applyCmd) Run(a *app) error {
-	d, err := readDeclaration(c.File)
+	d, err := readManifest(c.File)
 	if err != nil {
 		return usageError{fmt.Errorf("file %s: %w", c.File, err)}
 	}
 	var keys []admin.Key
 	var buckets []admin.Bucket
-	err = errors.Join(a.ask("GET", "/v1/keys", nil, &keys), a.ask("GET", "/v1/buckets", nil, &buckets))
+	err = errors.Join(a.callAdmin("GET", "/v1/keys", nil, &keys), a.callAdmin("GET", "/v1/buckets", nil, &buckets))
 	if err != nil {
 		return err
 	}
 	p := &applyPlan{a: a, ids: map[string]string{}, names: map[string]string{}}
 	for _, k := range keys {
-		p.know(k)
+		p.indexKey(k)
 	}
-	p.keys(d, keys)
-	p.buckets(d, buckets)
-	if len(p.faults) > 0 {
-		return usageError{fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.faults), "\n"))}
+	p.planKeys(d, keys)
+	p.planBuckets(d, buckets)
+	if len(p.problems) > 0 {
+		return usageError{fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.problems), "\n"))}
 	}
 	return p.run(c)
 }
 
-func readDeclaration(path string) (d declaration, err error) {
+func readManifest(path string) (d manifest, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return d, err
 	}
 	defer f.Close()
-	err = toml.NewDecoder(io.LimitReader(f, declarationMax)).DisallowUnknownFields().Decode(&d)
+	err = toml.NewDecoder(io.LimitReader(f, maxManifestSize)).DisallowUnknownFields().Decode(&d)
 	var unknown *toml.StrictMissingError
 	if errors.As(err, &unknown) {
 		line, _ := unknown.Errors[0].Position()
@@ -79,71 +79,73 @@ func readDeclaration(path string) (d declaration, err error) {
 	return d, err
 }
 
-// applyPlan collects the changes that make a cluster what a file declares.
+// applyPlan collects the steps that bring a cluster in line with a manifest.
 type applyPlan struct {
 	a *app
-	// ids are those of the keys, by name and by id. A key that is to be created has its name.
-	ids    map[string]string
-	names  map[string]string // of the keys, by id
-	steps  []applyStep
-	faults []string
+	// ids maps the name and the ID of each access key to its ID. A key that has yet to be created maps to its
+	// name.
+	ids      map[string]string
+	names    map[string]string // access key names by ID
+	steps    []applyStep
+	problems []string
 }
 
 type applyStep struct {
-	what string
-	do   func() error
+	description string
+	do          func() error
 }
 
-func (p *applyPlan) step(do func() error, format string, args ...any) {
+func (p *applyPlan) addStep(do func() error, format string, args ...any) {
 	p.steps = append(p.steps, applyStep{fmt.Sprintf(format, args...), do})
 }
 
-func (p *applyPlan) fault(format string, args ...any) {
-	p.faults = append(p.faults, fmt.Sprintf(format, args...))
+func (p *applyPlan) addProblem(format string, args ...any) {
+	p.problems = append(p.problems, fmt.Sprintf(format, args...))
 }
 
-// ambiguous is the id of a name that several keys have.
-const ambiguous = ""
+// ambiguousID is the value in applyPlan.ids for a name that several access keys share.
+const ambiguousID = ""
 
-func (p *applyPlan) know(k admin.Key) {
+func (p *applyPlan) indexKey(k admin.Key) {
 	if _, taken := p.ids[k.Name]; taken {
-		p.ids[k.Name] = ambiguous
+		p.ids[k.Name] = ambiguousID
 	} else if k.Name != "" {
 		p.ids[k.Name] = k.ID
 	}
 	p.ids[k.ID], p.names[k.ID] = k.ID, k.Name
 }
 
-// keys plans the keys that do not exist.
-func (p *applyPlan) keys(d declaration, have []admin.Key) {
+// planKeys plans the creation of declared access keys that do not exist yet.
+func (p *applyPlan) planKeys(d manifest, existing []admin.Key) {
 	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
 		want := d.Keys[name]
 		id, exists := p.ids[name]
 		if !exists {
 			p.ids[name] = name
-			p.step(func() error {
+			p.addStep(func() error {
 				var k admin.Key
 				in := admin.NewKey{Name: name, CreateBuckets: want.CreateBuckets,
 					EnableObjectLock: want.EnableObjectLock}
-				err := p.a.ask("POST", "/v1/keys", in, &k)
+				err := p.a.callAdmin("POST", "/v1/keys", in, &k)
 				p.ids[name] = k.ID
 				return err
 			}, "create key %s", name)
 			continue
 		}
-		for _, k := range have {
+		for _, k := range existing {
 			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
-				p.fault("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
+				p.addProblem("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
 			}
 			if k.ID == id && k.EnableObjectLock != want.EnableObjectLock {
-				p.fault("keys.%s: enable_object_lock is %v and cannot be changed", name, k.EnableObjectLock)
+				p.addProblem("keys.%s: enable_object_lock is %v and cannot be changed", name, k.EnableObjectLock)
 			}
 		}
 	}
 }
 
-// buckets plans the buckets that do not exist, and all grants in those of the file.
-func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
+// planBuckets plans the creation of missing buckets, and the grants and website settings of every declared
+// bucket.
+func (p *applyPlan) planBuckets(d manifest, existing []admin.Bucket) {
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
 		b := d.Buckets[name]
 		want := map[string]admin.Grant{}
@@ -151,9 +153,9 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 			id, ok := p.ids[key]
 			switch {
 			case !ok:
-				p.fault("buckets.%s: unknown key %q: declare it as [keys.%s]", name, key, key)
-			case id == ambiguous:
-				p.fault("buckets.%s: several keys are named %q: use the key ID", name, key)
+				p.addProblem("buckets.%s: unknown key %q: declare it as [keys.%s]", name, key, key)
+			case id == ambiguousID:
+				p.addProblem("buckets.%s: several keys are named %q: use the key ID", name, key)
 			}
 			g := want[id]
 			want[id] = admin.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
@@ -166,92 +168,94 @@ func (p *applyPlan) buckets(d declaration, have []admin.Bucket) {
 		for _, key := range b.Write {
 			grant(key, admin.Grant{Write: true})
 		}
-		now := map[string]admin.Grant{}
+		current := map[string]admin.Grant{}
 		found := admin.Bucket{Name: name}
-		if i := slices.IndexFunc(have, func(b admin.Bucket) bool { return b.Name == name }); i >= 0 {
-			found = have[i]
+		if i := slices.IndexFunc(existing, func(b admin.Bucket) bool { return b.Name == name }); i >= 0 {
+			found = existing[i]
 			for _, g := range found.Grants {
-				now[g.Key] = g
+				current[g.Key] = g
 			}
 		} else {
-			now[p.ids[b.Owner]] = want[p.ids[b.Owner]]
-			p.step(func() error {
-				return p.a.ask("POST", "/v1/buckets", admin.NewBucket{Name: name, Owner: p.ids[b.Owner]}, nil)
+			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
+			p.addStep(func() error {
+				return p.a.callAdmin("POST", "/v1/buckets", admin.NewBucket{Name: name, Owner: p.ids[b.Owner]}, nil)
 			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
-		p.grants(name, now, want)
+		p.planGrants(name, current, want)
 		if b.Site != nil {
-			p.site(found, *b.Site)
+			p.planWebsite(found, *b.Site)
 		}
 	}
 }
 
-// site plans that a bucket is a web site. Everybody may read it then, unless a part of it is public already.
-func (p *applyPlan) site(b admin.Bucket, want admin.Site) {
+// planWebsite plans static website hosting for a bucket. It also plans anonymous read access, unless part of
+// the bucket is already public.
+func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 	want.Index = cmp.Or(want.Index, "index.html")
-	if err := (&website.Site{Index: want.Index, Error: want.Error}).Check(); err != nil {
-		p.fault("buckets.%s.site: %v", b.Name, err)
+	if err := (&website.Config{Index: want.Index, Error: want.Error}).Check(); err != nil {
+		p.addProblem("buckets.%s.site: %v", b.Name, err)
 	}
-	if b.Site == nil || *b.Site != want {
-		p.step(func() error { return p.a.ask("PUT", bucketPath(b.Name)+"/site", want, nil) },
+	if b.Website == nil || *b.Website != want {
+		p.addStep(func() error { return p.a.callAdmin("PUT", bucketPath(b.Name)+"/site", want, nil) },
 			"host %s as a static website: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
 	}
 	if b.Public {
 		return
 	}
-	p.step(func() error {
-		everybody := policy.Folder(b.Name, "", "", policy.Reads)
-		open, err := policy.Load(b.Name, string(b.Policy)).With(b.Name, everybody)
+	p.addStep(func() error {
+		publicRead := policy.FolderStatement(b.Name, "", "", policy.AccessRead)
+		updated, err := policy.Load(b.Name, string(b.Policy)).With(b.Name, publicRead)
 		if err != nil {
 			return err
 		}
-		in := admin.Policy{Policy: []byte(open.Document())}
-		return p.a.ask("PUT", bucketPath(b.Name)+"/policy", in, nil)
+		in := admin.Policy{Policy: []byte(updated.Document())}
+		return p.a.callAdmin("PUT", bucketPath(b.Name)+"/policy", in, nil)
 	}, "allow anonymous reads of %s", b.Name)
 }
 
-// grants plans the changes between the grants in a bucket, by the ids of their keys.
-func (p *applyPlan) grants(bucket string, now, want map[string]admin.Grant) {
+// planGrants plans the changes from a bucket's current grants to the wanted ones. Both maps are keyed by
+// access key ID.
+func (p *applyPlan) planGrants(bucket string, current, want map[string]admin.Grant) {
 	for _, id := range slices.Sorted(maps.Keys(want)) {
-		p.grant(bucket, "allow", "grant key %s on %s: %s", id, without(want[id], now[id]))
+		p.planGrantChange(bucket, "allow", "grant key %s on %s: %s", id, subtractGrant(want[id], current[id]))
 	}
-	for _, id := range slices.Sorted(maps.Keys(now)) {
-		p.grant(bucket, "deny", "revoke from key %s on %s: %s", id, without(now[id], want[id]))
+	for _, id := range slices.Sorted(maps.Keys(current)) {
+		p.planGrantChange(bucket, "deny", "revoke from key %s on %s: %s", id, subtractGrant(current[id], want[id]))
 	}
 }
 
-// grant plans one change for a key, unless g is nothing.
-func (p *applyPlan) grant(bucket, verb, format, key string, g admin.Grant) {
+// planGrantChange plans one allow or deny request for an access key, unless g has no permissions.
+func (p *applyPlan) planGrantChange(bucket, verb, format, key string, g admin.Grant) {
 	if !g.Read && !g.Write && !g.Owner {
 		return
 	}
-	p.step(func() error {
-		g.Key = cmp.Or(p.ids[key], key) // it may be the id of a revoked key
-		return p.a.ask("POST", bucketPath(bucket)+"/"+verb, g, nil)
-	}, format, cmp.Or(p.names[key], key), bucket, permissions(g))
+	p.addStep(func() error {
+		g.Key = cmp.Or(p.ids[key], key) // a revoked key is not in p.ids, so fall back to its ID
+		return p.a.callAdmin("POST", bucketPath(bucket)+"/"+verb, g, nil)
+	}, format, cmp.Or(p.names[key], key), bucket, formatPermissions(g))
 }
 
-// without returns the permissions that g has and other has not.
-func without(g, other admin.Grant) admin.Grant {
+// subtractGrant returns the permissions in g that are not in other.
+func subtractGrant(g, other admin.Grant) admin.Grant {
 	return admin.Grant{Read: g.Read && !other.Read, Write: g.Write && !other.Write,
 		Owner: g.Owner && !other.Owner}
 }
 
-// run prints the steps, and does them with --yes.
+// run prints the planned steps, executing them first if --yes is set.
 func (p *applyPlan) run(c applyCmd) error {
 	list := []string{}
 	for _, s := range p.steps {
 		if c.Yes {
 			if err := s.do(); err != nil {
 				return fmt.Errorf("%s: %w\n%d of %d changes were applied; run the command again to apply the rest",
-					s.what, err, len(list), len(p.steps))
+					s.description, err, len(list), len(p.steps))
 			}
 		}
-		list = append(list, s.what)
+		list = append(list, s.description)
 	}
-	return p.a.print(map[string]any{"changes": list, "made": c.Yes}, func() {
-		for _, what := range list {
-			p.a.printf("%s\n", what)
+	return p.a.printResult(map[string]any{"changes": list, "made": c.Yes}, func() {
+		for _, description := range list {
+			p.a.printf("%s\n", description)
 		}
 		switch {
 		case len(list) == 0:

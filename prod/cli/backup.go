@@ -18,13 +18,13 @@ type backupCmd struct {
 	File string `arg:"" help:"Backup file to create or overwrite."`
 }
 
-// Run writes a backup of all but the objects.
+// Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
 func (c backupCmd) Run(a *app) error {
 	var b admin.Backup
-	if err := a.ask("GET", "/v1/backup", nil, &b); err != nil {
+	if err := a.callAdmin("GET", "/v1/backup", nil, &b); err != nil {
 		return err
 	}
-	passphrase, err := a.passphrase(true)
+	passphrase, err := a.readPassphrase(true)
 	if err != nil {
 		return err
 	}
@@ -38,24 +38,24 @@ func (c backupCmd) Run(a *app) error {
 	if err := durable.Write(c.File, raw, func(string) error { return nil }); err != nil {
 		return err
 	}
-	kept := countSaved(b.Saved)
-	return a.print(kept, func() {
+	counts := countBackupEntries(b.Entries)
+	return a.printResult(counts, func() {
 		a.printf("%s contains %v, including secrets and settings but no objects.\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
-			c.File, kept,
-			shellWord(c.File))
+			c.File, counts,
+			shellQuoteIfNeeded(c.File))
 	})
 }
 
-// saved counts what a backup has, as --json prints it.
-type saved struct {
+// backupCounts counts the entries of a backup. It is the --json output of granary backup.
+type backupCounts struct {
 	Keys    int `json:"keys"`
 	Buckets int `json:"buckets"`
 }
 
-func countSaved(all []admin.Saved) (n saved) {
-	for _, one := range all {
-		if one.Key != "" {
+func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
+	for _, entry := range all {
+		if entry.Key != "" {
 			n.Keys++
 		} else {
 			n.Buckets++
@@ -64,44 +64,45 @@ func countSaved(all []admin.Saved) (n saved) {
 	return n
 }
 
-// String says it for people.
-func (s saved) String() string {
+// String formats the counts as text, such as "2 access keys and 1 bucket".
+func (s backupCounts) String() string {
 	return plural(s.Keys, "access key") + " and " + plural(s.Buckets, "bucket")
 }
 
-// passphraseVariable has the passphrase of backups, for programs.
-const passphraseVariable = "GRANARY_PASSPHRASE"
+// passphraseEnv is the environment variable that supplies the backup passphrase to scripts.
+const passphraseEnv = "GRANARY_PASSPHRASE"
 
-// passphrase returns that of a backup: from a variable, or standard input. A person types a new one twice.
-func (a *app) passphrase(isNew bool) (string, error) {
-	if word := a.getenv(passphraseVariable); word != "" {
+// readPassphrase returns the backup passphrase from the environment or standard input. On a terminal, a new
+// passphrase must be typed twice.
+func (a *app) readPassphrase(isNew bool) (string, error) {
+	if word := a.getenv(passphraseEnv); word != "" {
 		return word, nil
 	}
 	if isNew {
-		return a.readNew("passphrase")
+		return a.readNewSecret("passphrase")
 	}
 	return a.readLine("passphrase")
 }
 
-// readNew is readLine for a new secret, which is typed twice.
-func (a *app) readNew(what string) (string, error) {
-	word, err := a.readLine(what)
+// readNewSecret reads a new secret like readLine, but asks for it twice on a terminal to catch typos.
+func (a *app) readNewSecret(prompt string) (string, error) {
+	word, err := a.readLine(prompt)
 	if err != nil || !isTerminal(a.In) {
 		return word, err
 	}
-	if again, err := a.readLine(what + " again"); err != nil || again != word {
-		return "", errors.Join(err, usageError{fmt.Errorf("the %ss do not match", what)})
+	if again, err := a.readLine(prompt + " again"); err != nil || again != word {
+		return "", errors.Join(err, usageError{fmt.Errorf("the %ss do not match", prompt)})
 	}
 	return word, nil
 }
 
-// openBackup reads a backup.
+// openBackup reads and decrypts a backup file.
 func (a *app) openBackup(path string) (*admin.Backup, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	passphrase, err := a.passphrase(false)
+	passphrase, err := a.readPassphrase(false)
 	if err != nil {
 		return nil, err
 	}
@@ -112,70 +113,72 @@ func (a *app) openBackup(path string) (*admin.Backup, error) {
 	return b, json.Unmarshal(raw, b)
 }
 
-// thenLoad returns an act for member that founds a cluster, waits until it is complete, and brings back what
-// a backup has. If the cluster was founded before, it goes on.
-func (a *app) thenLoad(b *admin.Backup, found func(*client, admin.Offer) (admin.Status, error)) func(*client,
-	admin.Offer) (admin.Status, error) {
-	return func(server *client, o admin.Offer) (s admin.Status, err error) {
-		var refused *admin.Error
-		if s, err = found(server, o); errors.As(err, &refused) && refused.Code == "in_cluster" {
+// withBackupRestore wraps createCluster, an action for becomeMember, so that it also waits until the cluster
+// is ready and then restores the backup's entries. If the cluster already exists, the restore resumes there.
+func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient, admin.RoleOffer) (admin.Status,
+	error)) func(*adminClient,
+	admin.RoleOffer) (admin.Status, error) {
+	return func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
+		var apiErr *admin.Error
+		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "in_cluster" {
 			if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err == nil {
-				s = a.greet(server, s, "This node already belongs to a cluster.\n")
+				s = a.printMemberGreeting(server, s, "This node already belongs to a cluster.\n")
 			}
 		}
 		if err != nil {
 			return s, err
 		}
-		a.tell("\nThe backed-up cluster had these nodes:\n")
+		a.printInfo("\nThe backed-up cluster had these nodes:\n")
 		for _, r := range b.Layout.Roles {
-			a.tell("  %s: --zone %s --capacity %d\n", r.Name, shellWord(r.Zone), r.Capacity)
+			a.printInfo("  %s: --zone %s --capacity %d\n", r.Name, shellQuoteIfNeeded(r.Zone), r.Capacity)
 		}
-		a.tell("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
-			countSaved(b.Saved))
+		a.printInfo("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
+			countBackupEntries(b.Entries))
 		for !s.Ready {
 			if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 				return s, err
 			}
-			a.pause()
+			a.waitPollInterval()
 		}
-		a.loadAll(server, b.Saved)
+		a.restoreBackupEntries(server, b.Entries)
 		return s, a.ctx.Err()
 	}
 }
 
-// loadAll brings back what a backup has, and tells what does not come back.
-func (a *app) loadAll(server *client, all []admin.Saved) {
-	var back []admin.Saved
-	for _, one := range all {
-		var done admin.Loaded
-		err := server.call(a.ctx, "POST", "/v1/backup", one, &done)
-		for refused := new(admin.Error); errors.As(err, &refused) && a.ctx.Err() == nil &&
-			refused.Status == http.StatusServiceUnavailable; { // the cluster is not available now
-			a.pause()
-			err = server.call(a.ctx, "POST", "/v1/backup", one, &done)
+// restoreBackupEntries restores the access keys and buckets of a backup. Entries that fail are reported on
+// standard error and skipped.
+func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry) {
+	var restored []admin.BackupEntry
+	for _, entry := range all {
+		var done admin.RestoreResult
+		err := server.call(a.ctx, "POST", "/v1/backup", entry, &done)
+		for apiErr := new(admin.Error); errors.As(err, &apiErr) && a.ctx.Err() == nil &&
+			apiErr.Status == http.StatusServiceUnavailable; { // retry while the cluster is unavailable
+			a.waitPollInterval()
+			err = server.call(a.ctx, "POST", "/v1/backup", entry, &done)
 		}
 		if err != nil {
-			fmt.Fprintf(a.Err, "not restored: %s%s: %v\n", one.Key, one.Bucket, err)
+			fmt.Fprintf(a.Err, "not restored: %s%s: %v\n", entry.Key, entry.Bucket, err)
 			continue
 		}
-		back = append(back, one)
-		if to := done.CopiedTo; to != nil {
-			a.tell("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", one.Bucket,
+		restored = append(restored, entry)
+		if to := done.ReplicatedTo; to != nil {
+			a.printInfo("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,
 				strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix)
 		}
 	}
-	a.tell("Restored %v, without objects.\n", countSaved(back))
+	a.printInfo("Restored %v, without objects.\n", countBackupEntries(restored))
 }
 
-// tell prints something for people, on the way to a result.
-func (a *app) tell(format string, args ...any) {
+// printInfo prints an informational message, unless --json is set.
+func (a *app) printInfo(format string, args ...any) {
 	if !a.JSON {
 		a.printf(format, args...)
 	}
 }
 
-// pause waits a moment before the same is asked again.
-func (a *app) pause() {
+// waitPollInterval sleeps for a second between polls or retries, or until the command is cancelled.
+func (a *app) waitPollInterval() {
 	select {
 	case <-a.ctx.Done():
 	case <-time.After(time.Second):

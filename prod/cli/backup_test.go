@@ -8,21 +8,21 @@ import (
 	"testing"
 )
 
-// TestBackup: after all nodes of a cluster were lost, its backup founds another one, in which the access keys
-// work and the buckets are there. The same command goes on with it.
-func TestBackup(t *testing.T) {
+// TestBackupRestoresIntoNewCluster checks that a backup recreates the access keys and buckets in a new
+// cluster after all nodes are lost, and that repeating the command resumes the restore.
+func TestBackupRestoresIntoNewCluster(t *testing.T) {
 	const word = "correct horse\n"
 	dir := t.TempDir()
 	node := func(data string, args ...string) *process {
-		return runWith(t, dir, word, append([]string{"init", "--zone", "z", "--data", data, "--s3-listen",
+		return startGranaryWithInput(t, dir, word, append([]string{"init", "--zone", "z", "--data", data, "--s3-listen",
 			"127.0.0.1:0", "--peers-listen", "127.0.0.1:0"}, args...)...)
 	}
 	first := node("a", "--replicas", "1")
-	first.await("This process is the node")
+	first.awaitOutput("This process is the node")
 	awaitReady(t, dir, "a")
 	ok := func(want string, args ...string) []string {
 		t.Helper()
-		code, text := runWith(t, dir, word, args...).exit()
+		code, text := startGranaryWithInput(t, dir, word, args...).awaitExit()
 		found := regexp.MustCompile(want).FindStringSubmatch(text)
 		if code != 0 || found == nil {
 			t.Fatalf("%q: exit %d: %s; want %s", args, code, text, want)
@@ -37,15 +37,15 @@ func TestBackup(t *testing.T) {
 		t.Errorf("the backup shows a key, or: %v", err)
 	}
 	first.cmd.Process.Kill()
-	first.exit()
+	first.awaitExit()
 
 	second := node("b", "--from", "file")
-	second.await("Restored 1 access key and 1 bucket, without objects")
-	second.await("This process is the node")
+	second.awaitOutput("Restored 1 access key and 1 bucket, without objects")
+	second.awaitOutput("This process is the node")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
 	ok("Restored .*, without objects", "init", "--from", "file", "--data", "b", "--zone", "z")
-	if code, text := runWith(t, dir, "another horse\n", "init", "--from", "file", "--data", "c", "--zone",
-		"z").exit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
+	if code, text := startGranaryWithInput(t, dir, "another horse\n", "init", "--from", "file", "--data", "c", "--zone",
+		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
 		t.Errorf("another passphrase: exit %d: %s", code, text)
 	}
 }

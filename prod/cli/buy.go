@@ -22,33 +22,33 @@ type layoutBuyCmd struct {
 	Staged  bool               `help:"Start from the staged changes instead of the live layout."`
 }
 
-// Run shows what to buy.
+// Run prints the cheapest purchase that reaches the target capacity.
 func (c layoutBuyCmd) Run(a *app) error {
-	in, err := c.purchase()
+	in, err := c.buildRequest()
 	if err != nil {
 		return err
 	}
 	var order plan.Order
 	switch {
 	case c.Roles != "" && c.Staged:
-		return usageError{errStagedFile}
+		return usageError{errStagedWithRoles}
 	case c.Roles != "":
-		order, err = buy(c.Roles, in)
+		order, err = planPurchaseOffline(c.Roles, in)
 	default:
-		err = a.ask("POST", "/v1/layout/buy", in, &order)
+		err = a.callAdmin("POST", "/v1/layout/buy", in, &order)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(order, func() { a.printf("%s", order.Text()) })
+	return a.printResult(order, func() { a.printf("%s", order.Text()) })
 }
 
-// errStagedFile refuses two flags that do not go together.
-var errStagedFile = errors.New("--staged requires a running cluster and cannot be combined with --roles")
+// errStagedWithRoles rejects the combination of --staged and --roles.
+var errStagedWithRoles = errors.New("--staged requires a running cluster and cannot be combined with --roles")
 
-// purchase reads the flags.
-func (c layoutBuyCmd) purchase() (admin.Buy, error) {
-	in := admin.Buy{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
+// buildRequest validates the flags and converts them to an admin API request.
+func (c layoutBuyCmd) buildRequest() (admin.PurchaseRequest, error) {
+	in := admin.PurchaseRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
 	for _, f := range []struct {
 		flag, text string
 		to         *uint64
@@ -70,8 +70,8 @@ func (c layoutBuyCmd) purchase() (admin.Buy, error) {
 	return in, nil
 }
 
-// buy returns what to buy for the cluster that a file describes.
-func buy(path string, in admin.Buy) (order plan.Order, err error) {
+// planPurchaseOffline computes the purchase for the cluster described in a roles file, without a server.
+func planPurchaseOffline(path string, in admin.PurchaseRequest) (order plan.Order, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return order, usageError{err}

@@ -12,7 +12,7 @@ type checkCmd struct {
 	Leaks  bool `help:"Find leaked blocks. Only for clusters in which every node stores all buckets."`
 }
 
-// checkReport is what check prints as JSON.
+// checkReport is the --json output of granary check.
 type checkReport struct {
 	MetadataBytes int64            `json:"metadata_bytes"`
 	Records       int64            `json:"records"`
@@ -28,13 +28,13 @@ type checkReport struct {
 	Faults        []string         `json:"faults"`
 }
 
-// Run looks for damage.
+// Run checks a stopped node's data directory, and fails if it finds corruption.
 func (c checkCmd) Run(a *app) error {
-	loaded, err := a.load(settings{})
+	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
-	found, err := daemon.Check(a.ctx, loaded.Config, daemon.Depth{Content: c.Blocks, Leaks: c.Leaks})
+	found, err := daemon.Check(a.ctx, loaded.Config, daemon.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (c checkCmd) Run(a *app) error {
 	for _, t := range found.Rows {
 		r.Rows[t.Table] = t.Rows
 	}
-	err = a.print(r, func() { a.checked(found, c.Blocks) })
+	err = a.printResult(r, func() { a.printCheckReport(found, c.Blocks) })
 	if err == nil && r.Faulty > 0 {
 		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", plural(int(r.Faulty), "error"),
 			loaded.Config.Data.Folder)
@@ -54,8 +54,8 @@ func (c checkCmd) Run(a *app) error {
 	return err
 }
 
-// checked prints a report for people.
-func (a *app) checked(found *daemon.Checked, content bool) {
+// printCheckReport prints the result of granary check as text.
+func (a *app) printCheckReport(found *daemon.CheckResult, blocksRead bool) {
 	a.printf("metadata  %s, %d records", config.Size(found.Metadata.FileBytes).Approx(), found.Records)
 	for i, t := range found.Rows {
 		sep := ", "
@@ -65,7 +65,7 @@ func (a *app) checked(found *daemon.Checked, content bool) {
 		a.printf("%s%d %s", sep, t.Rows, t.Table)
 	}
 	how := "contents not verified (use --blocks)"
-	if content {
+	if blocksRead {
 		how = "all contents verified"
 	}
 	if found.NoDisk {

@@ -11,29 +11,30 @@ import (
 	"time"
 )
 
-// TestCheck refuses a running node, finds a stopped one clean, and exits with 1 when something is wrong.
+// TestCheck checks that granary check rejects a running node, reports an intact stopped node as clean, and
+// exits with 1 on corruption.
 func TestCheck(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	server.await(`eval "\$\(granary env\)"`)
-	code, text := run(t, dir, "check").exit()
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	server.awaitOutput(`eval "\$\(granary env\)"`)
+	code, text := startGranary(t, dir, "check").awaitExit()
 	if code != ExitFailed || !strings.Contains(text, "in use by process") {
 		t.Errorf("check of a running node: exit %d: %s", code, text)
 	}
 	server.signal(syscall.SIGTERM)
-	server.exit()
-	code, text = run(t, dir, "check", "--blocks").exit()
+	server.awaitExit()
+	code, text = startGranary(t, dir, "check", "--blocks").awaitExit()
 	if code != 0 || !strings.HasSuffix(text, "clean\n") {
 		t.Errorf("check of a sound node: exit %d: %s", code, text)
 	}
 	if err := os.Remove(filepath.Join(dir, "granary-data", "node.key")); err != nil {
 		t.Fatal(err)
 	}
-	code, text = run(t, dir, "check").exit()
+	code, text = startGranary(t, dir, "check").awaitExit()
 	if code != ExitFailed || !strings.Contains(text, "error     ") || !strings.Contains(text, "1 error in") {
 		t.Errorf("check of a node without its key: exit %d: %s", code, text)
 	}
-	code, text = run(t, dir, "check", "--json").exit()
+	code, text = startGranary(t, dir, "check", "--json").awaitExit()
 	var report checkReport
 	if err := json.NewDecoder(strings.NewReader(text)).Decode(&report); err != nil || code != ExitFailed ||
 		report.Faulty != 1 || len(report.Faults) != 1 || report.Rows["bucket"] != 1 {
@@ -41,18 +42,19 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestRestoreLists lists the snapshots of a stopped node, and refuses an unknown name.
-func TestRestoreLists(t *testing.T) {
+// TestRestoreListsSnapshots checks that granary restore lists a stopped node's snapshots and rejects an
+// unknown name.
+func TestRestoreListsSnapshots(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "granary-data")
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0",
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0",
 		"--set", "metadata.snapshot_every=1s")
-	server.await(`eval "\$\(granary env\)"`)
+	server.awaitOutput(`eval "\$\(granary env\)"`)
 	list := regexp.MustCompile(`(?m)^(\S+Z) +\S+ [KM]B$`)
 	var found []string
-	late := time.After(waitMax)
+	late := time.After(testTimeout)
 	for found == nil {
-		_, text := run(t, dir, "restore").exit()
+		_, text := startGranary(t, dir, "restore").awaitExit()
 		found = list.FindStringSubmatch(text)
 		select {
 		case <-late:
@@ -60,17 +62,17 @@ func TestRestoreLists(t *testing.T) {
 		default:
 		}
 	}
-	code, text := run(t, dir, "job", "list").exit()
+	code, text := startGranary(t, dir, "job", "list").awaitExit()
 	if code != 0 || !strings.Contains(text, "metadata snapshot") {
 		t.Errorf("job list: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "restore", found[1]).exit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "restore", found[1]).awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "in use by process") {
 		t.Errorf("restore of a running node: exit %d: %s", code, text)
 	}
 	server.signal(syscall.SIGTERM)
-	server.exit()
-	if code, text := run(t, dir, "restore", "yesterday").exit(); code != ExitFailed ||
+	server.awaitExit()
+	if code, text := startGranary(t, dir, "restore", "yesterday").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "no such snapshot") {
 		t.Errorf("restore of nothing: exit %d: %s", code, text)
 	}
@@ -79,10 +81,11 @@ func TestRestoreLists(t *testing.T) {
 		t.Fatal(newest, err)
 	}
 	name := strings.TrimSuffix(filepath.Base(newest[0]), ".db")
-	if code, text := run(t, dir, "restore", name).exit(); code != 0 || !strings.Contains(text, "Restored") {
+	if code, text := startGranary(t, dir, "restore", name).awaitExit(); code != 0 ||
+		!strings.Contains(text, "Restored") {
 		t.Errorf("restore: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "check", "--blocks").exit(); code != 0 {
+	if code, text := startGranary(t, dir, "check", "--blocks").awaitExit(); code != 0 {
 		t.Errorf("check of a restored node: exit %d: %s", code, text)
 	}
 }

@@ -16,16 +16,16 @@ import (
 	"granary/prod/encryption"
 )
 
-// fakeAPI answers with canned JSON and records the requests.
+// fakeAPI is an admin API that returns canned JSON responses and records the requests.
 type fakeAPI struct {
-	answers map[string]string // by method and path
-	asked   []string
+	responses map[string]string // by method and path
+	requests  []string
 }
 
 func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
-	f.asked = append(f.asked, strings.TrimSpace(fmt.Sprint(r.Method, " ", r.URL, " ", string(body))))
-	answer, ok := f.answers[r.Method+" "+r.URL.String()]
+	f.requests = append(f.requests, strings.TrimSpace(fmt.Sprint(r.Method, " ", r.URL, " ", string(body))))
+	answer, ok := f.responses[r.Method+" "+r.URL.String()]
 	if !ok {
 		w.WriteHeader(http.StatusNotFound)
 		answer = `{"code":"no_such_thing","message":"there is no such thing","hint":"look elsewhere"}`
@@ -125,8 +125,8 @@ const (
 	tokenJSON = `{"token":"granary-join-XYZ","expires":"2026-03-04T05:06:07Z","address":"a.example:3901"}`
 )
 
-// applyAnswers are those of a cluster with a key and a bucket of testdata/apply.toml.
-var applyAnswers = map[string]string{
+// applyResponses describe a cluster that already has one key and one bucket of testdata/apply.toml.
+var applyResponses = map[string]string{
 	"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKC","name":"carl"}]`,
 	"GET /v1/buckets": `[{"name":"photos","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
 {"key":"GKC","read":true}]},{"name":"other","grants":[{"key":"GKC","read":true}]}]`,
@@ -137,13 +137,13 @@ var applyAnswers = map[string]string{
 	"POST /v1/buckets/photos/deny":  "{}",
 }
 
-// talkFile describes a cluster.
-const talkFile = "../roles/testdata/talk.toml"
+// exampleRolesFile is a roles file that describes an example cluster.
+const exampleRolesFile = "../roles/testdata/talk.toml"
 
-// TestConfigKey: the output of granary config key is a key file.
+// TestConfigKey checks that the output of granary config key is a valid key file.
 func TestConfigKey(t *testing.T) {
 	var out bytes.Buffer
-	if code := Main(t.Context(), World{Args: []string{"config", "key"}, Out: &out, Err: &out}); code != 0 {
+	if code := Main(t.Context(), Invocation{Args: []string{"config", "key"}, Out: &out, Err: &out}); code != 0 {
 		t.Fatalf("exit %d: %s", code, &out)
 	}
 	path := filepath.Join(t.TempDir(), "key")
@@ -155,8 +155,8 @@ func TestConfigKey(t *testing.T) {
 	}
 }
 
-// TestGolden runs commands against a fake API, and compares their output and requests with testdata. The flag
-// -update writes it.
+// TestGolden runs commands against a fake admin API, and compares their output and requests with the golden
+// files in testdata. The -update flag rewrites those files.
 func TestGolden(t *testing.T) {
 	for name, c := range map[string]struct {
 		args    string
@@ -268,9 +268,9 @@ func TestGolden(t *testing.T) {
 "rule":"no grant and no statement of the policy allows it"}`}, ""},
 		"bucket-info-cors": {"bucket info photos", map[string]string{"GET /v1/buckets/photos": corsJSON}, ""},
 		"bucket-escaped":   {"bucket info a/../b?c", nil, ""},
-		"apply":            {"apply -f testdata/apply.toml", applyAnswers, ""},
-		"apply-yes":        {"apply -f testdata/apply.toml --yes", applyAnswers, ""},
-		"apply-json":       {"apply -f testdata/apply.toml --json", applyAnswers, ""},
+		"apply":            {"apply -f testdata/apply.toml", applyResponses, ""},
+		"apply-yes":        {"apply -f testdata/apply.toml --yes", applyResponses, ""},
+		"apply-json":       {"apply -f testdata/apply.toml --json", applyResponses, ""},
 		"apply-same": {"apply -f testdata/apply.toml", map[string]string{
 			"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKB","name":"backup"}]`,
 			"GET /v1/buckets": `[{"name":"docs","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
@@ -355,26 +355,26 @@ func TestGolden(t *testing.T) {
 		"layout-simulate-server": {"layout simulate --remove alpha --add new:lyon:5T --resize b:c:1T " +
 			"--staged --tolerance 1% --bandwidth 1M", map[string]string{
 			"POST /v1/layout/simulate": `{"report":` + planJSON + `}`}, ""},
-		"layout-simulate": {"layout simulate --roles " + talkFile, nil, ""},
-		"layout-simulate-change": {"layout simulate --roles " + talkFile + " --resize courgette:10T " +
+		"layout-simulate": {"layout simulate --roles " + exampleRolesFile, nil, ""},
+		"layout-simulate-change": {"layout simulate --roles " + exampleRolesFile + " --resize courgette:10T " +
 			"--remove celeri --add persil:neptune:1.5T --min-zones 2", nil, ""},
-		"layout-simulate-refused":      {"layout simulate --remove io --roles " + talkFile, nil, ""},
-		"layout-simulate-refused-json": {"layout simulate --json --replicas 8 --roles " + talkFile, nil, ""},
-		"layout-simulate-absent":       {"layout simulate --remove x --roles " + talkFile, nil, ""},
-		"layout-simulate-twice":        {"layout simulate --add io:x:1T --roles " + talkFile, nil, ""},
+		"layout-simulate-refused":      {"layout simulate --remove io --roles " + exampleRolesFile, nil, ""},
+		"layout-simulate-refused-json": {"layout simulate --json --replicas 8 --roles " + exampleRolesFile, nil, ""},
+		"layout-simulate-absent":       {"layout simulate --remove x --roles " + exampleRolesFile, nil, ""},
+		"layout-simulate-twice":        {"layout simulate --add io:x:1T --roles " + exampleRolesFile, nil, ""},
 		"layout-simulate-add":          {"layout simulate --add persil:10T", nil, ""},
 		"layout-simulate-resize":       {"layout simulate --resize io:lots", nil, ""},
 		"layout-simulate-no-file":      {"layout simulate --roles nowhere.toml", nil, ""},
 		"layout-simulate-bad-file":     {"layout simulate --roles testdata/faulty.toml", nil, ""},
-		"layout-simulate-previous": {"layout simulate --roles " + talkFile + " --previous " +
-			talkFile, nil, ""},
-		"layout-simulate-both": {"layout simulate --staged --roles " + talkFile, nil, ""},
+		"layout-simulate-previous": {"layout simulate --roles " + exampleRolesFile + " --previous " +
+			exampleRolesFile, nil, ""},
+		"layout-simulate-both": {"layout simulate --staged --roles " + exampleRolesFile, nil, ""},
 		"layout-buy": {"layout buy --to 25T --price neptune=1,jupiter=2.5 --price atuin=1 --roles " +
-			talkFile, nil, ""},
+			exampleRolesFile, nil, ""},
 		"layout-buy-new": {"layout buy --to 20T --price neptune=3,pluto=1 --new-node pluto=1 " +
-			"--node-max 25T --unit 1T --roles " + talkFile, nil, ""},
-		"layout-buy-nothing": {"layout buy --to 1T --price neptune=1 --roles " + talkFile, nil, ""},
-		"layout-buy-price":   {"layout buy --to 25T --price neptune=-1 --roles " + talkFile, nil, ""},
+			"--node-max 25T --unit 1T --roles " + exampleRolesFile, nil, ""},
+		"layout-buy-nothing": {"layout buy --to 1T --price neptune=1 --roles " + exampleRolesFile, nil, ""},
+		"layout-buy-price":   {"layout buy --to 25T --price neptune=-1 --roles " + exampleRolesFile, nil, ""},
 		"layout-buy-to":      {"layout buy --to much --price neptune=1", nil, ""},
 		"layout-buy-none":    {"layout buy --to 25T", nil, ""},
 		"layout-buy-server": {"layout buy --to 25T --price neptune=1 --staged --node-max 8T " +
@@ -453,11 +453,11 @@ func TestGolden(t *testing.T) {
 		"env-nothing":     {"env --data nowhere", nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			api := &fakeAPI{answers: c.answers}
+			api := &fakeAPI{responses: c.answers}
 			server := httptest.NewServer(api)
 			defer server.Close()
 			var out, errOut bytes.Buffer
-			code := Main(context.Background(), World{Args: strings.Fields(c.args),
+			code := Main(context.Background(), Invocation{Args: strings.Fields(c.args),
 				In: strings.NewReader(c.in), Out: &out,
 				Err: &errOut, Env: []string{"GRANARY_ADMIN_URL=" + server.URL,
 					"GRANARY_DATA_FOLDER=no-such-folder"}})
@@ -466,7 +466,7 @@ func TestGolden(t *testing.T) {
 				got += "-- error\n" + errOut.String()
 			}
 			got += fmt.Sprintf("-- exit %d\n", code)
-			for _, line := range api.asked {
+			for _, line := range api.requests {
 				got += "-- asked " + line + "\n"
 			}
 			golden.Check(t, filepath.Join("testdata", name+".txt"),
@@ -475,8 +475,9 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestBearer shows that the token of the environment is sent, but never over a network without TLS.
-func TestBearer(t *testing.T) {
+// TestAdminTokenRequiresTLS checks that GRANARY_ADMIN_TOKEN is sent as a bearer token, but never to a remote
+// host without TLS.
+func TestAdminTokenRequiresTLS(t *testing.T) {
 	var got string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = r.Header.Get("Authorization")
@@ -485,7 +486,7 @@ func TestBearer(t *testing.T) {
 	defer server.Close()
 	run := func(url string) (int, string) {
 		var errOut bytes.Buffer
-		code := Main(context.Background(), World{Args: []string{"key", "list", "--admin", url},
+		code := Main(context.Background(), Invocation{Args: []string{"key", "list", "--admin", url},
 			Out: io.Discard, Err: &errOut,
 			Env: []string{"GRANARY_ADMIN_TOKEN=tok"}})
 		return code, errOut.String()

@@ -22,25 +22,26 @@ import (
 )
 
 const (
-	// requestTimeout bounds one request of the admin API; it is longer than the server's own bound.
+	// requestTimeout is the timeout for one admin API request. It exceeds the server's own timeout.
 	requestTimeout = 40 * time.Second
-	// answerMax bounds an answer, in bytes.
-	answerMax = 64 << 20
+	// maxResponseSize is the maximum size of an admin API response in bytes.
+	maxResponseSize = 64 << 20
 )
 
-// errNoServer means that no process listens at the server's address.
+// errNoServer means that no process is listening at the server's address.
 var errNoServer = errors.New("no server is running")
 
-// client is a client of one admin API.
-type client struct {
-	http  *http.Client
-	base  string
-	token string
-	where string // for messages
+// adminClient sends requests to one node's admin API.
+type adminClient struct {
+	http     *http.Client
+	base     string
+	token    string
+	location string // "at URL" or "in DIR", for error messages
 }
 
-// client returns the client of the server on the data folder, or of --admin.
-func (a *app) client() (*client, error) {
+// newAdminClient returns a client for the URL in --admin or GRANARY_ADMIN_URL, or else for the admin socket
+// in the data directory.
+func (a *app) newAdminClient() (*adminClient, error) {
 	url := a.Admin
 	if url == "" {
 		url = a.getenv("GRANARY_ADMIN_URL")
@@ -55,31 +56,32 @@ func (a *app) client() (*client, error) {
 			return nil, usageError{fmt.Errorf("--admin %s: refusing to send the token to a remote host without "+
 				"TLS: use https", url)}
 		}
-		return &client{http: &http.Client{Timeout: requestTimeout}, base: strings.TrimSuffix(url, "/"),
-			token: token, where: "at " + url}, nil
+		return &adminClient{http: &http.Client{Timeout: requestTimeout}, base: strings.TrimSuffix(url, "/"),
+			token: token, location: "at " + url}, nil
 	}
-	folder := a.folder()
+	folder := a.dataDir()
 	if a.Data == "" {
-		loaded, err := a.load(settings{})
+		loaded, err := a.loadConfig(configFlags{})
 		if err != nil {
 			return nil, err
 		}
 		folder = loaded.Config.Data.Folder
 	}
-	return socketClient(folder), nil
+	return newSocketClient(folder), nil
 }
 
-// socketClient returns the client of the server on a data folder.
-func socketClient(data string) *client {
+// newSocketClient returns a client for the admin socket in a data directory.
+func newSocketClient(dataDir string) *adminClient {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return daemon.DialAdmin(ctx, data)
+		return daemon.DialAdmin(ctx, dataDir)
 	}}
-	return &client{http: &http.Client{Transport: transport, Timeout: requestTimeout}, base: "http://granary",
-		where: "in " + data}
+	return &adminClient{http: &http.Client{Transport: transport, Timeout: requestTimeout}, base: "http://granary",
+		location: "in " + dataDir}
 }
 
-// call sends in, if it is not nil, and reads out, if it is not nil. A refusal is an *admin.Error.
-func (c *client) call(ctx context.Context, method, path string, in, out any) error {
+// call sends one admin API request with in as its JSON body, and decodes the response into out. Either may be
+// nil. An error response is returned as an *admin.Error.
+func (c *adminClient) call(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	if in != nil {
 		raw, err := json.Marshal(in)
@@ -99,53 +101,54 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 			return fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
-				errNoServer, c.where)
+				errNoServer, c.location)
 		}
 		if errors.Is(err, os.ErrPermission) {
-			return fmt.Errorf("the server %s belongs to another user: run this command with sudo", c.where)
+			return fmt.Errorf("the server %s belongs to another user: run this command with sudo", c.location)
 		}
-		var unknown *tls.CertificateVerificationError
-		if errors.As(err, &unknown) {
+		var certErr *tls.CertificateVerificationError
+		if errors.As(err, &certErr) {
 			return fmt.Errorf("request to the server %s: %w\nto trust a self-signed certificate, set "+
-				"SSL_CERT_FILE to its path", c.where, err)
+				"SSL_CERT_FILE to its path", c.location, err)
 		}
-		return fmt.Errorf("request to the server %s: %w", c.where, err)
+		return fmt.Errorf("request to the server %s: %w", c.location, err)
 	}
 	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, answerMax))
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
-		return fmt.Errorf("read the response from the server %s: %w", c.where, err)
+		return fmt.Errorf("read the response from the server %s: %w", c.location, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		refused := &admin.Error{Status: resp.StatusCode}
-		if json.Unmarshal(raw, refused) != nil || refused.Message == "" {
-			return fmt.Errorf("the server %s returned %s: %.200q", c.where, resp.Status, raw)
+		apiErr := &admin.Error{Status: resp.StatusCode}
+		if json.Unmarshal(raw, apiErr) != nil || apiErr.Message == "" {
+			return fmt.Errorf("the server %s returned %s: %.200q", c.location, resp.Status, raw)
 		}
-		return refused
+		return apiErr
 	}
 	if out == nil {
 		return nil
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.where,
+		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.location,
 			err)
 	}
 	return nil
 }
 
-// ask calls the server that the command line names.
-func (a *app) ask(method, path string, in, out any) error {
-	c, err := a.client()
+// callAdmin sends one request to the admin API selected by the global flags.
+func (a *app) callAdmin(method, path string, in, out any) error {
+	c, err := a.newAdminClient()
 	if err != nil {
 		return err
 	}
 	return c.call(a.ctx, method, path, in, out)
 }
 
-// devStore returns the credentials and the status of the --dev store in the data folder. Commands call it if
-// the environment names no endpoint in variable.
-func (a *app) devStore(variable string) (dev daemon.Credentials, s admin.Status, err error) {
-	loaded, err := a.load(settings{})
+// loadDevStore returns the credentials and status of the --dev store in the data directory. Commands fall
+// back to it when the environment does not configure a client. endpointEnv names the endpoint variable for
+// the error message.
+func (a *app) loadDevStore(endpointEnv string) (dev daemon.Credentials, s admin.Status, err error) {
+	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return dev, s, err
 	}
@@ -153,10 +156,10 @@ func (a *app) devStore(variable string) (dev daemon.Credentials, s admin.Status,
 	if errors.Is(err, fs.ErrNotExist) {
 		return dev, s, usageError{fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
 			"AWS_SECRET_ACCESS_KEY (granary env prints them for a --dev store), or select a --dev store with --data",
-			variable)}
+			endpointEnv)}
 	}
 	if err == nil {
-		err = socketClient(loaded.Config.Data.Folder).call(a.ctx, "GET", "/v1/status", nil, &s)
+		err = newSocketClient(loaded.Config.Data.Folder).call(a.ctx, "GET", "/v1/status", nil, &s)
 	}
 	return dev, s, err
 }

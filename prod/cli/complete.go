@@ -7,38 +7,38 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// completeCmd lists the words that may come next on the command line. The completions of the shells, in
-// prod/package, run it for each key press.
+// completeCmd lists completions for a partial command line. The shell completion scripts in prod/package run
+// it on every completion request.
 type completeCmd struct {
 	Words []string `arg:"" optional:"" help:"Arguments typed so far. The last one is completed."`
 }
 
-// Run prints a word in each line, a tab, and what it means.
+// Run prints one completion per line: the word, a tab, and its help text.
 func (c completeCmd) Run(a *app) error {
-	for _, v := range nextWords(new(grammar).parser(a.World).Model.Node, c.Words) {
+	for _, v := range completions(new(grammar).newParser(a.Invocation).Model.Node, c.Words) {
 		a.printf("%s\t%s\n", v[0], v[1])
 	}
 	return nil
 }
 
-// nextWords returns what may stand in place of the last of the words, which may be empty, each with its help.
-// It returns nothing where a name or a file belongs.
-func nextWords(at *kong.Node, words []string) (list [][2]string) {
+// completions returns the candidates for the last of words, which may be empty, each paired with its help
+// text. It returns none where a free-form name or a file is expected.
+func completions(node *kong.Node, words []string) (list [][2]string) {
 	if len(words) == 0 {
 		return nil
 	}
-	var value *kong.Value // that the next word gives to a flag
+	var value *kong.Value // the flag value that the next word supplies, if any
 	arguments := 0
-	done, last := words[:len(words)-1], words[len(words)-1]
-	for _, w := range done {
-		next := slices.IndexFunc(at.Children, func(n *kong.Node) bool { return n.Name == w })
+	typed, last := words[:len(words)-1], words[len(words)-1]
+	for _, w := range typed {
+		next := slices.IndexFunc(node.Children, func(n *kong.Node) bool { return n.Name == w })
 		switch {
 		case value != nil:
 			value = nil
 		case strings.HasPrefix(w, "-"):
-			value = valueOf(at, w)
+			value = flagValue(node, w)
 		case next >= 0:
-			at = at.Children[next]
+			node = node.Children[next]
 		default:
 			arguments++
 		}
@@ -49,20 +49,20 @@ func nextWords(at *kong.Node, words []string) (list [][2]string) {
 		}
 	}
 	if value == nil && strings.HasPrefix(last, "-") {
-		for _, f := range slices.Concat(at.AllFlags(true)...) {
+		for _, f := range slices.Concat(node.AllFlags(true)...) {
 			add("--"+f.Name, f.Help)
 		}
 		return list
 	}
-	if value == nil && arguments < len(at.Positional) {
-		value = at.Positional[arguments]
+	if value == nil && arguments < len(node.Positional) {
+		value = node.Positional[arguments]
 	}
 	if value != nil && value.Enum != "" {
 		for _, word := range value.EnumSlice() {
 			add(word, "")
 		}
 	}
-	for _, n := range at.Children {
+	for _, n := range node.Children {
 		if value == nil && arguments == 0 && !n.Hidden {
 			add(n.Name, n.Help)
 		}
@@ -70,9 +70,10 @@ func nextWords(at *kong.Node, words []string) (list [][2]string) {
 	return list
 }
 
-// valueOf returns the value of a flag whose value is the next word, nil for any other word.
-func valueOf(at *kong.Node, word string) *kong.Value {
-	for _, f := range slices.Concat(at.AllFlags(false)...) {
+// flagValue returns the kong value of the flag named by word if that flag takes an argument, and nil
+// otherwise.
+func flagValue(node *kong.Node, word string) *kong.Value {
+	for _, f := range slices.Concat(node.AllFlags(false)...) {
 		if (word == "--"+f.Name || word == "-"+string(f.Short)) && !f.IsBool() {
 			return f.Value
 		}

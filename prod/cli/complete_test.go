@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestComplete: the shells complete commands, flags and values from the grammar, and leave names and files to
-// themselves.
+// TestComplete checks shell completion of commands, flags and enum values. Names and files are left to the
+// shell.
 func TestComplete(t *testing.T) {
 	for typed, want := range map[string]string{
 		"buc":                           "bucket",
 		"bucket c":                      "create consistency cors",
-		"--data bucket lay":             "layout", // bucket is a folder here
+		"--data bucket lay":             "layout", // here "bucket" is the value of --data
 		"--data=x -d y --json lay":      "layout",
 		"bucket create --ow":            "--owner",
 		"bucket create photos --j":      "--json",
@@ -26,7 +26,7 @@ func TestComplete(t *testing.T) {
 	} {
 		var out, errOut bytes.Buffer
 		args := append([]string{"complete", "--"}, strings.Split(typed, " ")...)
-		code := Main(context.Background(), World{Args: args, Out: &out, Err: &errOut})
+		code := Main(context.Background(), Invocation{Args: args, Out: &out, Err: &errOut})
 		var got []string
 		for line := range strings.Lines(out.String()) {
 			word, _, _ := strings.Cut(line, "\t")
@@ -38,7 +38,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// TestManual: the manual has every command that --help lists.
+// TestManual checks that the man page documents commands and flags, and omits hidden commands.
 func TestManual(t *testing.T) {
 	page := Manual()
 	for _, want := range []string{

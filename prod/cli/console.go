@@ -14,68 +14,70 @@ type consoleCmd struct {
 	SignOut bool   `help:"Revoke all of this node's sign-in links and sessions."`
 }
 
-// Run prints a link that signs in to the console.
+// Run prints a sign-in link for the console, or revokes all links and sessions.
 func (c consoleCmd) Run(a *app) error {
 	if c.SignOut {
-		if err := a.ask("DELETE", "/v1/sessions", nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", "/v1/sessions", nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("revoked all sign-in links and sessions of this node\n") })
+		return a.printResult(admin.Empty{},
+			func() { a.printf("revoked all sign-in links and sessions of this node\n") })
 	}
-	server, err := a.client()
+	server, err := a.newAdminClient()
 	if err != nil {
 		return err
 	}
-	return a.signInLink(server, c.Scope)
+	return a.printSignInLink(server, c.Scope)
 }
 
-func (a *app) signInLink(server *client, scope string) error {
+func (a *app) printSignInLink(server *adminClient, scope string) error {
 	var link admin.Link
 	if err := server.call(a.ctx, "POST", "/v1/sessions", admin.NewLink{Scope: scope}, &link); err != nil {
 		return err
 	}
-	return a.print(link, func() {
+	return a.printResult(link, func() {
 		a.printf("Open the console in a browser:\n\n  %s\n\nThe link can be used once, within %.0f minutes, and has "+
-			"scope %s. For a new link, run: granary console\n", link.URL, admin.LinkValid.Minutes(), scope)
+			"scope %s. For a new link, run: granary console\n", link.URL, admin.LinkLifetime.Minutes(), scope)
 	})
 }
 
 type trafficCmd struct{}
 
-// Run shows the requests of the last hour.
+// Run shows the node's request counts for each minute of the last hour.
 func (trafficCmd) Run(a *app) error {
-	var list []audit.Minute
-	if err := a.ask("GET", "/v1/traffic", nil, &list); err != nil {
+	var list []audit.MinuteStats
+	if err := a.callAdmin("GET", "/v1/traffic", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("MINUTES AGO", "REQUESTS", "DENIED", "FAILED", "RECEIVED", "SENT")
+	return a.printResult(list, func() {
+		t := a.newTable("MINUTES AGO", "REQUESTS", "DENIED", "FAILED", "RECEIVED", "SENT")
 		for i, m := range list {
 			if m.Requests > 0 {
-				t.row(len(list)-1-i, m.Requests, m.Refused, m.Failed, approx(m.Received), approx(m.Sent))
+				t.addRow(len(list)-1-i, m.Requests, m.Denied, m.Failed, formatSize(m.Received), formatSize(m.Sent))
 			}
 		}
-		t.end("no requests to this node in the last hour")
+		t.flush("no requests to this node in the last hour")
 	})
 }
 
-type refusalsCmd struct{}
+type deniedRequestsCmd struct{}
 
-// Run shows the latest refusals. Texts of clients are quoted, so that they cannot steer a terminal.
-func (refusalsCmd) Run(a *app) error {
-	var list []audit.Refusal
-	if err := a.ask("GET", "/v1/refusals", nil, &list); err != nil {
+// Run lists the latest denied requests. Client-supplied strings are quoted, so that they cannot inject
+// terminal escape sequences.
+func (deniedRequestsCmd) Run(a *app) error {
+	var list []audit.DeniedRequest
+	if err := a.callAdmin("GET", "/v1/refusals", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
+	return a.printResult(list, func() {
+		t := a.newTable("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
 		for _, r := range list {
 			if r.Bucket != "" {
 				r.Operation += " " + r.Bucket + "/" + r.Object
 			}
-			t.row(r.Time.UTC().Format(time.DateTime), r.From, strconv.Quote(r.Key), yes(r.Verified),
+			t.addRow(r.Time.UTC().Format(time.DateTime), r.From, strconv.Quote(r.Key), yesNo(r.Verified),
 				fmt.Sprint(r.Status, " ", r.Error), strconv.Quote(r.Operation))
 		}
-		t.end("no denied requests since this node started")
+		t.flush("no denied requests since this node started")
 	})
 }

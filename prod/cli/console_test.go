@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestConsoleCommands: the command line understands the commands that the console shows, up to their first
-// variable part.
+// TestConsoleCommands checks that every command shown in the console parses, up to its first interpolated
+// value.
 func TestConsoleCommands(t *testing.T) {
 	files, _ := filepath.Glob("../../core/api/console/static/*.js")
 	shown, seen := regexp.MustCompile("command`granary ([^`$]*)"), 0
@@ -22,7 +22,7 @@ func TestConsoleCommands(t *testing.T) {
 		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
 			seen++
 			words := strings.Fields(strings.TrimSuffix(m[1], "--scope "))
-			_, err := new(grammar).parser(World{Out: io.Discard, Err: io.Discard}).Parse(words)
+			_, err := new(grammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(words)
 			if err != nil && !incomplete.MatchString(err.Error()) {
 				t.Errorf("%s: granary %s: %v", filepath.Base(name), m[1], err)
 			}

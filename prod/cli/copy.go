@@ -9,7 +9,7 @@ import (
 	"granary/core/api/admin"
 )
 
-type bucketCopyToCmd struct {
+type bucketReplicateCmd struct {
 	Name      string `arg:"" help:"Bucket name."`
 	URL       string `arg:"" name:"url" optional:"" help:"Destination S3 endpoint. Omit it to show the status."`
 	Bucket    string `placeholder:"NAME" help:"Destination bucket (default: the same name)."`
@@ -22,45 +22,45 @@ type bucketCopyToCmd struct {
 	AllowDotSegments bool `help:"Also replicate keys with . or .. segments; read the documentation first."`
 }
 
-// Run has a bucket copied, or shows what is not there yet.
-func (c bucketCopyToCmd) Run(a *app) error {
+// Run configures or disables bucket replication, or shows its status.
+func (c bucketReplicateCmd) Run(a *app) error {
 	path := bucketPath(c.Name) + "/copy"
-	var to admin.CopyTo
+	var to admin.ReplicationTarget
 	switch {
-	case (c.Off || c.URL == "") && c != (bucketCopyToCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
+	case (c.Off || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
 		return usageError{errors.New("these flags configure the destination: to change one, repeat the URL and " +
 			"all other flags")}
 	case c.Off:
-		if err := a.ask("DELETE", path, nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", path, nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("disabled replication of bucket %s\n", c.Name) })
+		return a.printResult(admin.Empty{}, func() { a.printf("disabled replication of bucket %s\n", c.Name) })
 	case c.URL == "":
-		if err := a.ask("GET", path, nil, &to); err != nil {
+		if err := a.callAdmin("GET", path, nil, &to); err != nil {
 			return err
 		}
-		return a.print(to, func() { a.copyTo(c.Name, to) })
+		return a.printResult(to, func() { a.printReplication(c.Name, to) })
 	}
 	if c.Key == "" {
 		return usageError{errors.New("missing --key: specify an access key for the destination")}
 	}
-	secret, err := a.readWord("secret")
+	secret, err := a.readTrimmedLine("secret")
 	if err != nil {
 		return err
 	}
-	in := admin.CopyTo{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
+	in := admin.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
 		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
-	if err := a.ask("PUT", path, in, &to); err != nil {
+	if err := a.callAdmin("PUT", path, in, &to); err != nil {
 		return err
 	}
-	return a.print(to, func() {
-		a.copyTo(c.Name, to)
+	return a.printResult(to, func() {
+		a.printReplication(c.Name, to)
 		a.printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)
 	})
 }
 
-// copyTo prints where a bucket is copied to, and what is not there yet.
-func (a *app) copyTo(name string, to admin.CopyTo) {
+// printReplication prints a bucket's replication destination and backlog.
+func (a *app) printReplication(name string, to admin.ReplicationTarget) {
 	if to.Endpoint == "" {
 		a.printf("bucket %s is not replicated; to enable replication: granary bucket replicate %[1]s URL --key KEY\n",
 			name)
@@ -76,8 +76,8 @@ func (a *app) copyTo(name string, to admin.CopyTo) {
 	if s.Error != "" {
 		a.printf("stopped       %s\n", s.Error)
 	}
-	if len(s.NotKept) > 0 {
-		a.printf("omitted       %s: not supported by the destination\n", strings.Join(s.NotKept, ", "))
+	if len(s.Unsupported) > 0 {
+		a.printf("omitted       %s: not supported by the destination\n", strings.Join(s.Unsupported, ", "))
 	}
 	if s.Listing {
 		a.printf("initial sync  %s scanned so far\n", plural(int(s.Listed), "key"))
@@ -94,9 +94,9 @@ func (a *app) copyTo(name string, to admin.CopyTo) {
 		a.printf("failed        %s, to be retried within minutes\n", plural(s.Failed, "key"))
 	}
 	a.printf("\n")
-	t := a.table("PENDING KEY", "SINCE", "ERROR")
-	for _, l := range s.Late {
-		t.row(l.Key, day(l.Since), cmp.Or(l.Error, "-"))
+	t := a.newTable("PENDING KEY", "SINCE", "ERROR")
+	for _, l := range s.Pending {
+		t.addRow(l.Key, formatTime(l.Since), cmp.Or(l.Error, "-"))
 	}
-	t.end("")
+	t.flush("")
 }

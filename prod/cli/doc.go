@@ -1,21 +1,24 @@
-// Package cli is the command line of granary: it starts the server, and is the client of its admin API.
+// Package cli implements the granary command line, which runs the server and acts as the client of its admin
+// API.
 //
-// A command finds the server by its data folder (--data, by default ./granary-data) and the admin socket
-// inside. With --admin URL it connects over TCP, with the bearer token in GRANARY_ADMIN_TOKEN.
+// A command locates the server through the admin socket in its data directory (--data, by default
+// ./granary-data). With --admin URL it connects over TCP instead, using the bearer token in
+// GRANARY_ADMIN_TOKEN.
 //
-// init and join use the server that runs on the data folder. If none runs, they start one and keep running.
-// So three commands on three machines make a cluster:
+// The init and join commands use the server that is running in the data directory. If there is none, they
+// start one and keep running, so three commands on three machines create a cluster:
 //
 //	paris$ granary init --zone paris --advertise paris.example.org
 //	lyon$  granary join TOKEN --zone lyon
 //	nice$  granary join TOKEN --zone nice
 //
-// They save their settings in granary.toml in the data folder, so that later `granary server` is enough.
+// Both save their settings to granary.toml in the data directory, so `granary server` needs no flags
+// afterwards.
 //
-// Output is text for people, or JSON with --json. A secret is printed when it is created, and when
-// --show-secret asks for it; with --json only the latter. No command takes a secret as an argument, except
-// join tokens, which work once.
+// Output is human-readable text, or JSON with --json. An access key's secret is printed when it is created
+// and when --show-secret is set; JSON output includes it only with --show-secret. No command takes a secret
+// as an argument, except for single-use join tokens.
 //
-// Exit codes: 0 done; 1 refused or failed, with the reason on standard error; 2 the command line or the
-// configuration is wrong; 3 the server stopped itself to protect data.
+// The exit code is 0 on success, 1 if the operation was denied or failed (the reason is on standard error), 2
+// for an invalid command line or configuration, and 3 if the server stopped itself to protect data.
 package cli

@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// escapeLine returns a name that others have chosen in a form that is safe for a terminal. Control
-// characters, including newlines and tabs, are written as in Go strings.
+// escapeLine makes untrusted text safe to print on a terminal. Control characters, including newlines and
+// tabs, are escaped as in Go string literals.
 func escapeLine(text string) string { return escapeControls(text, "") }
 
-// escapeText is escapeLine for a text of several lines: it keeps newlines and tabs.
+// escapeText is like escapeLine, but keeps newlines and tabs, for multi-line text.
 func escapeText(text string) string { return escapeControls(text, "\n\t") }
 
 // escapeControls escapes invalid UTF-8, bidirectional controls, and the control characters not in keep.

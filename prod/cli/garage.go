@@ -11,8 +11,9 @@ import (
 	"granary/prod/outbound"
 )
 
-// garageKeys copies the access keys of Garage that may use the imported buckets, and their grants.
-func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
+// importGarageKeys imports the Garage access keys that have permissions on the imported buckets, together
+// with those permissions.
+func (c importCmd) importGarageKeys(a *app, moves []importer.Task) error {
 	if c.GarageAdmin == "" {
 		return nil
 	}
@@ -29,53 +30,54 @@ func (c importCmd) garageKeys(a *app, moves []importer.Move) error {
 		return fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of the source",
 			g.URL, c.Key)
 	}
-	here := map[string][]string{}
+	bucketNames := map[string][]string{}
 	for _, m := range moves {
 		id := keys[own].BucketID(m.From.(*importer.Bucket).Name)
-		here[id] = append(here[id], m.To.Name)
+		bucketNames[id] = append(bucketNames[id], m.To.Name)
 	}
 	for _, k := range keys {
-		if err := a.garageKey(k, here); err != nil {
+		if err := a.importGarageKey(k, bucketNames); err != nil {
 			return fmt.Errorf("import key %s: %w", k.ID, err)
 		}
 	}
 	return nil
 }
 
-// garageKey copies one key. here has the names of the imported buckets, by their ids in Garage.
-func (a *app) garageKey(k importer.GarageKey, here map[string][]string) error {
-	say := func(format string, args ...any) {
+// importGarageKey imports one access key and its grants. bucketNames maps a Garage bucket ID to the names
+// under which that bucket is imported.
+func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]string) error {
+	report := func(format string, args ...any) {
 		fmt.Fprintf(a.Err, "key %s %q: %s\n", k.ID, k.Name, fmt.Sprintf(format, args...))
 	}
 	in := admin.NewKey{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
 	if !k.Expiration.IsZero() {
 		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
-			say("skipped: expired")
+			report("skipped: expired")
 			return nil
 		}
 	}
 	grants := slices.DeleteFunc(slices.Clone(k.Buckets), func(b importer.GarageGrant) bool {
-		return here[b.ID] == nil || !b.Permissions.Read && !b.Permissions.Write && !b.Permissions.Owner
+		return bucketNames[b.ID] == nil || !b.Permissions.Read && !b.Permissions.Write && !b.Permissions.Owner
 	})
 	if len(grants) == 0 {
-		say("skipped: no permissions on the imported buckets")
+		report("skipped: no permissions on the imported buckets")
 		return nil
 	}
-	if err := a.ask("POST", "/v1/keys/import", in, nil); err != nil {
+	if err := a.callAdmin("POST", "/v1/keys/import", in, nil); err != nil {
 		return err
 	}
 	for _, b := range grants {
 		p := b.Permissions
 		grant := admin.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
-		for _, name := range here[b.ID] {
-			if err := a.ask("POST", bucketPath(name)+"/allow", grant, nil); err != nil {
+		for _, name := range bucketNames[b.ID] {
+			if err := a.callAdmin("POST", bucketPath(name)+"/allow", grant, nil); err != nil {
 				return err
 			}
-			say("granted on %s: %s", name, permissions(grant))
+			report("granted on %s: %s", name, formatPermissions(grant))
 		}
 		for _, alias := range slices.Concat(b.GlobalAliases, b.LocalAliases) {
-			if !slices.Contains(here[b.ID], alias) {
-				say("bucket %q was imported as %s", alias, here[b.ID][0])
+			if !slices.Contains(bucketNames[b.ID], alias) {
+				report("bucket %q was imported as %s", alias, bucketNames[b.ID][0])
 			}
 		}
 	}

@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// TestImportGarageKeys checks that imported keys keep their grants on a renamed bucket. Expired keys get no
-// grant, and neither does a key whose own bucket has the same name. "bench import" tests the import against
-// a real Garage.
+// TestImportGarageKeys checks that imported keys receive their grants on a renamed bucket. An expired key
+// receives none, and neither does a key whose own, different bucket has the same name. The import benchmark
+// covers a real Garage cluster.
 func TestImportGarageKeys(t *testing.T) {
 	here := t.TempDir()
-	from, _ := devStoreIn(t, t.TempDir(), "demo")
-	to, _ := devStoreIn(t, here, "moved")
+	from, _ := startDevStore(t, t.TempDir(), "demo")
+	to, _ := startDevStore(t, here, "moved")
 	const demo = `"buckets":[{"id":"1","globalAliases":["demo"],"permissions":{"read":true}}]`
 	keys := map[string]string{from.Key: demo, "GKreader": `"expiration":null,` + demo,
 		"GKexpired":  `"expiration":"2001-01-01T00:00:00Z",` + demo,
@@ -32,8 +32,9 @@ func TestImportGarageKeys(t *testing.T) {
 	}))
 	defer garage.Close()
 	t.Setenv("GARAGE_ADMIN_TOKEN", "token")
-	code, text := runWith(t, here, from.Secret+"\n", "import", from.Endpoint, "demo:moved", "--key", from.Key,
-		"--garage-admin", garage.URL).exit()
+	code, text := startGranaryWithInput(t, here, from.Secret+"\n", "import", from.Endpoint, "demo:moved", "--key",
+		from.Key,
+		"--garage-admin", garage.URL).awaitExit()
 	want := regexp.MustCompile(`"demo" was imported as moved\n.*GKexpired.*skipped.*\n.*GKstranger.*skipped`)
 	if code != 0 || !want.MatchString(text) || strings.Contains(text, from.Secret) {
 		t.Fatalf("exit %d: %s", code, text)

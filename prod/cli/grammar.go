@@ -7,7 +7,7 @@ import (
 // grammar defines the commands and flags for kong. A topic tag starts a new section of granary --help. An
 // aliases tag holds a former name, which is still accepted but never shown.
 type grammar struct {
-	globals
+	globalFlags
 
 	Server  serverCmd  `cmd:"" topic:"Getting started" help:"Run a node, or a development store with --dev."`
 	Env     envCmd     `cmd:"" help:"Print the S3 client environment for the --dev store."`
@@ -33,11 +33,11 @@ type grammar struct {
 	Upgrade upgradeCmd `cmd:"" help:"Finish a rolling upgrade."`
 	Config  configCmd  `cmd:"" help:"Check and show the configuration."`
 
-	Status         statusCmd   `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
-	Usage          usageCmd    `cmd:"" help:"Show space usage by zone, node, bucket and key."`
-	Traffic        trafficCmd  `cmd:"" help:"Show this node's requests per minute for the last hour."`
-	DeniedRequests refusalsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
-	Job            jobCmd      `cmd:"" help:"List, pause and throttle background jobs."`
+	Status         statusCmd         `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
+	Usage          usageCmd          `cmd:"" help:"Show space usage by zone, node, bucket and key."`
+	Traffic        trafficCmd        `cmd:"" help:"Show this node's requests per minute for the last hour."`
+	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
+	Job            jobCmd            `cmd:"" help:"List, pause and throttle background jobs."`
 
 	Verify  verifyCmd  `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
 	Scrub   scrubCmd   `cmd:"" help:"Find and repair corrupt data on this node."`
@@ -67,8 +67,8 @@ type bucketCmd struct {
 	CORS        bucketCORSCmd        `cmd:"" name:"cors" help:"Show or set a bucket's CORS rules."`
 	Quota       bucketQuotaCmd       `cmd:"" help:"Show or set a bucket's size and object quota."`
 	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
-	Replicate   bucketCopyToCmd      `cmd:"" aliases:"copy-to" help:"Show or set up replication to another S3 store."`
-	ReadThrough bucketSourceCmd      `cmd:"" aliases:"source" help:"Show or disable read-through to an import source."`
+	Replicate   bucketReplicateCmd   `cmd:"" aliases:"copy-to" help:"Show or set up replication to another S3 store."`
+	ReadThrough bucketReadThroughCmd `cmd:"" aliases:"source" help:"Show or disable read-through to an import source."`
 }
 
 type objectCmd struct {
@@ -77,7 +77,7 @@ type objectCmd struct {
 }
 
 type websiteCmd struct {
-	Publish sitePublishCmd `cmd:"" help:"Upload a directory and serve it as a static website."`
+	Publish websitePublishCmd `cmd:"" help:"Upload a directory and serve it as a static website."`
 }
 
 type keyCmd struct {
@@ -102,7 +102,7 @@ type accessCmd struct {
 
 type nodeCmd struct {
 	List       nodeListCmd       `cmd:"" help:"List the nodes of the cluster."`
-	Invite     inviteCmd         `cmd:"" help:"Issue a one-time join token for a new node."`
+	Invite     nodeInviteCmd     `cmd:"" help:"Issue a one-time join token for a new node."`
 	Remove     nodeRemoveCmd     `cmd:"" help:"Permanently remove a node from the cluster."`
 	StopCheck  nodeStopCheckCmd  `cmd:"" help:"Check whether a node or zone can be stopped safely."`
 	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
@@ -152,16 +152,16 @@ type blockCmd struct {
 	MarkLost blockMarkLostCmd `cmd:"" help:"Mark blocks that no node holds as lost."`
 }
 
-// globals are the flags of every command.
-type globals struct {
+// globalFlags are the flags that every command accepts.
+type globalFlags struct {
 	Data   string `short:"d" placeholder:"DIR" help:"Data directory (default: ./granary-data)."`
 	Config string `short:"c" name:"config" placeholder:"FILE" help:"Configuration file (default: DIR/granary.toml)."`
 	JSON   bool   `name:"json" help:"Print output as JSON."`
 	Admin  string `placeholder:"URL" help:"Admin API URL; set the token in GRANARY_ADMIN_TOKEN."`
 }
 
-// settings are the flags that set keys of the configuration.
-type settings struct {
+// configFlags are the flags that override configuration keys.
+type configFlags struct {
 	Name        *string  `placeholder:"NAME" help:"Display name of the node."`
 	Zone        *string  `placeholder:"ZONE" help:"Failure domain of this node, such as a site or a rack."`
 	Capacity    *string  `placeholder:"SIZE" help:"Storage capacity, such as 500G or 1.5T (default: disk size)."`
@@ -175,8 +175,8 @@ type settings struct {
 	Set         []string `sep:"none" placeholder:"KEY=VALUE" help:"Override any configuration key."`
 }
 
-// flags returns the settings that were given.
-func (s settings) flags() ([]config.Setting, error) {
+// overrides returns a configuration setting for each flag that was set.
+func (s configFlags) overrides() ([]config.Setting, error) {
 	var list []config.Setting
 	for _, f := range []struct {
 		key, flag string
@@ -195,6 +195,6 @@ func (s settings) flags() ([]config.Setting, error) {
 	if s.PlainHTTP {
 		list = append(list, config.Setting{Key: "s3.plain_http", Value: "true", Flag: "--plain-http"})
 	}
-	sets, err := parseSets(s.Set)
+	sets, err := parseSetFlags(s.Set)
 	return append(list, sets...), err
 }

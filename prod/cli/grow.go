@@ -8,43 +8,44 @@ import (
 	"granary/prod/daemon"
 )
 
-// fromDev makes a --dev store the first node of a cluster.
-func (c initCmd) fromDev(a *app, loaded *config.Loaded) error {
+// convertDevStore turns a --dev store into the first node of a cluster, keeping its data.
+func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 	if c.Replicas != 1 && c.Replicas != 3 || c.MinZones != 0 || c.Zones != 0 || c.Gateway || c.From != "" {
 		return usageError{errors.New("the data directory holds a --dev store, which keeps its data and grows to " +
 			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
 			"directory with --data")}
 	}
 	a.fromDev = true
-	return a.member(c.settings, nil, func(server *client, o admin.Offer) (s admin.Status, err error) {
+	return a.becomeMember(c.configFlags, nil, func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
 		if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 			return s, err
 		}
-		role := admin.Assign{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
+		role := admin.AssignRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
 		if err := server.call(a.ctx, "POST", "/v1/layout/assign", role, nil); err != nil {
 			return s, err
 		}
 		if err := server.call(a.ctx, "POST", "/v1/layout/apply", nil, nil); err != nil {
 			return s, errors.Join(err, server.call(a.ctx, "POST", "/v1/layout/revert", nil, nil))
 		}
-		err = errors.Join(a.keep(loaded), daemon.LeaveDev(loaded.Config.Data.Folder),
+		err = errors.Join(a.saveConfig(loaded), daemon.LeaveDev(loaded.Config.Data.Folder),
 			server.call(a.ctx, "GET", "/v1/status", nil, &s))
 		if err != nil {
 			return s, err
 		}
-		s = a.greet(server, s,
+		s = a.printMemberGreeting(server, s,
 			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
-		return s, a.invite(server, s, c.Replicas-1)
+		return s, a.printJoinCommands(server, s, c.Replicas-1)
 	})
 }
 
-// grows reports whether nodes have joined a store of one node.
-func grows(s admin.Status) bool {
+// isGrowing reports whether a single-node store has gained nodes on its way to three replicas.
+func isGrowing(s admin.Status) bool {
 	return s.Cluster != nil && s.Cluster.NodesMissing != nil && *s.Cluster.NodesMissing < 2
 }
 
-// growth says what comes next in such a store.
-func growth(c *admin.Cloud) string {
+// growthAdvice describes the state of a single-node store that is growing to three replicas, and the
+// operator's next step.
+func growthAdvice(c *admin.ClusterStatus) string {
 	if c.KeyMissing {
 		return "The data stays at one replica because it is encrypted and a new node lacks the key. Next: " +
 			"granary status"

@@ -26,7 +26,7 @@ type helpCmd struct {
 
 // Run prints the same text as the command's --help flag.
 func (c helpCmd) Run(a *app) error {
-	if _, err := new(grammar).parser(a.World).Parse(append(c.Command, "--help")); err != nil {
+	if _, err := new(grammar).newParser(a.Invocation).Parse(append(c.Command, "--help")); err != nil {
 		return usageError{err}
 	}
 	return nil

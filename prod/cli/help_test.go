@@ -12,7 +12,7 @@ import (
 func commandOutput(t *testing.T, command string) string {
 	t.Helper()
 	var out strings.Builder
-	if code := Main(t.Context(), World{Args: strings.Fields(command), Out: &out, Err: &out}); code != 0 {
+	if code := Main(t.Context(), Invocation{Args: strings.Fields(command), Out: &out, Err: &out}); code != 0 {
 		t.Fatalf("granary %s: exit %d: %s", command, code, &out)
 	}
 	return out.String()
@@ -22,7 +22,7 @@ func commandOutput(t *testing.T, command string) string {
 // names, and that neither the help nor the manual shows those names.
 func TestFormerNamesAreHiddenAliases(t *testing.T) {
 	parse := func(command string) (g grammar, selected string) {
-		ctx, err := g.parser(World{Out: io.Discard, Err: io.Discard}).Parse(strings.Fields(command))
+		ctx, err := g.newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(strings.Fields(command))
 		if err != nil {
 			t.Fatalf("granary %s: %v", command, err)
 		}

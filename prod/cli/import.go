@@ -30,7 +30,7 @@ type importCmd struct {
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
 }
 
-// Run imports buckets, and prints a receipt.
+// Run imports buckets and prints a comparison with the source. It fails if any key differs.
 func (c importCmd) Run(a *app) error {
 	if c.AllowDotSegments && !c.ReadThrough {
 		return usageError{errors.New("--allow-dot-segments requires --read-through")}
@@ -43,30 +43,30 @@ func (c importCmd) Run(a *app) error {
 				config.Size(importer.RateMin).Approx()))}
 		}
 	}
-	to, err := a.s3("")
+	to, err := a.newS3Client("")
 	if err != nil {
 		return err
 	}
 	to.NoReadThrough = true
-	moves, err := c.moves(a, to)
+	moves, err := c.planMoves(a, to)
 	if err != nil {
 		return err
 	}
 	i := importer.New(to.Env, int64(rate))
 	i.Latest, i.Replace, i.Shared = c.Latest, c.Replace, c.ReadThrough
 	i.Prepared = func() error {
-		if err := c.garageKeys(a, moves); err != nil {
+		if err := c.importGarageKeys(a, moves); err != nil {
 			return err
 		}
 		return c.beginReadThrough(a, moves)
 	}
-	stop := a.watch(i.Progress)
+	stop := a.showProgress(i.Progress)
 	receipts, err := i.Run(a.ctx, moves)
 	stop()
 	if errors.Is(err, importer.ErrVersions) {
 		return usageError{fmt.Errorf("%w: add --latest or omit --read-through", err)}
 	}
-	if err != nil && !s3client.Refused(err) {
+	if err != nil && !s3client.IsRejected(err) {
 		return fmt.Errorf("%w\nRun the same command again to resume the import", err)
 	} else if err != nil {
 		return err
@@ -74,11 +74,11 @@ func (c importCmd) Run(a *app) error {
 	different := int64(0)
 	for _, r := range receipts {
 		different += r.Different
-		if c.ReadThrough { // clients are meant to write meanwhile
+		if c.ReadThrough { // with read-through, client writes during the import are expected
 			different -= r.Newer
 		}
 	}
-	err = errors.Join(a.print(receipts, func() { c.receipts(a, receipts) }),
+	err = errors.Join(a.printResult(receipts, func() { c.printReceipts(a, receipts) }),
 		c.endReadThrough(a, moves, receipts))
 	if err == nil && different > 0 {
 		err = fmt.Errorf("mismatch with the source in %s", plural(int(different), "key"))
@@ -86,8 +86,8 @@ func (c importCmd) Run(a *app) error {
 	return err
 }
 
-// moves returns what is to be imported.
-func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
+// planMoves returns the source and destination of each bucket to import.
+func (c importCmd) planMoves(a *app, to *s3client.Bucket) ([]importer.Task, error) {
 	bucket := func(of s3client.Bucket, name string) *importer.Bucket {
 		of.Name = name
 		return &importer.Bucket{Bucket: of}
@@ -99,7 +99,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 		if len(c.Buckets) != 1 {
 			return nil, usageError{fmt.Errorf("specify exactly one destination bucket for the files in %s", c.Source)}
 		}
-		return []importer.Move{{From: &importer.Folder{Root: c.Source, Headers: siteHeaders},
+		return []importer.Task{{From: &importer.Directory{Root: c.Source, Headers: contentHeaders},
 			To: bucket(*to, c.Buckets[0])}}, nil
 	}
 	if _, err := outbound.ParseURL(c.Source); err != nil {
@@ -108,7 +108,7 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 	if c.Key == "" {
 		return nil, usageError{errors.New("missing --key: specify an access key for the source")}
 	}
-	secret, err := a.readWord("secret")
+	secret, err := a.readTrimmedLine("secret")
 	if err != nil {
 		return nil, err
 	}
@@ -116,33 +116,34 @@ func (c importCmd) moves(a *app, to *s3client.Bucket) ([]importer.Move, error) {
 	from.Endpoint, from.Key, from.Secret, from.Region = c.Source, c.Key, secret, c.Region
 	from.NoReadThrough = false
 	if len(names) == 0 {
-		names, err = from.Buckets(a.ctx)
+		names, err = from.ListBuckets(a.ctx)
 	}
-	var moves []importer.Move
+	var moves []importer.Task
 	for _, name := range names {
-		there, here, _ := strings.Cut(name, ":")
-		moves = append(moves, importer.Move{From: bucket(from, there), To: bucket(*to, cmp.Or(here, there))})
+		sourceName, targetName, _ := strings.Cut(name, ":")
+		moves = append(moves, importer.Task{From: bucket(from, sourceName),
+			To: bucket(*to, cmp.Or(targetName, sourceName))})
 	}
 	return moves, err
 }
 
-// receipts prints the comparison of both sides.
-func (c importCmd) receipts(a *app, all []importer.Receipt) {
-	t := a.table("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
+// printReceipts prints how each imported bucket compares with its source.
+func (c importCmd) printReceipts(a *app, all []importer.Report) {
+	t := a.newTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
 		equal := "all, by checksum"
 		if r.Different > 0 {
 			equal = fmt.Sprintf("all but %s", plural(int(r.Different), "key"))
 		}
-		t.row(r.Bucket, r.Objects, config.Size(r.Bytes).Approx(), equal, r.OnlyHere)
+		t.addRow(r.Bucket, r.Objects, config.Size(r.Bytes).Approx(), equal, r.OnlyInDestination)
 	}
-	t.end("the access key cannot list any buckets in the source")
+	t.flush("the access key cannot list any buckets in the source")
 	for _, r := range all {
 		if r.NoTags {
 			a.printf("%s: the source does not return object tags\n", r.Bucket)
 		}
 		for _, d := range r.Listed {
-			a.printf("%s/%s: %s\n", r.Bucket, escapeLine(string(d.Key)), escapeLine(d.Why))
+			a.printf("%s/%s: %s\n", r.Bucket, escapeLine(string(d.Key)), escapeLine(d.Reason))
 		}
 	}
 	if len(all) > 0 && c.GarageAdmin == "" {
@@ -154,22 +155,23 @@ func (c importCmd) receipts(a *app, all []importer.Receipt) {
 }
 
 const (
-	// drawn is the time between two looks at the progress on a terminal, and logged that in a file.
-	drawn  = time.Second
-	logged = time.Minute
+	// terminalProgressInterval and logProgressInterval are the intervals between progress reports when
+	// standard error is a terminal and when it is not.
+	terminalProgressInterval = time.Second
+	logProgressInterval      = time.Minute
 )
 
-// watch writes the progress of something to standard error until stop is called.
-func (a *app) watch(progress func() string) (stop func()) {
-	every, before, after := logged, "", "\n"
+// showProgress periodically writes the result of progress to standard error until stop is called.
+func (a *app) showProgress(progress func() string) (stop func()) {
+	interval, before, after := logProgressInterval, "", "\n"
 	if isTerminal(a.Err) {
-		every, before, after = drawn, "\r\x1b[K", ""
+		interval, before, after = terminalProgressInterval, "\r\x1b[K", ""
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for tick := time.NewTicker(every); ; {
+		for tick := time.NewTicker(interval); ; {
 			select {
 			case <-ctx.Done():
 				tick.Stop()

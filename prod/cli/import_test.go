@@ -19,11 +19,11 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// devStoreIn starts a --dev store in a folder, and returns clients of a bucket of it.
-func devStoreIn(t *testing.T, dir, bucket string) (*s3client.Bucket, *minio.Client) {
+// startDevStore starts a --dev store in dir and returns two S3 clients for it.
+func startDevStore(t *testing.T, dir, bucket string) (*s3client.Bucket, *minio.Client) {
 	t.Helper()
-	run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").await(`eval "\$\(granary env\)"`)
-	b := clientOf(t, dir, bucket)
+	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
+	b := devStoreClient(t, dir, bucket)
 	c, err := minio.New(strings.TrimPrefix(b.Endpoint, "http://"), &minio.Options{Region: "us-east-1",
 		Creds: credentials.NewStaticV4(b.Key, b.Secret, "")})
 	if err != nil {
@@ -32,9 +32,9 @@ func devStoreIn(t *testing.T, dir, bucket string) (*s3client.Bucket, *minio.Clie
 	return b, c
 }
 
-// holding passes on requests to an S3 endpoint, and holds those for a range of bytes until free is closed. It
-// tells of each on reached.
-func holding(t *testing.T, endpoint, bytes string) (proxy string, reached, free chan struct{}) {
+// newBlockingProxy starts a proxy for an S3 endpoint that blocks requests for the given byte range until free
+// is closed. It signals each blocked request on reached.
+func newBlockingProxy(t *testing.T, endpoint, bytes string) (proxy string, reached, free chan struct{}) {
 	to, err := url.Parse(endpoint)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func holding(t *testing.T, endpoint, bytes string) (proxy string, reached, free 
 	reached, free = make(chan struct{}, 100), make(chan struct{})
 	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(to)
-		r.Out.Host = r.In.Host // it is signed
+		r.Out.Host = r.In.Host // the Host header is covered by the signature
 	}}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Header.Get("Range"), bytes) {
@@ -59,17 +59,17 @@ func holding(t *testing.T, endpoint, bytes string) (proxy string, reached, free 
 	return s.URL, reached, free
 }
 
-// TestImport: an import that is killed goes on where it was. The copies have content, ETags, types, metadata,
-// tags and versions of their originals. Another run copies nothing, and keeps what was written since.
+// TestImport checks that a killed import resumes, and that content, ETags, content types, metadata, tags and
+// versions are preserved. A further run copies nothing and keeps objects written since.
 func TestImport(t *testing.T) {
 	here, there := t.TempDir(), t.TempDir()
-	from, old := devStoreIn(t, there, "photos")
-	to, c := devStoreIn(t, here, "photos")
+	from, old := startDevStore(t, there, "photos")
+	to, c := startDevStore(t, here, "photos")
 	ctx := t.Context()
 	if err := from.CreateBucket(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := from.KeepVersions(ctx); err != nil {
+	if err := from.EnableVersioning(ctx); err != nil {
 		t.Fatal(err)
 	}
 	put := func(c *minio.Client, key, text string) {
@@ -94,28 +94,28 @@ func TestImport(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	proxy, reached, free := holding(t, from.Endpoint, "bytes=5242880-") // the second part
+	proxy, reached, free := newBlockingProxy(t, from.Endpoint, "bytes=5242880-") // the second part
 	start := func(endpoint string, more ...string) *process {
 		args := append([]string{"import", endpoint, "--key", from.Key}, more...)
-		return runWith(t, here, from.Secret+"\n", args...)
+		return startGranaryWithInput(t, here, from.Secret+"\n", args...)
 	}
 	killed := start(proxy, "photos")
 	<-reached
 	killed.cmd.Process.Kill()
-	killed.exit()
+	killed.awaitExit()
 	close(free)
-	if begun, err := to.Uploads(ctx, "big"); err != nil || len(begun) != 1 {
+	if begun, err := to.ListUploads(ctx, "big"); err != nil || len(begun) != 1 {
 		t.Errorf("unfinished uploads %v, %v; want one", begun, err)
 	}
 
 	all := `(?m)^photos +44 +11\.2 MB +all, by checksum +0$`
-	if code, text := start(proxy, "photos").exit(); code != 0 || !regexp.MustCompile(all).MatchString(text) {
+	if code, text := start(proxy, "photos").awaitExit(); code != 0 || !regexp.MustCompile(all).MatchString(text) {
 		t.Fatalf("exit %d: %s", code, text)
 	}
-	if got, want := listed(t, to), listed(t, from); got != want {
+	if got, want := listVersionsText(t, to), listVersionsText(t, from); got != want {
 		t.Errorf("here:\n%s\nthere:\n%s", got, want)
 	}
-	if begun, err := to.Uploads(ctx, "big"); err != nil || len(begun) != 0 {
+	if begun, err := to.ListUploads(ctx, "big"); err != nil || len(begun) != 0 {
 		t.Errorf("the second run did not go on in the upload of the first: %v, %v", begun, err)
 	}
 	info, err := c.StatObject(ctx, "photos", "a b+/7", minio.StatObjectOptions{})
@@ -128,24 +128,24 @@ func TestImport(t *testing.T) {
 		t.Errorf("%v, %v", set, err)
 	}
 
-	before := listed(t, to)
+	before := listVersionsText(t, to)
 	put(c, "a b+/7", "written here")
 	put(old, "new", "later")
-	code, text := start(from.Endpoint, "photos").exit()
+	code, text := start(from.Endpoint, "photos").awaitExit()
 	if code != 1 || !regexp.MustCompile(`(?m)^photos/a b\+/7: written here since`).MatchString(text) ||
 		!strings.Contains(text, "all but 1 key") {
 		t.Errorf("exit %d: %s", code, text)
 	}
-	if got := strings.Count(listed(t, to), "\n") - strings.Count(before, "\n"); got != 2 {
+	if got := strings.Count(listVersionsText(t, to), "\n") - strings.Count(before, "\n"); got != 2 {
 		t.Errorf("%d more versions, want those two that were written", got)
 	}
-	if code, text := start(from.Endpoint, "photos", "--replace").exit(); code != 0 {
+	if code, text := start(from.Endpoint, "photos", "--replace").awaitExit(); code != 0 {
 		t.Errorf("exit %d: %s", code, text)
 	}
 }
 
-// listed returns the versions in a bucket, without their ids and times.
-func listed(t *testing.T, b *s3client.Bucket) string {
+// listVersionsText lists a bucket's object versions as text, omitting version IDs and times.
+func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 	t.Helper()
 	text := ""
 	for key, id := "", ""; ; {
@@ -162,20 +162,21 @@ func listed(t *testing.T, b *s3client.Bucket) string {
 	}
 }
 
-// TestImportFolder: files become objects, and the same command brings those that were added.
-func TestImportFolder(t *testing.T) {
+// TestImportDirectory checks that files are imported as objects, and that a second run imports newly added
+// files.
+func TestImportDirectory(t *testing.T) {
 	dir := t.TempDir()
-	b, _ := devStoreIn(t, dir, "files")
-	fill(t, dir, map[string]string{"f/a/x.html": "<p>", "f/a-b": "1", "f/a.txt": "22", "f/.hidden": "333"})
+	b, _ := startDevStore(t, dir, "files")
+	writeFiles(t, dir, map[string]string{"f/a/x.html": "<p>", "f/a-b": "1", "f/a.txt": "22", "f/.hidden": "333"})
 	granary := func(code int, want string, args ...string) {
 		t.Helper()
-		got, text := run(t, dir, args...).exit()
+		got, text := startGranary(t, dir, args...).awaitExit()
 		if got != code || !regexp.MustCompile(want).MatchString(text) {
 			t.Fatalf("%q: exit %d: %s; want %d, %s", args, got, text, code, want)
 		}
 	}
 	granary(0, `files +4 +9 B +all, by checksum +0`, "import", "f", "files")
-	fill(t, dir, map[string]string{"f/a.txt": "changed", "f/b": ""})
+	writeFiles(t, dir, map[string]string{"f/a.txt": "changed", "f/b": ""})
 	granary(0, `files +5 +14 B +all, by checksum +0`, "import", "f", "files")
 	if h, size, err := b.Head(t.Context(), "a/x.html", ""); err != nil || size != 3 ||
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {

@@ -5,14 +5,15 @@ import (
 	"testing"
 )
 
-// TestLines: each question takes one line of a pipe, and a password keeps its spaces.
-func TestLines(t *testing.T) {
+// TestPromptsReadOneLineEach checks that each prompt consumes one line of a pipe, and that passwords keep
+// their spaces.
+func TestPromptsReadOneLineEach(t *testing.T) {
 	a := &app{}
 	a.In = strings.NewReader(" pässword \r\n token \nlast")
 	for _, c := range []struct {
 		read func(string) (string, error)
 		want string
-	}{{a.readLine, " pässword "}, {a.readWord, "token"}, {a.readLine, "last"}, {a.readLine, ""}} {
+	}{{a.readLine, " pässword "}, {a.readTrimmedLine, "token"}, {a.readLine, "last"}, {a.readLine, ""}} {
 		if got, err := c.read("line"); got != c.want || (err != nil) != (c.want == "") {
 			t.Errorf("%q, %v; want %q", got, err, c.want)
 		}

@@ -11,17 +11,17 @@ import (
 
 type jobListCmd struct{}
 
-// Run lists the node's background work.
+// Run lists the node's background jobs.
 func (jobListCmd) Run(a *app) error {
 	var list []admin.Job
-	if err := a.ask("GET", "/v1/jobs", nil, &list); err != nil {
+	if err := a.callAdmin("GET", "/v1/jobs", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() { a.jobs(list) })
+	return a.printResult(list, func() { a.printJobs(list) })
 }
 
-func (a *app) jobs(list []admin.Job) {
-	t := a.table("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
+func (a *app) printJobs(list []admin.Job) {
+	t := a.newTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
 	for _, j := range list {
 		state := "running"
 		switch {
@@ -47,24 +47,24 @@ func (a *app) jobs(list []admin.Job) {
 		if j.ETASeconds > 0 {
 			eta = (time.Duration(j.ETASeconds) * time.Second).String()
 		}
-		t.row(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit,
+		t.addRow(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit,
 			state)
 	}
-	t.end("no background jobs on this node")
+	t.flush("no background jobs on this node")
 }
 
 type jobPauseCmd struct {
 	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
-// Run pauses a job of the node.
+// Run pauses a background job.
 func (c jobPauseCmd) Run(a *app) error { return a.postJob(c.Job, "pause") }
 
 type jobResumeCmd struct {
 	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
-// Run resumes a job of the node.
+// Run resumes a paused background job.
 func (c jobResumeCmd) Run(a *app) error { return a.postJob(c.Job, "resume") }
 
 type jobSpeedCmd struct {
@@ -72,21 +72,21 @@ type jobSpeedCmd struct {
 	Speed string `arg:"" help:"Bytes per second, such as 100M; 0 removes the limit."`
 }
 
-// Run bounds the speed of a job of the node.
+// Run limits the throughput of a background job.
 func (c jobSpeedCmd) Run(a *app) error {
 	size, err := config.ParseSize(c.Speed)
 	if err != nil {
 		return err
 	}
-	return a.postJobWith(c.Job, "speed", admin.Speed{BytesPerSecond: int64(size)})
+	return a.postJobWith(c.Job, "speed", admin.JobSpeed{BytesPerSecond: int64(size)})
 }
 
 func (a *app) postJob(name, verb string) error { return a.postJobWith(name, verb, nil) }
 
 func (a *app) postJobWith(name, verb string, in any) error {
 	var j admin.Job
-	if err := a.ask("POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, &j); err != nil {
+	if err := a.callAdmin("POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, &j); err != nil {
 		return err
 	}
-	return a.print(j, func() { a.jobs([]admin.Job{j}) })
+	return a.printResult(j, func() { a.printJobs([]admin.Job{j}) })
 }

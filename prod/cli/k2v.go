@@ -13,7 +13,7 @@ import (
 	"granary/core/s3/auth"
 )
 
-// k2vCmd are the commands about items.
+// k2vCmd groups the commands that read and write K2V items.
 type k2vCmd struct {
 	Read   k2vReadCmd   `cmd:"" help:"Show an item's values and causality token."`
 	Insert k2vInsertCmd `cmd:"" help:"Write a value; with --token, replace the values it covers."`
@@ -23,17 +23,18 @@ type k2vCmd struct {
 	Poll   k2vPollCmd   `cmd:"" help:"Wait for an item to change, then show it."`
 }
 
-// k2vValueMax bounds a value from standard input, in bytes; the server's own bound is lower.
-const k2vValueMax = 4 << 20
+// maxK2VValueSize is the most bytes read from standard input for a K2V value. The server's own limit is
+// lower.
+const maxK2VValueSize = 4 << 20
 
-// k2vItem names an item on the command line.
+// k2vItem holds the arguments that identify a K2V item.
 type k2vItem struct {
 	Bucket string `arg:"" help:"Bucket name."`
 	PK     string `arg:"" name:"partition-key" help:"Partition key."`
 	SK     string `arg:"" name:"sort-key" help:"Sort key."`
 }
 
-// k2vRange names a range on the command line.
+// k2vRange holds the flags that select a range of K2V keys.
 type k2vRange struct {
 	Prefix  string `placeholder:"TEXT" help:"List only keys with this prefix."`
 	Start   string `placeholder:"KEY" help:"Start at this key (inclusive)."`
@@ -42,9 +43,10 @@ type k2vRange struct {
 	Reverse bool   `help:"List in descending order."`
 }
 
-// k2vClient returns a client for a bucket. Endpoint and key come from the environment, as granary env prints
-// them, or from the --dev store in the data folder.
-func (a *app) k2vClient(bucket string, wait time.Duration) (*k2v.Client, error) {
+// newK2VClient returns a K2V client for a bucket. The endpoint and credentials come from the variables that
+// granary env prints, or else from the --dev store in the data directory. wait extends the request timeout
+// for polls.
+func (a *app) newK2VClient(bucket string, wait time.Duration) (*k2v.Client, error) {
 	c := &k2v.Client{HTTP: &http.Client{Timeout: requestTimeout + wait}, Bucket: bucket, Now: time.Now,
 		Endpoint: a.getenv("K2V_ENDPOINT"), Region: a.getenv("AWS_REGION"),
 		Key:    auth.KeyID(a.getenv("AWS_ACCESS_KEY_ID")),
@@ -55,7 +57,7 @@ func (a *app) k2vClient(bucket string, wait time.Duration) (*k2v.Client, error) 
 		}
 		return c, nil
 	}
-	dev, s, err := a.devStore("K2V_ENDPOINT")
+	dev, s, err := a.loadDevStore("K2V_ENDPOINT")
 	if err != nil {
 		return nil, err
 	}
@@ -67,23 +69,23 @@ func (a *app) k2vClient(bucket string, wait time.Duration) (*k2v.Client, error) 
 	return c, nil
 }
 
-// shownItem is an item as JSON shows it.
-type shownItem struct {
+// itemJSON is the --json representation of a K2V item.
+type itemJSON struct {
 	SortKey string      `json:"sort_key"`
 	Token   k2v.Token   `json:"token"`
-	Values  []k2v.Value `json:"values"` // in base64; null for a deletion
+	Values  []k2v.Value `json:"values"` // base64-encoded; null for a tombstone
 }
 
-func (a *app) item(i k2v.Item) error {
-	return a.print(shownItem(i), func() {
+func (a *app) printItem(i k2v.Item) error {
+	return a.printResult(itemJSON(i), func() {
 		a.printf("token    %s\n", i.Token)
 		for _, v := range i.Values {
-			a.printf("%s\n", shownValue(v))
+			a.printf("%s\n", formatValue(v))
 		}
 	})
 }
 
-func shownValue(v k2v.Value) string {
+func formatValue(v k2v.Value) string {
 	if v == nil {
 		return "deleted"
 	}
@@ -92,9 +94,9 @@ func shownValue(v k2v.Value) string {
 
 type k2vReadCmd struct{ k2vItem }
 
-// Run reads an item.
+// Run reads a K2V item.
 func (c k2vReadCmd) Run(a *app) error {
-	k, err := a.k2vClient(c.Bucket, 0)
+	k, err := a.newK2VClient(c.Bucket, 0)
 	if err != nil {
 		return err
 	}
@@ -102,11 +104,11 @@ func (c k2vReadCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.item(item)
+	return a.printItem(item)
 }
 
-// tokenFlag is a causality token on the command line. One in 64 begins with a hyphen, and must not be taken
-// for a flag.
+// tokenFlag is a flag value that holds a causality token. It has its own decoder because one token in 64
+// starts with a hyphen, which kong would parse as a flag.
 type tokenFlag k2v.Token
 
 // Decode implements kong.MapperValue.
@@ -120,7 +122,7 @@ func (t *tokenFlag) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-// k2vCondition is the condition of a write on the command line.
+// k2vCondition holds the flags that make a K2V write conditional.
 type k2vCondition struct {
 	IfToken  tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
 	IfAbsent bool      `xor:"seen" help:"Require that the item has no value."`
@@ -133,16 +135,16 @@ type k2vInsertCmd struct {
 	Token tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
 }
 
-// Run writes a value.
+// Run writes a value to a K2V item.
 func (c k2vInsertCmd) Run(a *app) error {
 	value := []byte(c.Value)
 	if c.Value == "" || c.Value == "-" {
 		var err error
-		if value, err = io.ReadAll(io.LimitReader(a.In, k2vValueMax)); err != nil {
+		if value, err = io.ReadAll(io.LimitReader(a.In, maxK2VValueSize)); err != nil {
 			return fmt.Errorf("read the value from standard input: %w", err)
 		}
 	}
-	return a.insert(c.k2vItem, c.Token, c.k2vCondition, value)
+	return a.insertItem(c.k2vItem, c.Token, c.k2vCondition, value)
 }
 
 type k2vDeleteCmd struct {
@@ -151,10 +153,10 @@ type k2vDeleteCmd struct {
 	Token   tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (default: all)."`
 }
 
-// Run deletes an item.
+// Run deletes a K2V item. Without a token, it reads the item first in order to delete all current values.
 func (c k2vDeleteCmd) Run(a *app) error {
 	if c.Token == "" && c.IfToken == "" {
-		k, err := a.k2vClient(c.Bucket, 0)
+		k, err := a.newK2VClient(c.Bucket, 0)
 		if err != nil {
 			return err
 		}
@@ -164,12 +166,13 @@ func (c k2vDeleteCmd) Run(a *app) error {
 		}
 		c.Token = tokenFlag(item.Token)
 	}
-	return a.insert(c.k2vItem, c.Token, k2vCondition{IfToken: c.IfToken}, nil)
+	return a.insertItem(c.k2vItem, c.Token, k2vCondition{IfToken: c.IfToken}, nil)
 }
 
-// insert writes a value, and says whether the item has others.
-func (a *app) insert(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) error {
-	k, err := a.k2vClient(i.Bucket, 0)
+// insertItem writes a value, or a tombstone if v is nil. It prints the new causality token, or a notice if
+// the item has concurrent values.
+func (a *app) insertItem(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) error {
+	k, err := a.newK2VClient(i.Bucket, 0)
 	if err != nil {
 		return err
 	}
@@ -186,7 +189,7 @@ func (a *app) insert(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) er
 	if err != nil {
 		return err
 	}
-	return a.print(map[string]k2v.Token{"token": next}, func() {
+	return a.printResult(map[string]k2v.Token{"token": next}, func() {
 		if next == "" {
 			a.printf("Done. The item has concurrent values; show them with granary k2v read.\n")
 		} else {
@@ -203,9 +206,9 @@ type k2vListCmd struct {
 	Deleted   bool `help:"Include deleted items."`
 }
 
-// Run lists items.
+// Run lists the K2V items under a partition key.
 func (c k2vListCmd) Run(a *app) error {
-	k, err := a.k2vClient(c.Bucket, 0)
+	k, err := a.newK2VClient(c.Bucket, 0)
 	if err != nil {
 		return err
 	}
@@ -215,25 +218,25 @@ func (c k2vListCmd) Run(a *app) error {
 		return err
 	}
 	page := found[0]
-	items := make([]shownItem, len(page.Items))
+	items := make([]itemJSON, len(page.Items))
 	for i, item := range page.Items {
-		items[i] = shownItem(item)
+		items[i] = itemJSON(item)
 	}
-	return a.print(map[string]any{"items": items, "more": page.More, "next_start": page.NextStart}, func() {
+	return a.printResult(map[string]any{"items": items, "more": page.More, "next_start": page.NextStart}, func() {
 		for _, item := range items {
 			a.printf("%q\n", item.SortKey)
 			for _, v := range item.Values {
-				a.printf("  %s\n", shownValue(v))
+				a.printf("  %s\n", formatValue(v))
 			}
 		}
-		a.more(page.More, page.NextStart)
+		a.printContinuation(page.More, page.NextStart)
 	})
 }
 
-// more prints where a listing continues.
-func (a *app) more(more bool, next string) {
+// printContinuation prints the --start flag that continues a truncated listing.
+func (a *app) printContinuation(more bool, next string) {
 	if more {
-		a.printf("More results are available: continue with --start %s\n", shellWord(next))
+		a.printf("More results are available: continue with --start %s\n", shellQuoteIfNeeded(next))
 	}
 }
 
@@ -242,9 +245,9 @@ type k2vIndexCmd struct {
 	k2vRange
 }
 
-// Run lists partition keys.
+// Run lists the K2V partition keys of a bucket.
 func (c k2vIndexCmd) Run(a *app) error {
-	k, err := a.k2vClient(c.Bucket, 0)
+	k, err := a.newK2VClient(c.Bucket, 0)
 	if err != nil {
 		return err
 	}
@@ -254,13 +257,13 @@ func (c k2vIndexCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.print(page, func() {
-		t := a.table("PARTITION KEY", "ITEMS", "CONFLICTS", "VALUES", "BYTES")
+	return a.printResult(page, func() {
+		t := a.newTable("PARTITION KEY", "ITEMS", "CONFLICTS", "VALUES", "BYTES")
 		for _, p := range page.Partitions {
-			t.row(fmt.Sprintf("%q", p.PK), p.Entries, p.Conflicts, p.Values, p.Bytes)
+			t.addRow(fmt.Sprintf("%q", p.PK), p.Entries, p.Conflicts, p.Values, p.Bytes)
 		}
-		t.end("no partition keys")
-		a.more(page.More, page.NextStart)
+		t.flush("no partition keys")
+		a.printContinuation(page.More, page.NextStart)
 	})
 }
 
@@ -270,9 +273,9 @@ type k2vPollCmd struct {
 	Timeout time.Duration `default:"300s" help:"Maximum wait, from 1s to 600s (default: ${default})."`
 }
 
-// Run waits for a change.
+// Run waits for a K2V item to change and prints it.
 func (c k2vPollCmd) Run(a *app) error {
-	k, err := a.k2vClient(c.Bucket, c.Timeout)
+	k, err := a.newK2VClient(c.Bucket, c.Timeout)
 	if err != nil {
 		return err
 	}
@@ -284,11 +287,11 @@ func (c k2vPollCmd) Run(a *app) error {
 		c.Token = tokenFlag(item.Token)
 	}
 	item, err := k.Poll(a.ctx, c.PK, c.SK, k2v.Token(c.Token), c.Timeout)
-	if errors.Is(err, k2v.ErrNothingNew) {
+	if errors.Is(err, k2v.ErrNotModified) {
 		return fmt.Errorf("the item did not change within %v", c.Timeout)
 	}
 	if err != nil {
 		return err
 	}
-	return a.item(item)
+	return a.printItem(item)
 }

@@ -12,45 +12,45 @@ import (
 
 type layoutShowCmd struct{}
 
-// Run shows the layout.
+// Run shows the live layout and the staged changes.
 func (layoutShowCmd) Run(a *app) error {
 	var l admin.Layout
-	if err := a.ask("GET", "/v1/layout", nil, &l); err != nil {
+	if err := a.callAdmin("GET", "/v1/layout", nil, &l); err != nil {
 		return err
 	}
-	return a.print(l, func() { a.layout(l) })
+	return a.printResult(l, func() { a.printLayout(l) })
 }
 
-func (a *app) layout(l admin.Layout) {
+func (a *app) printLayout(l admin.Layout) {
 	if l.Version == 0 {
-		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, params(l.Params))
+		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, formatParams(l.Params))
 	} else {
-		a.printf("layout version %d: %s, usable %s\n\n", l.Version, params(l.Params), approx(l.Usable))
-		t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
+		a.printf("layout version %d: %s, usable %s\n\n", l.Version, formatParams(l.Params), formatSize(l.Usable))
+		t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
 		for _, r := range l.Roles {
-			t.row(short(r.Node), r.Name, r.Zone, capacity(r), r.Partitions, strings.Join(r.Tags, ","))
+			t.addRow(shortID(r.Node), r.Name, r.Zone, formatCapacity(r), r.Partitions, strings.Join(r.Tags, ","))
 		}
-		t.end("no roles")
+		t.flush("no roles")
 	}
 	if l.StagedParams != nil {
-		a.printf("\nstaged: %s\n", params(*l.StagedParams))
+		a.printf("\nstaged: %s\n", formatParams(*l.StagedParams))
 	}
 	if len(l.Staged) > 0 {
 		a.printf("\nstaged:\n")
-		a.changes(l.Staged)
+		a.printRoleChanges(l.Staged)
 	}
 }
 
-func (a *app) changes(list []admin.Change) {
-	t := a.table("NODE", "NAME", "FROM", "TO")
+func (a *app) printRoleChanges(list []admin.RoleChange) {
+	t := a.newTable("NODE", "NAME", "FROM", "TO")
 	for _, c := range list {
-		t.row(short(c.Node), c.Name, role(c.From), role(c.To))
+		t.addRow(shortID(c.Node), c.Name, formatRole(c.From), formatRole(c.To))
 	}
-	t.end("no role changes")
+	t.flush("no role changes")
 }
 
-// params describes the parameters of a layout.
-func params(p admin.Params) string {
+// formatParams formats layout parameters as text.
+func formatParams(p admin.Params) string {
 	zones := "as many zones as possible"
 	if p.MinZones > 0 {
 		zones = "at least " + plural(p.MinZones, "zone")
@@ -66,18 +66,18 @@ func params(p admin.Params) string {
 	return text
 }
 
-func capacity(r admin.Role) string {
+func formatCapacity(r admin.Role) string {
 	if r.Capacity == 0 {
 		return "gateway"
 	}
-	return approx(r.Capacity)
+	return formatSize(r.Capacity)
 }
 
-func role(r *admin.Role) string {
+func formatRole(r *admin.Role) string {
 	if r == nil {
 		return "no role"
 	}
-	return fmt.Sprintf("%s in %s", capacity(*r), r.Zone)
+	return fmt.Sprintf("%s in %s", formatCapacity(*r), r.Zone)
 }
 
 type layoutAssignCmd struct {
@@ -88,9 +88,9 @@ type layoutAssignCmd struct {
 	Tag      []string `placeholder:"TAG" help:"Tag for the node; may be repeated."`
 }
 
-// Run stages a role.
+// Run stages a node's role.
 func (c layoutAssignCmd) Run(a *app) error {
-	in := admin.Assign{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
+	in := admin.AssignRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
 	if c.Capacity != "" {
 		size, err := config.ParseSize(c.Capacity)
 		if err != nil {
@@ -98,17 +98,17 @@ func (c layoutAssignCmd) Run(a *app) error {
 		}
 		in.Capacity = uint64(size)
 	}
-	return a.stage("/v1/layout/assign", in)
+	return a.stageChange("/v1/layout/assign", in)
 }
 
-// stage sends a change, and prints all staged changes.
-func (a *app) stage(path string, in any) error {
+// stageChange posts a layout change, then prints the layout with all staged changes.
+func (a *app) stageChange(path string, in any) error {
 	var l admin.Layout
-	if err := a.ask("POST", path, in, &l); err != nil {
+	if err := a.callAdmin("POST", path, in, &l); err != nil {
 		return err
 	}
-	return a.print(l, func() {
-		a.layout(l)
+	return a.printResult(l, func() {
+		a.printLayout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
 			a.printf("\nNo changes are staged.\n")
 			return
@@ -123,10 +123,10 @@ type layoutRemoveCmd struct {
 
 // Run stages the removal of a node's role.
 func (c layoutRemoveCmd) Run(a *app) error {
-	return a.stage("/v1/layout/remove", admin.Retire{Node: c.Node})
+	return a.stageChange("/v1/layout/remove", admin.RetireRequest{Node: c.Node})
 }
 
-// paramFlags are parameters of a layout.
+// paramFlags holds the flags that set layout parameters. A nil field leaves its parameter unchanged.
 type paramFlags struct {
 	Replicas   *int    `placeholder:"N" help:"Replicas of each partition, on distinct nodes."`
 	MinZones   *int    `placeholder:"N" help:"Minimum zones per partition; 0 means as many as possible."`
@@ -135,7 +135,7 @@ type paramFlags struct {
 	Tolerance  *string `placeholder:"SHARE" help:"Capacity to sacrifice for less data movement: 1% or 0.01."`
 }
 
-func (f paramFlags) params() (admin.NewParams, error) {
+func (f paramFlags) newParams() (admin.NewParams, error) {
 	in := admin.NewParams{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
 		Partitions: f.Partitions}
 	if f.Tolerance != nil {
@@ -150,9 +150,9 @@ func (f paramFlags) params() (admin.NewParams, error) {
 
 type layoutParamsCmd struct{ paramFlags }
 
-// Run stages parameters.
+// Run stages new layout parameters.
 func (c layoutParamsCmd) Run(a *app) error {
-	in, err := c.params()
+	in, err := c.newParams()
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (c layoutParamsCmd) Run(a *app) error {
 		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
 			"--partitions or --tolerance; granary layout show prints the current values")}
 	}
-	return a.stage("/v1/layout/params", in)
+	return a.stageChange("/v1/layout/params", in)
 }
 
 type layoutRevertCmd struct {
@@ -169,30 +169,30 @@ type layoutRevertCmd struct {
 
 // Run discards the staged changes, or stages an earlier version.
 func (c layoutRevertCmd) Run(a *app) error {
-	return a.stage("/v1/layout/revert", admin.Revert{To: c.To})
+	return a.stageChange("/v1/layout/revert", admin.RevertRequest{To: c.To})
 }
 
 type layoutHistoryCmd struct{}
 
-// Run shows the versions of the layout.
+// Run lists the layout versions and their changes.
 func (layoutHistoryCmd) Run(a *app) error {
-	var list []admin.Past
-	if err := a.ask("GET", "/v1/layout/history", nil, &list); err != nil {
+	var list []admin.LayoutHistoryEntry
+	if err := a.callAdmin("GET", "/v1/layout/history", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
+	return a.printResult(list, func() {
 		for i, v := range list {
 			live := ""
 			if v.Live {
 				live = ", live"
 			}
-			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, day(v.Made), live, approx(v.Usable),
+			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, formatTime(v.Made), live, formatSize(v.Usable),
 				plural(v.Moves, "replica")+" moved")
 			if i == 0 || v.Params != list[i-1].Params {
-				a.printf("  %s\n", params(v.Params))
+				a.printf("  %s\n", formatParams(v.Params))
 			}
 			for _, c := range v.Changes {
-				a.printf("  %s: %s -> %s\n", nodeName(c), role(c.From), role(c.To))
+				a.printf("  %s: %s -> %s\n", nodeName(c), formatRole(c.From), formatRole(c.To))
 			}
 		}
 		if len(list) == 0 {
@@ -201,34 +201,34 @@ func (layoutHistoryCmd) Run(a *app) error {
 	})
 }
 
-// nodeName returns the name of the node that changes, or a prefix of its id.
-func nodeName(c admin.Change) string {
+// nodeName returns the name of the node affected by a role change, or its abbreviated ID if it has no name.
+func nodeName(c admin.RoleChange) string {
 	if c.Name != "" {
 		return c.Name
 	}
-	return short(c.Node)
+	return shortID(c.Node)
 }
 
-// applyFlags are conditions for a new version.
+// applyFlags holds the preconditions and confirmations for applying a new layout version.
 type applyFlags struct {
 	Version uint64   `placeholder:"N" help:"Fail unless the new layout gets this version number."`
 	Confirm []string `placeholder:"CODE" help:"Confirm the plan's warnings with these codes."`
 	Yes     bool     `help:"Confirm all of the plan's warnings."`
 }
 
-func (f applyFlags) apply() admin.Apply {
-	return admin.Apply{Version: f.Version, Confirmation: admin.Confirmation{Confirm: f.Confirm, Yes: f.Yes}}
+func (f applyFlags) applyRequest() admin.ApplyRequest {
+	return admin.ApplyRequest{Version: f.Version, Confirmation: admin.Confirmation{Confirm: f.Confirm, Yes: f.Yes}}
 }
 
 type layoutApplyCmd struct{ applyFlags }
 
-// Run applies the staged changes.
+// Run applies the staged layout changes.
 func (c layoutApplyCmd) Run(a *app) error {
-	var done admin.Applied
-	if err := a.ask("POST", "/v1/layout/apply", c.apply(), &done); err != nil {
+	var done admin.ApplyResult
+	if err := a.callAdmin("POST", "/v1/layout/apply", c.applyRequest(), &done); err != nil {
 		return err
 	}
-	return a.print(done, func() {
+	return a.printResult(done, func() {
 		if done.Unchanged {
 			a.printf("no changes are staged: the layout remains at version %d\n", done.Version)
 			return

@@ -10,14 +10,14 @@ import (
 
 type blockLostCmd struct{}
 
-// Run lists the blocks that no reachable node has.
+// Run lists the blocks that have no reachable replica.
 func (blockLostCmd) Run(a *app) error {
-	list, err := a.lostBlocks()
+	list, err := a.listLostBlocks()
 	if err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("BLOCK", "STATE", "BUCKET", "KEY")
+	return a.printResult(list, func() {
+		t := a.newTable("BLOCK", "STATE", "BUCKET", "KEY")
 		for _, b := range list {
 			state := "unavailable"
 			if b.MarkedLost {
@@ -28,19 +28,19 @@ func (blockLostCmd) Run(a *app) error {
 				if o.Part > 0 {
 					key += fmt.Sprintf(" part %d", o.Part)
 				}
-				t.row(b.Block, state, o.Bucket, key)
+				t.addRow(b.Block, state, o.Bucket, key)
 			}
 		}
-		t.end("no lost blocks: every block that this node should hold has a reachable replica")
+		t.flush("no lost blocks: every block that this node should hold has a reachable replica")
 	})
 }
 
-// lostBlocks requests all pages of the list.
-func (a *app) lostBlocks() ([]admin.LostBlock, error) {
+// listLostBlocks fetches all pages of the list of lost blocks.
+func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
 	list := []admin.LostBlock{}
 	for path := "/v1/blocks/lost"; path != ""; {
 		var page admin.LostBlocks
-		if err := a.ask("GET", path, nil, &page); err != nil {
+		if err := a.callAdmin("GET", path, nil, &page); err != nil {
 			return nil, err
 		}
 		list, path = append(list, page.Blocks...), ""
@@ -57,16 +57,16 @@ type blockMarkLostCmd struct {
 	Yes    bool     `help:"Confirm that the affected objects become unreadable."`
 }
 
-// markLostMax is how many blocks one request names.
-const markLostMax = 256
+// markLostBatchSize is the maximum number of blocks in one mark-lost request.
+const markLostBatchSize = 256
 
-// Run marks blocks lost.
+// Run marks blocks as lost.
 func (c blockMarkLostCmd) Run(a *app) error {
 	if c.All == (len(c.Blocks) > 0) {
 		return usageError{errors.New("specify either block hashes or --all")}
 	}
 	if c.All {
-		list, err := a.lostBlocks()
+		list, err := a.listLostBlocks()
 		if err != nil {
 			return err
 		}
@@ -76,18 +76,19 @@ func (c blockMarkLostCmd) Run(a *app) error {
 			}
 		}
 	}
-	all := admin.MarkedLost{Marked: []string{}, Refused: []admin.RefusedBlock{}}
+	all := admin.MarkLostResult{Marked: []string{}, Refused: []admin.RefusedBlock{}}
 	for len(c.Blocks) > 0 {
-		n := min(len(c.Blocks), markLostMax)
-		var done admin.MarkedLost
-		err := a.ask("POST", "/v1/blocks/mark-lost", admin.MarkLost{Blocks: c.Blocks[:n], Yes: c.Yes}, &done)
+		n := min(len(c.Blocks), markLostBatchSize)
+		var done admin.MarkLostResult
+		err := a.callAdmin("POST", "/v1/blocks/mark-lost", admin.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
+			&done)
 		if err != nil {
 			return err
 		}
 		all.Marked = append(all.Marked, done.Marked...)
 		all.Refused, c.Blocks = append(all.Refused, done.Refused...), c.Blocks[n:]
 	}
-	return a.print(all, func() {
+	return a.printResult(all, func() {
 		a.printf("marked %d blocks as lost: the affected objects cannot be read\n", len(all.Marked))
 		for _, r := range all.Refused {
 			a.printf("not marked: %s: %s\n", r.Block, r.Cause)

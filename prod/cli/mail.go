@@ -22,7 +22,8 @@ import (
 	"granary/prod/sched"
 )
 
-// mailCmd are the commands about mail. They run a store of their own, whose requests pass the admin API.
+// mailCmd groups the mail commands. They run a mail store in the CLI process, whose S3 and K2V requests are
+// tunnelled through the admin API.
 type mailCmd struct {
 	User struct {
 		Add    mailAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
@@ -41,8 +42,8 @@ type mailCmd struct {
 	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`
 }
 
-// mailListeners returns the listeners of a mail server as one line.
-func mailListeners(listen map[string]string) string {
+// formatMailListeners formats a mail server's listen addresses as a comma-separated list of URLs.
+func formatMailListeners(listen map[string]string) string {
 	var list []string
 	for _, protocol := range slices.Sorted(maps.Keys(listen)) {
 		list = append(list, protocol+"://"+listen[protocol])
@@ -50,9 +51,9 @@ func mailListeners(listen map[string]string) string {
 	return strings.Join(list, ", ")
 }
 
-// mailStore returns the store of the mail at the server that the command line names.
-func (a *app) mailStore() (*mail.Store, error) {
-	server, err := a.client()
+// openMailStore returns a mail store that is backed by the server selected by the global flags.
+func (a *app) openMailStore() (*mail.Store, error) {
+	server, err := a.newAdminClient()
 	if err != nil {
 		return nil, err
 	}
@@ -60,18 +61,18 @@ func (a *app) mailStore() (*mail.Store, error) {
 	if err := server.call(a.ctx, "GET", "/v1/mail", nil, &m); err != nil {
 		return nil, err
 	}
-	server.http.Timeout = 0 // polls take longer; the store bounds each request
+	server.http.Timeout = 0 // long polls exceed the default timeout; the store sets its own for each request
 	env := sched.New(rt.NodeID{}, sched.Options{})
-	c := mailserver.Through(env, mailWay{server})
+	c := mailserver.StoreConfig(env, mailGatewayClient{server})
 	c.MessageMax, c.KeepDeleted = m.MessageMax, time.Duration(m.KeepDeletedSeconds)*time.Second
 	return mail.New(env, c), nil
 }
 
-// mailWay takes the requests of a store to the mail gateway of a server.
-type mailWay struct{ *client }
+// mailGatewayClient sends a mail store's S3 and K2V requests through the admin API's mail gateway.
+type mailGatewayClient struct{ *adminClient }
 
 // Do implements outbound.Client.
-func (w mailWay) Do(r *http.Request) (*http.Response, error) {
+func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
 	target, err := url.Parse(w.base + admin.MailPath + r.Host + r.URL.RequestURI())
 	if err != nil {
 		return nil, errors.Join(err, r.Body.Close())
@@ -79,25 +80,26 @@ func (w mailWay) Do(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.URL, r.Host = target, target.Host
 	r.Header.Set("Authorization", "Bearer "+w.token)
-	answer, err := w.http.Do(r)
-	if err != nil || answer.Header.Get(admin.MailHeader) != "" {
-		return answer, err
+	resp, err := w.http.Do(r)
+	if err != nil || resp.Header.Get(admin.MailHeader) != "" {
+		return resp, err
 	}
-	defer answer.Body.Close()
-	refused := &admin.Error{Status: answer.StatusCode}
-	if json.NewDecoder(io.LimitReader(answer.Body, answerMax)).Decode(refused) != nil {
-		return nil, fmt.Errorf("the server %s returned %s", w.where, answer.Status)
+	defer resp.Body.Close()
+	apiErr := &admin.Error{Status: resp.StatusCode}
+	if json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(apiErr) != nil {
+		return nil, fmt.Errorf("the server %s returned %s", w.location, resp.Status)
 	}
-	return nil, refused
+	return nil, apiErr
 }
 
-// password reads a password from a file, or else from standard input. A new one is typed twice.
-func (a *app) password(file, what string, isNew bool) (string, error) {
+// readPassword reads a password from the first line of file, or from standard input if file is empty. On a
+// terminal, a new password must be typed twice.
+func (a *app) readPassword(file, prompt string, isNew bool) (string, error) {
 	if file == "" && isNew {
-		return a.readNew(what)
+		return a.readNewSecret(prompt)
 	}
 	if file == "" {
-		return a.readLine(what)
+		return a.readLine(prompt)
 	}
 	text, err := os.ReadFile(file)
 	line, _, _ := strings.Cut(string(text), "\n")
@@ -105,37 +107,38 @@ func (a *app) password(file, what string, isNew bool) (string, error) {
 		err = fmt.Errorf("the first line of %s is empty", file)
 	}
 	if err != nil {
-		return "", usageError{fmt.Errorf("read the %s: %w", what, err)}
+		return "", usageError{fmt.Errorf("read the %s: %w", prompt, err)}
 	}
 	return line, nil
 }
 
-// demoPassword returns the password of an address if it is the user of the --dev store here, else nothing.
+// demoPassword returns the password of the local --dev store's demo user if address is that user, and ""
+// otherwise.
 func (a *app) demoPassword(address string) string {
 	if address != daemon.DevAddress || a.Admin != "" {
 		return ""
 	}
-	dev, err := daemon.LoadDev(a.folder())
+	dev, err := daemon.LoadDev(a.dataDir())
 	if err != nil {
 		return ""
 	}
 	return dev.MailPassword()
 }
 
-// mailUser names a user on the command line.
+// mailUser holds the argument that identifies a mail user.
 type mailUser struct {
 	Address string `arg:"" help:"Email address of the user."`
 }
 
-// mailLogin names a user whose password the command needs.
+// mailLogin holds the arguments of mail commands that must log in as the user.
 type mailLogin struct {
 	mailUser
 	PasswordFile string `placeholder:"FILE" help:"File with the password or recovery key (default: prompt)."`
 }
 
-// with logs in, and calls f.
-func (l mailLogin) with(a *app, f func(*mail.Store, *mail.Account) error) error {
-	store, err := a.mailStore()
+// withAccount logs in as the user, calls f, and closes the account.
+func (l mailLogin) withAccount(a *app, f func(*mail.Store, *mail.Account) error) error {
+	store, err := a.openMailStore()
 	if err != nil {
 		return err
 	}
@@ -145,7 +148,7 @@ func (l mailLogin) with(a *app, f func(*mail.Store, *mail.Account) error) error 
 	}
 	if errors.Is(err, mail.ErrPassword) {
 		var password string
-		if password, err = a.password(l.PasswordFile, "password or recovery key", false); err == nil {
+		if password, err = a.readPassword(l.PasswordFile, "password or recovery key", false); err == nil {
 			account, err = store.Login(a.ctx, l.Address, password)
 		}
 	}
@@ -161,34 +164,34 @@ type mailRestoreCmd struct {
 	Since string `required:"" placeholder:"TIME" help:"A duration ago, such as 2h, or an RFC 3339 time."`
 }
 
-// Run brings back deleted mail.
+// Run restores a user's deleted mail.
 func (c mailRestoreCmd) Run(a *app) error {
 	since, err := parseTime(c.Since, time.Now())
 	if err != nil {
 		return usageError{err}
 	}
-	return c.with(a, func(_ *mail.Store, account *mail.Account) error {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
 		n, err := account.Restore(a.ctx, since)
 		if err != nil {
 			return err
 		}
-		return a.print(map[string]int{"restored": n}, func() {
+		return a.printResult(map[string]int{"restored": n}, func() {
 			a.printf("Restored %s deleted since %s.\n", plural(n, "message"),
-				since.UTC().Format(secondLayout))
+				since.UTC().Format(timestampLayout))
 		})
 	})
 }
 
 type mailCheckCmd struct{ mailLogin }
 
-// Run reads all mail of a user.
+// Run reads all of a user's mail, and fails if any is missing or corrupt.
 func (c mailCheckCmd) Run(a *app) error {
-	return c.with(a, func(_ *mail.Store, account *mail.Account) error {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
 		n, faults, err := account.Check(a.ctx)
 		if err != nil {
 			return err
 		}
-		err = a.print(map[string]any{"messages": n, "faults": append([]string{}, faults...)}, func() {
+		err = a.printResult(map[string]any{"messages": n, "faults": append([]string{}, faults...)}, func() {
 			for _, line := range faults {
 				a.printf("%s\n", line)
 			}
@@ -203,13 +206,13 @@ func (c mailCheckCmd) Run(a *app) error {
 
 type mailResyncCmd struct{ mailLogin }
 
-// Run gives all mailboxes of a user a new UIDVALIDITY.
+// Run assigns a new UIDVALIDITY to all of a user's mailboxes, which forces clients to download them again.
 func (c mailResyncCmd) Run(a *app) error {
-	return c.with(a, func(_ *mail.Store, account *mail.Account) error {
-		if err := account.Invalidate(a.ctx); err != nil {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		if err := account.ResetUIDValidity(a.ctx); err != nil {
 			return err
 		}
-		return a.print(struct{}{}, func() {
+		return a.printResult(struct{}{}, func() {
 			a.printf("The clients of %s will download all mail again.\n", c.Address)
 		})
 	})
@@ -221,14 +224,14 @@ type mailImportCmd struct {
 	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
 }
 
-// Run copies an account.
+// Run imports a user's mail from another IMAP server.
 func (c mailImportCmd) Run(a *app) error {
 	from, err := mailserver.ParseSource(c.From)
 	if err != nil {
 		return usageError{fmt.Errorf("--from: %w", err)}
 	}
-	return c.with(a, func(store *mail.Store, account *mail.Account) error {
-		password, err := a.password(c.FromPasswordFile, "password for "+from.Hostname(), false)
+	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
+		password, err := a.readPassword(c.FromPasswordFile, "password for "+from.Hostname(), false)
 		if err != nil {
 			return err
 		}
@@ -237,33 +240,33 @@ func (c mailImportCmd) Run(a *app) error {
 			return err
 		}
 		defer source.Close()
-		im := &mailserver.Import{From: source, To: account, MessageMax: store.MessageMax()}
-		stop := a.watch(func() string { return "copied " + plural(int(im.Copied.Load()), "message") })
+		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
+		stop := a.showProgress(func() string { return "copied " + plural(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.ctx)
 		if stop(); err != nil {
 			return err
 		}
-		return a.mailReceipts(receipts)
+		return a.printMailReceipts(receipts)
 	})
 }
 
-// mailReceipts prints what an import did, and fails if something is missing.
-func (a *app) mailReceipts(all []mailserver.Receipt) error {
-	err := a.print(all, func() {
-		t := a.table("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
+// printMailReceipts prints the result of a mail import. It returns an error if any message was not imported.
+func (a *app) printMailReceipts(all []mailserver.ImportResult) error {
+	err := a.printResult(all, func() {
+		t := a.newTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
 		for _, r := range all {
-			t.row(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, approx(r.Bytes))
+			t.addRow(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, formatSize(r.Bytes))
 		}
-		t.end("the source has no mailboxes")
+		t.flush("the source has no mailboxes")
 		for _, r := range all {
-			for _, fault := range r.Faults {
+			for _, fault := range r.Errors {
 				a.printf("%s: %s\n", r.Source, fault)
 			}
 		}
 	})
-	if slices.ContainsFunc(all, func(r mailserver.Receipt) bool { return len(r.Faults) > 0 }) {
+	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
 		return errors.New("the import is incomplete: run the same command again to resume it")
 	}
-	a.tell("All messages were imported.\n")
+	a.printInfo("All messages were imported.\n")
 	return err
 }

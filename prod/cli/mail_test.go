@@ -14,16 +14,16 @@ import (
 	"github.com/emersion/go-smtp"
 )
 
-// TestMail takes a user through all commands, at a --dev store.
+// TestMail runs all mail commands for one user against a --dev store.
 func TestMail(t *testing.T) {
 	const alice = "alice@example.org"
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	demo := server.await(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), lmtp://(\S+),.*Ctrl-C`)
-	// want runs a command with a line of input, and returns the match in what it prints.
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	demo := server.awaitOutput(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), lmtp://(\S+),.*Ctrl-C`)
+	// want runs a command with one line of input, and returns the submatches of a pattern in its output.
 	want := func(code int, in, command, pattern string) []string {
 		t.Helper()
-		got, text := runWith(t, dir, in+"\n", strings.Fields(command)...).exit()
+		got, text := startGranaryWithInput(t, dir, in+"\n", strings.Fields(command)...).awaitExit()
 		found := regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(text)
 		if got != code || found == nil {
 			t.Fatalf("%s: exit %d, want %d and %q:\n%s", command, got, code, pattern, text)
@@ -77,17 +77,17 @@ func TestMail(t *testing.T) {
 	key := want(0, "", "key create home", `key id   (\S+)\nsecret   (\S+)`)
 	t.Setenv("AWS_ACCESS_KEY_ID", key[1])
 	t.Setenv("AWS_SECRET_ACCESS_KEY", key[2])
-	at := server.await(`(?s)endpoint +(\S+).*k2v +(\S+)`)
+	at := server.awaitOutput(`(?s)endpoint +(\S+).*k2v +(\S+)`)
 	serve := "mail serve --listen 127.0.0.1:0 --bucket " + bucket + " --endpoint " + at[1] +
 		" --k2v-endpoint " + at[2]
 	want(ExitFailed, "", serve, "lacks the read permission")
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
-	home := run(t, dir, strings.Fields(serve)...)
-	if _, n := inbox(home.await(`imap://(\S+)\.`)[1], "second"); n != 1 {
+	home := startGranary(t, dir, strings.Fields(serve)...)
+	if _, n := inbox(home.awaitOutput(`imap://(\S+)\.`)[1], "second"); n != 1 {
 		t.Errorf("%d messages at home", n)
 	}
 	home.signal(syscall.SIGINT)
-	if code, text := home.exit(); code != 0 {
+	if code, text := home.awaitExit(); code != 0 {
 		t.Errorf("mail serve: exit %d: %s", code, text)
 	}
 

@@ -23,27 +23,27 @@ import (
 	"granary/prod/telemetry"
 )
 
-// homeConnectionsMax bounds the connections of mail serve.
-const homeConnectionsMax = 256
+// maxLocalIMAPConns is the connection limit of granary mail serve.
+const maxLocalIMAPConns = 256
 
 type mailServeCmd struct {
 	Bucket      string `required:"" placeholder:"NAME" help:"The user's bucket, as shown by mail user list."`
 	Endpoint    string `placeholder:"URL" help:"S3 endpoint (default: AWS_ENDPOINT_URL)."`
 	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"K2V endpoint (default: K2V_ENDPOINT)."`
 	Listen      string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"IMAP address (default: ${default})."`
-	// KeepDeleted matters because this server, too, removes old deleted mail.
+	// KeepDeleted is needed because the local server also purges deleted mail once it has expired.
 	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"See mail.keep_deleted (default: ${default})."`
 }
 
-// store returns the store of the bucket. The access key comes from the environment.
-func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
-	way := outbound.New()
-	way.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox has a poll
-	s3 := s3client.Bucket{Env: env, HTTP: way, Name: c.Bucket,
+// openStore returns the mail store in the user's bucket, using the access key from the environment.
+func (c mailServeCmd) openStore(a *app, env rt.Env) (*mail.Store, error) {
+	httpClient := outbound.New()
+	httpClient.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox holds a connection for its long poll
+	s3 := s3client.Bucket{Env: env, HTTP: httpClient, Name: c.Bucket,
 		Endpoint: cmp.Or(c.Endpoint, a.getenv("AWS_ENDPOINT_URL")),
 		Key:      a.getenv("AWS_ACCESS_KEY_ID"), Secret: a.getenv("AWS_SECRET_ACCESS_KEY"),
 		Region: cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"), config.Default().S3.Region)}
-	items := k2v.Client{HTTP: way, Bucket: c.Bucket,
+	items := k2v.Client{HTTP: httpClient, Bucket: c.Bucket,
 		Endpoint: cmp.Or(c.K2VEndpoint, a.getenv("K2V_ENDPOINT")),
 		Region:   s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
 	if s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {
@@ -59,7 +59,7 @@ func (c mailServeCmd) store(a *app, env rt.Env) (*mail.Store, error) {
 		KeepDeleted: c.KeepDeleted}), nil
 }
 
-// Run serves IMAP until it is stopped.
+// Run serves IMAP on a loopback address until it is stopped.
 func (c mailServeCmd) Run(a *app) error {
 	if !config.IsLoopback(c.Listen) || c.KeepDeleted < time.Hour || c.KeepDeleted > 8784*time.Hour {
 		return usageError{errors.New("--listen must be a loopback address, because there is no TLS, and " +
@@ -70,7 +70,7 @@ func (c mailServeCmd) Run(a *app) error {
 		return err
 	}
 	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
-	store, err := c.store(a, env)
+	store, err := c.openStore(a, env)
 	if err != nil {
 		return err
 	}
@@ -78,10 +78,10 @@ func (c mailServeCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
-	defer a.untilSignal()()
+	defer a.trapSignals()()
 	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: Version()})
 	server.Serve(config.IMAP, &inbound.Listener{Listener: l,
-		Places: inbound.NewPlaces(inbound.Options{Listener: config.IMAP, Max: homeConnectionsMax, Log: log})})
+		Limiter: inbound.NewConnLimiter(inbound.Options{Listener: config.IMAP, Max: maxLocalIMAPConns, Log: log})})
 	a.printf("Serving the mail in %s at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
 		l.Addr())
 	<-a.ctx.Done()

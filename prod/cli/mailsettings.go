@@ -16,65 +16,67 @@ type mailSettingsCmd struct {
 	Address string `arg:"" optional:"" help:"Email address of the user (default: demo@localhost)."`
 }
 
-// mailService is how a client reaches a listener.
-type mailService struct {
+// mailEndpoint is the host, port and transport security with which a mail client connects to a listener.
+type mailEndpoint struct {
 	Host     string `json:"host"`
 	Port     string `json:"port"`
 	Security string `json:"security"` // tls, starttls or none
 }
 
-// mailSettings is what a mail client must know.
+// mailSettings holds the account settings for a mail client.
 type mailSettings struct {
-	Address  string       `json:"address"`
-	Password string       `json:"password,omitempty"` // only that of a --dev store
-	IMAP     *mailService `json:"imap"`
-	SMTP     *mailService `json:"smtp,omitempty"`
+	Address  string        `json:"address"`
+	Password string        `json:"password,omitempty"` // set only for the demo user of a --dev store
+	IMAP     *mailEndpoint `json:"imap"`
+	SMTP     *mailEndpoint `json:"smtp,omitempty"`
 }
 
-// service returns the better of two listeners, nil if there is neither.
-func service(m admin.Mail, implicit, starting string) *mailService {
-	addr := cmp.Or(m.Listen[implicit], m.Listen[starting])
+// pickMailEndpoint returns the endpoint of the implicit-TLS listener if there is one, or else of the STARTTLS
+// listener. It returns nil if neither is configured.
+func pickMailEndpoint(m admin.Mail, tlsProtocol, starttlsProtocol string) *mailEndpoint {
+	addr := cmp.Or(m.Listen[tlsProtocol], m.Listen[starttlsProtocol])
 	host, port, err := net.SplitHostPort(addr)
 	switch {
 	case err != nil:
 		return nil
-	case m.Listen[implicit] != "":
-		return &mailService{m.Host, port, "tls"}
+	case m.Listen[tlsProtocol] != "":
+		return &mailEndpoint{m.Host, port, "tls"}
 	case !config.IsLoopback(addr):
-		return &mailService{m.Host, port, "starttls"}
+		return &mailEndpoint{m.Host, port, "starttls"}
 	}
-	return &mailService{host, port, "none"}
+	return &mailEndpoint{host, port, "none"}
 }
 
-// Run prints the settings of a client.
+// Run prints the account settings for a mail client.
 func (c mailSettingsCmd) Run(a *app) error {
 	var m admin.Mail
-	if err := a.ask("GET", "/v1/mail", nil, &m); err != nil {
+	if err := a.callAdmin("GET", "/v1/mail", nil, &m); err != nil {
 		return err
 	}
 	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevAddress),
-		IMAP: service(m, config.IMAPS, config.IMAP), SMTP: service(m, config.Submissions, config.Submission)}
+		IMAP: pickMailEndpoint(m, config.IMAPS, config.IMAP), SMTP: pickMailEndpoint(m, config.Submissions,
+			config.Submission)}
 	if s.Password = a.demoPassword(s.Address); c.Address == "" && s.Password == "" {
 		return usageError{errors.New("missing address: granary mail settings " + c.Client + " ADDRESS")}
 	}
 	if s.IMAP == nil {
 		return errors.New("IMAP is not enabled on this node: set mail.imaps_listen")
 	}
-	write := map[string]func(*app){"thunderbird": s.thunderbird, "mutt": s.mutt, "mbsync": s.mbsync}
-	return a.print(s, func() { write[c.Client](a) })
+	write := map[string]func(*app){"thunderbird": s.printThunderbird, "mutt": s.printMutt, "mbsync": s.printMbsync}
+	return a.printResult(s, func() { write[c.Client](a) })
 }
 
-func (s mailSettings) thunderbird(a *app) {
+func (s mailSettings) printThunderbird(a *app) {
 	a.printf("Add a mail account with this address and choose manual configuration.\n\n")
 	security := map[string]string{"tls": "SSL/TLS", "starttls": "STARTTLS", "none": "None"}
-	t := a.table("SERVER", "HOSTNAME", "PORT", "CONNECTION SECURITY", "AUTHENTICATION", "USERNAME")
-	row := func(name string, at *mailService) {
-		t.row(name, at.Host, at.Port, security[at.Security], "Normal password", s.Address)
+	t := a.newTable("SERVER", "HOSTNAME", "PORT", "CONNECTION SECURITY", "AUTHENTICATION", "USERNAME")
+	row := func(name string, at *mailEndpoint) {
+		t.addRow(name, at.Host, at.Port, security[at.Security], "Normal password", s.Address)
 	}
 	if row("incoming, IMAP", s.IMAP); s.SMTP != nil {
 		row("outgoing, SMTP", s.SMTP)
 	}
-	t.end("")
+	t.flush("")
 	if s.SMTP == nil {
 		a.printf("\nOutgoing mail is not enabled on this node: see mail.submissions_listen.\n")
 	}
@@ -83,27 +85,27 @@ func (s mailSettings) thunderbird(a *app) {
 	}
 }
 
-// url returns the URL of a service, as mutt reads it.
-func (at *mailService) url(scheme, user string) string {
+// muttURL returns the endpoint as a URL in mutt's syntax.
+func (at *mailEndpoint) muttURL(scheme, user string) string {
 	if at.Security == "tls" {
 		scheme += "s"
 	}
 	return scheme + "://" + user + net.JoinHostPort(at.Host, at.Port) + "/"
 }
 
-func (s mailSettings) mutt(a *app) {
+func (s mailSettings) printMutt(a *app) {
 	set := func(name, value string) { a.printf("set %s = %s\n", name, shellQuote(value)) }
 	a.printf("# mutt -F THIS-FILE\n")
 	set("from", s.Address)
 	set("imap_user", s.Address)
-	set("folder", s.IMAP.url("imap", ""))
+	set("folder", s.IMAP.muttURL("imap", ""))
 	set("spoolfile", "+INBOX")
 	set("record", "+Sent")
 	set("postponed", "+Drafts")
 	set("trash", "+Trash")
 	set("imap_idle", "yes")
 	if s.SMTP != nil {
-		set("smtp_url", s.SMTP.url("smtp", s.Address+"@"))
+		set("smtp_url", s.SMTP.muttURL("smtp", s.Address+"@"))
 	}
 	if s.IMAP.Security == "none" || s.SMTP != nil && s.SMTP.Security == "none" {
 		set("ssl_force_tls", "no")
@@ -117,7 +119,7 @@ func (s mailSettings) mutt(a *app) {
 	}
 }
 
-func (s mailSettings) mbsync(a *app) {
+func (s mailSettings) printMbsync(a *app) {
 	name, _, _ := strings.Cut(s.Address, "@")
 	security := map[string]string{"tls": "IMAPS", "starttls": "STARTTLS", "none": "None"}
 	password := "# mbsync prompts for the password unless PassCmd is set."

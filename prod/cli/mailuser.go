@@ -14,23 +14,23 @@ import (
 	"granary/prod/config"
 )
 
-// changeMail makes a change in the store of mail, and says that it is done.
-func (a *app) changeMail(done string, change func(*mail.Store) error) error {
-	store, err := a.mailStore()
+// updateMailStore calls change with the mail store, and prints message if it succeeds.
+func (a *app) updateMailStore(message string, change func(*mail.Store) error) error {
+	store, err := a.openMailStore()
 	if err == nil {
 		err = change(store)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(struct{}{}, func() { a.printf("%s\n", done) })
+	return a.printResult(struct{}{}, func() { a.printf("%s\n", message) })
 }
 
-// recoveryKey prints a new recovery key.
-func (a *app) recoveryKey(done, address, key string) error {
-	return a.print(map[string]string{"address": address, "recovery_key": key}, func() {
+// printRecoveryKey prints message followed by a user's new recovery key.
+func (a *app) printRecoveryKey(message, address, key string) error {
+	return a.printResult(map[string]string{"address": address, "recovery_key": key}, func() {
 		a.printf("%s The recovery key is shown only once:\n\n  %s\n\nIt works like a password. If it and all "+
-			"passwords are lost, this mail cannot be decrypted.\n", done, key)
+			"passwords are lost, this mail cannot be decrypted.\n", message, key)
 	})
 }
 
@@ -40,17 +40,17 @@ type mailAddCmd struct {
 	Quota        string `default:"0" placeholder:"SIZE" help:"Mail quota, such as 10G (default: no limit)."`
 }
 
-// Run adds a user.
+// Run adds a mail user.
 func (c mailAddCmd) Run(a *app) error {
 	quota, err := config.ParseSize(c.Quota)
 	if err != nil {
 		return usageError{err}
 	}
-	store, err := a.mailStore()
+	store, err := a.openMailStore()
 	if err != nil {
 		return err
 	}
-	password, err := a.password(c.PasswordFile, "password", true)
+	password, err := a.readPassword(c.PasswordFile, "password", true)
 	if err != nil {
 		return err
 	}
@@ -58,13 +58,13 @@ func (c mailAddCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	err = a.recoveryKey("Added "+c.Address+".", c.Address, key)
-	a.tell("Next: %s mail settings thunderbird %s\n", a.program(), shellWord(c.Address))
+	err = a.printRecoveryKey("Added "+c.Address+".", c.Address, key)
+	a.printInfo("Next: %s mail settings thunderbird %s\n", a.programName(), shellQuoteIfNeeded(c.Address))
 	return err
 }
 
-// shownUser is a mail.User as JSON shows it.
-type shownUser struct {
+// mailUserJSON is the --json representation of a mail.User.
+type mailUserJSON struct {
 	Address   string    `json:"address"`
 	Aliases   []string  `json:"aliases,omitempty"`
 	Bucket    string    `json:"bucket"`
@@ -75,9 +75,9 @@ type shownUser struct {
 
 type mailListCmd struct{}
 
-// Run lists the users.
+// Run lists the mail users.
 func (mailListCmd) Run(a *app) error {
-	store, err := a.mailStore()
+	store, err := a.openMailStore()
 	if err != nil {
 		return err
 	}
@@ -85,17 +85,18 @@ func (mailListCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	shown := []shownUser{}
+	shown := []mailUserJSON{}
 	for _, u := range users {
-		shown = append(shown, shownUser(u))
+		shown = append(shown, mailUserJSON(u))
 	}
-	return a.print(shown, func() {
-		t := a.table("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
+	return a.printResult(shown, func() {
+		t := a.newTable("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
 		for _, u := range users {
-			t.row(u.Address, some(u.Aliases), quotaText(admin.Quota{Bytes: u.Quota}), some(u.Passwords),
-				u.Bucket, day(u.Created))
+			t.addRow(u.Address, joinOrDash(u.Aliases), formatQuota(admin.Quota{Bytes: u.Quota}),
+				joinOrDash(u.Passwords),
+				u.Bucket, formatTime(u.Created))
 		}
-		t.end("no users: add one with granary mail user add ADDRESS")
+		t.flush("no users: add one with granary mail user add ADDRESS")
 	})
 }
 
@@ -104,12 +105,12 @@ type mailRemoveCmd struct {
 	Yes bool `help:"Confirm that the mail is deleted permanently."`
 }
 
-// Run deletes a user.
+// Run deletes a mail user and all of their mail.
 func (c mailRemoveCmd) Run(a *app) error {
 	if !c.Yes {
 		return usageError{fmt.Errorf("this permanently deletes all mail of %s: confirm with --yes", c.Address)}
 	}
-	return a.changeMail("Removed "+c.Address+" and all of their mail.", func(s *mail.Store) error {
+	return a.updateMailStore("Removed "+c.Address+" and all of their mail.", func(s *mail.Store) error {
 		return s.RemoveUser(a.ctx, c.Address)
 	})
 }
@@ -120,14 +121,14 @@ type mailAliasCmd struct {
 	Remove bool   `help:"Remove the alias."`
 }
 
-// Run adds or removes an alias.
+// Run adds or removes a mail alias.
 func (c mailAliasCmd) Run(a *app) error {
 	if !c.Remove {
-		return a.changeMail("Mail to "+c.Alias+" is now delivered to "+c.Address+".", func(s *mail.Store) error {
+		return a.updateMailStore("Mail to "+c.Alias+" is now delivered to "+c.Address+".", func(s *mail.Store) error {
 			return s.AddAlias(a.ctx, c.Address, c.Alias)
 		})
 	}
-	return a.changeMail("Mail to "+c.Alias+" is now rejected.", func(s *mail.Store) error {
+	return a.updateMailStore("Mail to "+c.Alias+" is now rejected.", func(s *mail.Store) error {
 		users, err := s.Users(a.ctx)
 		if err != nil {
 			return err
@@ -147,14 +148,14 @@ type mailQuotaCmd struct {
 	Size string `arg:"" help:"Mail quota, such as 10G; 0 removes the limit."`
 }
 
-// Run sets the quota of a user.
+// Run sets a user's mail quota.
 func (c mailQuotaCmd) Run(a *app) error {
 	size, err := config.ParseSize(c.Size)
 	if err != nil {
 		return usageError{err}
 	}
-	limit := cmp.Or(quotaText(admin.Quota{Bytes: int64(size)}), "any amount")
-	return a.changeMail(c.Address+" can store "+limit+" of mail.", func(s *mail.Store) error {
+	limit := cmp.Or(formatQuota(admin.Quota{Bytes: int64(size)}), "any amount")
+	return a.updateMailStore(c.Address+" can store "+limit+" of mail.", func(s *mail.Store) error {
 		return s.SetQuota(a.ctx, c.Address, int64(size))
 	})
 }
@@ -166,36 +167,36 @@ type mailPasswdCmd struct {
 	Remove          bool   `help:"Remove the password of the --device."`
 }
 
-// Run changes a password.
+// Run changes a user's main password, or adds or removes a device password.
 func (c mailPasswdCmd) Run(a *app) error {
-	if c.Remove && c.Device == "" || c.Device == mail.Main || c.Device == mail.Recovery {
+	if c.Remove && c.Device == "" || c.Device == mail.MainPassword || c.Device == mail.RecoveryPassword {
 		return usageError{errors.New("--device requires a name other than main and recovery")}
 	}
-	return c.with(a, func(_ *mail.Store, account *mail.Account) (err error) {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) (err error) {
 		var password, done string
 		shown := map[string]string{}
 		switch {
 		case c.Remove:
 			done = "Removed the password of " + c.Device + ". Its sessions end within about a minute."
 		case c.Device != "":
-			password = drawPassword()
+			password = generatePassword()
 			shown["password"] = password
 			done = "The password of " + c.Device + " is shown only once:\n\n  " + password
 		default:
-			if password, err = a.password(c.NewPasswordFile, "new password", true); err != nil {
+			if password, err = a.readPassword(c.NewPasswordFile, "new password", true); err != nil {
 				return err
 			}
 			done = "Changed the password. Device passwords and the recovery key remain valid."
 		}
-		if err := account.SetPassword(a.ctx, cmp.Or(c.Device, mail.Main), password); err != nil {
+		if err := account.SetPassword(a.ctx, cmp.Or(c.Device, mail.MainPassword), password); err != nil {
 			return err
 		}
-		return a.print(shown, func() { a.printf("%s\n", done) })
+		return a.printResult(shown, func() { a.printf("%s\n", done) })
 	})
 }
 
-// drawPassword returns a password of 100 random bits that is easy to type on a phone.
-func drawPassword() string {
+// generatePassword returns a password with 100 random bits that is easy to type on a phone.
+func generatePassword() string {
 	t := strings.ToLower(rand.Text())
 	return t[:5] + "-" + t[5:10] + "-" + t[10:15] + "-" + t[15:20]
 }
@@ -205,10 +206,10 @@ type mailRekeyCmd struct {
 	NewPasswordFile string `placeholder:"FILE" help:"File with the new password (default: prompt)."`
 }
 
-// Run replaces the keys of a user.
+// Run replaces a user's encryption keys and prints the new recovery key.
 func (c mailRekeyCmd) Run(a *app) error {
-	return c.with(a, func(_ *mail.Store, account *mail.Account) error {
-		password, err := a.password(c.NewPasswordFile, "new password", true)
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		password, err := a.readPassword(c.NewPasswordFile, "new password", true)
 		if err != nil {
 			return err
 		}
@@ -220,6 +221,6 @@ func (c mailRekeyCmd) Run(a *app) error {
 			err = fmt.Errorf("run the command again with the new password: %w", err)
 		}
 		const done = "Replaced the keys and revoked all other passwords."
-		return errors.Join(err, a.recoveryKey(done, c.Address, key))
+		return errors.Join(err, a.printRecoveryKey(done, c.Address, key))
 	})
 }

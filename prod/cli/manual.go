@@ -8,9 +8,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Manual returns the page granary(1) for man, with every command and flag of the grammar.
+// Manual returns the granary(1) man page in roff format, generated from the command grammar.
 func Manual() string {
-	root := new(grammar).parser(World{Out: io.Discard, Err: io.Discard}).Model.Node
+	root := new(grammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Model.Node
 	hideAliases(root)
 	var b strings.Builder
 	b.WriteString(`.TH GRANARY 1
@@ -29,8 +29,8 @@ Commands locate the node by its data directory: ./granary-data if it exists, oth
 	writeFlags(&b, root)
 	b.WriteString(".SH COMMANDS\n")
 	for _, n := range root.Leaves(true) {
-		fmt.Fprintf(&b, ".SS \"%s\"\n%s\n", roff("granary "+strings.TrimSuffix(n.Summary(), " [flags]")),
-			roff(n.Help))
+		fmt.Fprintf(&b, ".SS \"%s\"\n%s\n", escapeRoff("granary "+strings.TrimSuffix(n.Summary(), " [flags]")),
+			escapeRoff(n.Help))
 		writeFlags(&b, n)
 	}
 	b.WriteString(`.SH FILES
@@ -51,20 +51,20 @@ stopped itself to protect data.
 	return b.String()
 }
 
-// writeFlags describes the arguments and flags of a command.
+// writeFlags writes the man page entries for a command's arguments and flags.
 func writeFlags(b *strings.Builder, n *kong.Node) {
 	for _, v := range n.Positional {
-		fmt.Fprintf(b, ".TP\n.I %s\n%s\n", roff(v.Summary()), roff(v.Help))
+		fmt.Fprintf(b, ".TP\n.I %s\n%s\n", escapeRoff(v.Summary()), escapeRoff(v.Help))
 	}
 	for _, f := range n.Flags {
 		if !f.Hidden {
-			fmt.Fprintf(b, ".TP\n.B %s\n%s\n", roff(strings.TrimSpace(f.String())), roff(f.Help))
+			fmt.Fprintf(b, ".TP\n.B %s\n%s\n", escapeRoff(strings.TrimSpace(f.String())), escapeRoff(f.Help))
 		}
 	}
 }
 
-// roff returns text as troff shows it unchanged.
-func roff(text string) string {
+// escapeRoff escapes text so that troff renders it literally.
+func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "\n", " ", `"`, `\(dq`).Replace(text)
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		text = `\&` + text

@@ -16,36 +16,36 @@ type bucketNotifyCmd struct {
 	Off       bool     `help:"Disable notifications."`
 }
 
-// Run sets the webhook of a bucket, or shows it.
+// Run configures or disables a bucket's event notifications, or shows their delivery status.
 func (c bucketNotifyCmd) Run(a *app) error {
 	path := bucketPath(c.Name) + "/notification"
 	if c.Off {
-		if err := a.ask("DELETE", path, nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", path, nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("disabled event notifications for bucket %s\n", c.Name) })
+		return a.printResult(admin.Empty{}, func() { a.printf("disabled event notifications for bucket %s\n", c.Name) })
 	}
 	var n admin.Notification
 	if c.URL == "" {
-		if err := a.ask("GET", path, nil, &n); err != nil {
+		if err := a.callAdmin("GET", path, nil, &n); err != nil {
 			return err
 		}
-		return a.print(n, func() { a.notification(c.Name, n) })
+		return a.printResult(n, func() { a.printNotification(c.Name, n) })
 	}
 	in := admin.NewNotification{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
-	if err := a.ask("PUT", path, in, &n); err != nil {
+	if err := a.callAdmin("PUT", path, in, &n); err != nil {
 		return err
 	}
-	return a.print(n, func() {
-		a.notification(c.Name, n)
+	return a.printResult(n, func() {
+		a.printNotification(c.Name, n)
 		a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n",
 			n.Secret)
 	})
 }
 
-// notification prints the webhook of a bucket.
-func (a *app) notification(bucket string, n admin.Notification) {
+// printNotification prints a bucket's notification settings and delivery status.
+func (a *app) printNotification(bucket string, n admin.Notification) {
 	if n.URL == "" {
 		a.printf("event notifications are disabled; to enable them: granary bucket notify %s URL\n", bucket)
 		return
@@ -60,7 +60,7 @@ func (a *app) notification(bucket string, n admin.Notification) {
 	}
 	a.printf("backlog  %s", plural(int(s.Waiting), "change"))
 	if !s.Oldest.IsZero() {
-		a.printf(", the oldest from %s UTC", day(s.Oldest))
+		a.printf(", the oldest from %s UTC", formatTime(s.Oldest))
 	}
 	a.printf("\n")
 	if s.Dropped > 0 {

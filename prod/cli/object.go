@@ -11,14 +11,14 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// objectVersion is a version of an object, as --json prints it.
+// objectVersion is one version of an object, in the form printed by --json.
 type objectVersion struct {
 	Key     string    `json:"key"`
 	Version string    `json:"version"`
 	Time    time.Time `json:"time"`
 	Size    int64     `json:"size"`
 	Latest  bool      `json:"latest,omitempty"`
-	Deleted bool      `json:"deleted,omitempty"` // a delete marker
+	Deleted bool      `json:"deleted,omitempty"` // the version is a delete marker
 }
 
 type objectHistoryCmd struct {
@@ -26,18 +26,18 @@ type objectHistoryCmd struct {
 	Key    string `arg:"" help:"Object key."`
 }
 
-// Run lists the versions of an object, the newest first.
+// Run lists an object's versions, newest first.
 func (c objectHistoryCmd) Run(a *app) error {
-	b, err := a.s3(c.Bucket)
+	b, err := a.newS3Client(c.Bucket)
 	if err != nil {
 		return err
 	}
-	all, err := versions(a.ctx, b, c.Key, false)
+	all, err := listVersions(a.ctx, b, c.Key, false)
 	if err != nil {
 		return err
 	}
-	return a.print(all, func() {
-		t := a.table("TIME (UTC)", "SIZE", "VERSION", "")
+	return a.printResult(all, func() {
+		t := a.newTable("TIME (UTC)", "SIZE", "VERSION", "")
 		for _, v := range all {
 			size, note := fmt.Sprint(v.Size), ""
 			if v.Deleted {
@@ -46,15 +46,15 @@ func (c objectHistoryCmd) Run(a *app) error {
 			if v.Latest {
 				note = "latest"
 			}
-			t.row(v.Time.Format(secondLayout), size, v.Version, note)
+			t.addRow(v.Time.Format(timestampLayout), size, v.Version, note)
 		}
-		t.end("the object has no versions")
+		t.flush("the object has no versions")
 	})
 }
 
-// versions lists the versions of an object, the newest first. With prefix it lists those of all objects whose
-// keys begin with key.
-func versions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) (all []objectVersion,
+// listVersions lists an object's versions, newest first. If prefix is set, it lists the versions of all
+// objects whose keys start with key.
+func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) (all []objectVersion,
 	err error) {
 	for last, version := "", ""; ; {
 		page, err := b.ListVersions(ctx, key, last, version)
@@ -62,11 +62,11 @@ func versions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) 
 			return nil, err
 		}
 		for _, v := range page.Versions {
-			if !prefix && v.Key != key { // the key itself comes first
+			if !prefix && v.Key != key { // the exact key sorts first, so its versions are complete
 				return all, nil
 			}
 			all = append(all, objectVersion{v.Key, v.VersionId, v.LastModified, v.Size, v.IsLatest,
-				v.Marker()})
+				v.IsDeleteMarker()})
 		}
 		if last, version = page.NextKey, page.NextVersion; last == "" {
 			return all, nil
@@ -82,43 +82,43 @@ type objectRestoreCmd struct {
 	DryRun bool   `help:"Show the result without changing any objects."`
 }
 
-// restored counts the objects of a restoration, as --json prints them.
-type restored struct {
+// restoreResult counts the objects affected by granary object restore. It is the --json output.
+type restoreResult struct {
 	Restored  int               `json:"restored"`
 	Deleted   int               `json:"deleted"`
 	Unchanged int               `json:"unchanged"`
-	Failed    map[string]string `json:"failed,omitempty"` // why, by key
+	Failed    map[string]string `json:"failed,omitempty"` // error messages by object key
 }
 
-// Run brings objects back to what they were at a time. That adds versions, and removes none.
+// Run restores objects to their state at a point in time. It only adds versions and never removes any.
 func (c objectRestoreCmd) Run(a *app) error {
 	at, err := parseTime(c.At, time.Now())
 	if err != nil {
 		return usageError{err}
 	}
-	b, err := a.s3(c.Bucket)
+	b, err := a.newS3Client(c.Bucket)
 	if err != nil {
 		return err
 	}
-	// Without versions a restoration would destroy something.
-	if kept, err := b.Versioning(a.ctx); err != nil {
+	// Without versioning, a restore would permanently overwrite or delete current objects.
+	if status, err := b.Versioning(a.ctx); err != nil {
 		return err
-	} else if kept != s3client.Enabled {
+	} else if status != s3client.VersioningEnabled {
 		return fmt.Errorf("versioning is not enabled on bucket %s, so a restore could destroy objects: enable it "+
 			"first with aws s3api put-bucket-versioning", c.Bucket)
 	}
-	all, err := versions(a.ctx, b, c.Key, c.Prefix)
+	all, err := listVersions(a.ctx, b, c.Key, c.Prefix)
 	if err != nil {
 		return err
 	}
-	then, unchanged := statesAt(all, at)
-	done := restored{Unchanged: unchanged}
+	targets, unchanged := versionsAt(all, at)
+	done := restoreResult{Unchanged: unchanged}
 	if !c.DryRun {
-		if done.Failed, err = bringAllBack(a.ctx, b, then); err != nil {
+		if done.Failed, err = restoreVersions(a.ctx, b, targets); err != nil {
 			return err
 		}
 	}
-	for key, v := range then {
+	for key, v := range targets {
 		switch {
 		case done.Failed[key] != "":
 		case v.Deleted:
@@ -127,7 +127,7 @@ func (c objectRestoreCmd) Run(a *app) error {
 			done.Restored++
 		}
 	}
-	err = a.print(done, func() {
+	err = a.printResult(done, func() {
 		if c.DryRun {
 			a.printf("Dry run, no objects were changed:\n")
 		}
@@ -143,33 +143,35 @@ func (c objectRestoreCmd) Run(a *app) error {
 	return err
 }
 
-// statesAt returns the states at a time of the objects that have changed since, by key, and the number of
-// the others. all has the newest version of each key first.
-func statesAt(all []objectVersion, at time.Time) (then map[string]objectVersion, unchanged int) {
-	then = map[string]objectVersion{}
+// versionsAt returns, for each object that has changed since at, the version that was current then, and
+// counts the unchanged objects. An object that did not exist yet is returned as deleted. all must be grouped
+// by key, newest version first.
+func versionsAt(all []objectVersion, at time.Time) (targets map[string]objectVersion, unchanged int) {
+	targets = map[string]objectVersion{}
 	for i := 0; i < len(all); {
-		now, was := all[i], objectVersion{Key: all[i].Key, Deleted: true}
-		for found := false; i < len(all) && all[i].Key == now.Key; i++ {
+		latest, target := all[i], objectVersion{Key: all[i].Key, Deleted: true}
+		for found := false; i < len(all) && all[i].Key == latest.Key; i++ {
 			if !found && !all[i].Time.Truncate(time.Second).After(at) {
-				was, found = all[i], true
+				target, found = all[i], true
 			}
 		}
-		if was.Version == now.Version || was.Deleted && now.Deleted {
+		if target.Version == latest.Version || target.Deleted && latest.Deleted {
 			unchanged++
 			continue
 		}
-		then[now.Key] = was
+		targets[latest.Key] = target
 	}
-	return then, unchanged
+	return targets, unchanged
 }
 
-// bringAllBack brings back a version of each key. It returns why that failed, by key.
-func bringAllBack(ctx context.Context, b *s3client.Bucket, then map[string]objectVersion) (
+// restoreVersions restores the given version of each object concurrently. It returns the error messages of
+// failed restores by object key.
+func restoreVersions(ctx context.Context, b *s3client.Bucket, targets map[string]objectVersion) (
 	map[string]string, error) {
 	var mu sync.Mutex
 	failed := map[string]string{}
-	err := each(ctx, slices.Sorted(maps.Keys(then)), func(ctx context.Context, key string) error {
-		if err := bringBack(ctx, b, then[key]); err != nil {
+	err := forEachKey(ctx, slices.Sorted(maps.Keys(targets)), func(ctx context.Context, key string) error {
+		if err := restoreVersion(ctx, b, targets[key]); err != nil {
 			mu.Lock()
 			defer mu.Unlock()
 			failed[key] = err.Error()
@@ -179,25 +181,26 @@ func bringAllBack(ctx context.Context, b *s3client.Bucket, then map[string]objec
 	return failed, err
 }
 
-// bringBack makes a version the present one, by a copy. An object that was deleted then is deleted.
-func bringBack(ctx context.Context, b *s3client.Bucket, v objectVersion) error {
+// restoreVersion makes v the current version by copying it. If v represents a deletion, it deletes the
+// object.
+func restoreVersion(ctx context.Context, b *s3client.Bucket, v objectVersion) error {
 	if v.Deleted {
 		return b.Delete(ctx, v.Key, "")
 	}
-	return b.Copy(ctx, v.Key, v.Version)
+	return b.RestoreVersion(ctx, v.Key, v.Version)
 }
 
-// secondLayout is a time as history prints it, which restore reads.
-const secondLayout = "2006-01-02T15:04:05Z"
+// timestampLayout is the time format that object history prints and object restore accepts.
+const timestampLayout = "2006-01-02T15:04:05Z"
 
-// parseTime reads a time in UTC, or a duration before now.
+// parseTime parses an RFC 3339 time, or a duration that is subtracted from now.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return at, fmt.Errorf("invalid time %q: expected a time like %s, or a duration like 90m", text, secondLayout)
+		return at, fmt.Errorf("invalid time %q: expected a time like %s, or a duration like 90m", text, timestampLayout)
 	}
 	return at, nil
 }

@@ -14,13 +14,13 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// TestStatesAt: of each key, the newest version up to the time counts.
-func TestStatesAt(t *testing.T) {
+// TestVersionsAt checks that the newest version at or before the given time is selected for each key.
+func TestVersionsAt(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	v := func(key, version string, after time.Duration) objectVersion {
 		return objectVersion{Key: key, Version: version, Time: at.Add(after), Deleted: version[0] == 'd'}
 	}
-	then, unchanged := statesAt([]objectVersion{
+	then, unchanged := versionsAt([]objectVersion{
 		v("back", "d3", time.Hour), v("back", "2", 500*time.Millisecond), v("back", "1", -time.Hour),
 		v("gone", "d3", time.Hour), v("gone", "2", time.Minute), v("gone", "d1", -time.Minute),
 		v("new", "1", time.Second),
@@ -31,24 +31,24 @@ func TestStatesAt(t *testing.T) {
 	}
 }
 
-// TestRestoreObjects: an object returns to what it was, and keeps all its versions. A bucket without
-// versions is left alone.
+// TestRestoreObjects checks that a restore returns an object to an earlier state and keeps all its versions,
+// and that unversioned buckets are left unchanged.
 func TestRestoreObjects(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	server.await(`eval "\$\(granary env\)"`)
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	server.awaitOutput(`eval "\$\(granary env\)"`)
 	granary := func(code int, want string, args ...string) {
 		t.Helper()
-		got, text := run(t, dir, args...).exit()
+		got, text := startGranary(t, dir, args...).awaitExit()
 		if got != code || !regexp.MustCompile(want).MatchString(text) {
 			t.Fatalf("%q: exit %d: %s; want %d, %s", args, got, text, code, want)
 		}
 	}
-	fill(t, dir, map[string]string{"pages/index.html": "one"})
+	writeFiles(t, dir, map[string]string{"pages/index.html": "one"})
 	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
 	granary(1, "versioning is not enabled", "object", "restore", "blog", "index.html", "--at", "1h")
-	b, ctx := clientOf(t, dir, "blog"), t.Context()
-	if err := b.KeepVersions(ctx); err != nil {
+	b, ctx := devStoreClient(t, dir, "blog"), t.Context()
+	if err := b.EnableVersioning(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.Put(ctx, "index.html", nil, strings.NewReader("two"), 3); err != nil {
@@ -60,7 +60,7 @@ func TestRestoreObjects(t *testing.T) {
 	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
 	granary(0, `(?s)deleted .*latest.* 3 +null`, "object", "history", "blog", "index.html")
 	before := objectVersion{Key: "index.html", Version: "null"}
-	if err := bringBack(ctx, b, before); err != nil {
+	if err := restoreVersion(ctx, b, before); err != nil {
 		t.Fatal(err)
 	}
 	if h, _, err := b.Head(ctx, "index.html", ""); err != nil || h.Get("Etag") != etagOfOne {
@@ -68,8 +68,8 @@ func TestRestoreObjects(t *testing.T) {
 	}
 }
 
-// TestRestoreFailures: objects that cannot be copied are listed, also if the error follows status 200. The
-// others are restored. For one object, no further page of the listing is read.
+// TestRestoreFailures checks that failed copies are reported, including errors after status 200, while the
+// other objects are restored. Restoring a single object must not fetch further listing pages.
 func TestRestoreFailures(t *testing.T) {
 	changed := func(key string) string {
 		return "<Version><Key>" + key + "</Key><VersionId>2</VersionId>" +
@@ -108,8 +108,8 @@ func TestRestoreFailures(t *testing.T) {
 		{"--prefix=false", `^0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, 0},
 		{"--prefix", `^1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`, 1},
 	} {
-		code, text := run(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
-			c.flag).exit()
+		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
+			c.flag).awaitExit()
 		if code != 1 || !regexp.MustCompile(c.want).MatchString(text) || further.Load() != c.further {
 			t.Errorf("%s: exit %d, %d further pages: %s; want %s", c.flag, code, further.Load(), text, c.want)
 		}
@@ -119,15 +119,15 @@ func TestRestoreFailures(t *testing.T) {
 // etagOfOne is the ETag of the text "one".
 const etagOfOne = `"f97c5d29941bfb1b2fdab0874906ab82"`
 
-// clientOf returns a client of a bucket of the --dev store in a folder.
-func clientOf(t *testing.T, dir, bucket string) *s3client.Bucket {
+// devStoreClient returns an S3 client for a bucket of the --dev store in dir.
+func devStoreClient(t *testing.T, dir, bucket string) *s3client.Bucket {
 	t.Helper()
-	_, text := run(t, dir, "env").exit()
+	_, text := startGranary(t, dir, "env").awaitExit()
 	var env []string
 	for _, m := range regexp.MustCompile(`(?m)^export (\w+)='?([^'\n]*)`).FindAllStringSubmatch(text, -1) {
 		env = append(env, m[1]+"="+m[2])
 	}
-	b, err := (&app{World: World{Env: env}}).s3(bucket)
+	b, err := (&app{Invocation: Invocation{Env: env}}).newS3Client(bucket)
 	if err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}

@@ -15,20 +15,20 @@ type objectLockCmd struct {
 
 type lockStatusCmd struct{}
 
-// Run shows the cluster-wide state of object lock.
+// Run shows the cluster's maximum retention and its delayed admin requests.
 func (lockStatusCmd) Run(a *app) error {
 	var s admin.ObjectLockStatus
-	if err := a.ask("GET", "/v1/object-lock", nil, &s); err != nil {
+	if err := a.callAdmin("GET", "/v1/object-lock", nil, &s); err != nil {
 		return err
 	}
-	return a.print(s, func() {
+	return a.printResult(s, func() {
 		a.printf("maximum retention  %s\nwaiting period     %v\n\n", plural(s.MaxRetentionDays, "day"),
 			time.Duration(s.DelaySeconds)*time.Second)
-		t := a.table("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
+		t := a.newTable("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
 		for _, r := range s.Requests {
-			t.row(r.ID, r.Token, day(r.NotBefore), day(r.Expires), yes(r.Ready), r.Operation)
+			t.addRow(r.ID, r.Token, formatTime(r.NotBefore), formatTime(r.Expires), yesNo(r.Ready), r.Operation)
 		}
-		t.end("no delayed admin requests")
+		t.flush("no delayed admin requests")
 	})
 }
 
@@ -42,31 +42,31 @@ func (c maxRetentionCmd) Run(a *app) error {
 	in := admin.MaxRetention{Days: &c.Days}
 	if c.Bucket != "" {
 		var b admin.Bucket
-		if err := a.ask("PUT", bucketPath(c.Bucket)+"/max-retention", in, &b); err != nil {
+		if err := a.callAdmin("PUT", bucketPath(c.Bucket)+"/max-retention", in, &b); err != nil {
 			return err
 		}
-		return a.print(b, func() { a.printf("bucket %s: %s\n", b.Name, maxRetentionText(b)) })
+		return a.printResult(b, func() { a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b)) })
 	}
 	var s admin.ObjectLockStatus
-	if err := a.ask("PUT", "/v1/object-lock", in, &s); err != nil {
+	if err := a.callAdmin("PUT", "/v1/object-lock", in, &s); err != nil {
 		return err
 	}
-	return a.print(s, func() {
+	return a.printResult(s, func() {
 		a.printf("the maximum retention of the cluster is %s\n", plural(s.MaxRetentionDays, "day"))
 	})
 }
 
-func maxRetentionText(b admin.Bucket) string {
+func formatMaxRetention(b admin.Bucket) string {
 	if b.MaxRetentionDays == 0 {
 		return "the maximum retention of the cluster applies"
 	}
 	return "the maximum retention is " + plural(b.MaxRetentionDays, "day") + ", or the cluster's if lower"
 }
 
-// printBucketLock prints the line about object lock in the description of a bucket.
+// printBucketLock prints the object lock line of granary bucket info.
 func (a *app) printBucketLock(b admin.Bucket) {
 	if b.ObjectLock || b.MaxRetentionDays > 0 {
-		a.printf("lock     %s; %s\n", yes(b.ObjectLock), maxRetentionText(b))
+		a.printf("lock     %s; %s\n", yesNo(b.ObjectLock), formatMaxRetention(b))
 	}
 }
 
@@ -76,10 +76,10 @@ type lockCancelCmd struct {
 
 // Run cancels a delayed admin request.
 func (c lockCancelCmd) Run(a *app) error {
-	if err := a.ask("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil, nil); err != nil {
+	if err := a.callAdmin("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() {
+	return a.printResult(admin.Empty{}, func() {
 		a.printf("cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
 	})
 }

@@ -16,12 +16,12 @@ import (
 	"granary/prod/roles"
 )
 
-// bandwidthFlag is an assumed bandwidth of the network.
+// bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.
 type bandwidthFlag struct {
 	Bandwidth string `placeholder:"SIZE" help:"Assumed bytes per second for unmeasured nodes, such as 100M."`
 }
 
-func (f bandwidthFlag) bandwidth() (uint64, error) {
+func (f bandwidthFlag) parseBandwidth() (uint64, error) {
 	if f.Bandwidth == "" {
 		return 0, nil
 	}
@@ -34,10 +34,10 @@ func (f bandwidthFlag) bandwidth() (uint64, error) {
 
 type layoutPlanCmd struct{ bandwidthFlag }
 
-// Run shows what the next version would be.
+// Run previews the layout version that the staged changes would produce.
 func (c layoutPlanCmd) Run(a *app) error {
 	path := "/v1/layout/plan"
-	bandwidth, err := c.bandwidth()
+	bandwidth, err := c.parseBandwidth()
 	if err != nil {
 		return err
 	}
@@ -45,10 +45,10 @@ func (c layoutPlanCmd) Run(a *app) error {
 		path += fmt.Sprintf("?bandwidth=%d", bandwidth)
 	}
 	var p admin.Plan
-	if err := a.ask("GET", path, nil, &p); err != nil {
+	if err := a.callAdmin("GET", path, nil, &p); err != nil {
 		return err
 	}
-	err = a.print(p, func() {
+	err = a.printResult(p, func() {
 		if p.Unchanged {
 			a.printf("%s\nno changes are staged; granary layout explain shows the limits of the live layout\n",
 				p.Headline())
@@ -57,7 +57,7 @@ func (c layoutPlanCmd) Run(a *app) error {
 		a.printf("%s", p.Text())
 		if len(p.Refusals) == 0 {
 			a.printf("\nApply it with granary layout apply --version %d%s\n", p.Number,
-				confirmation(&p.Report))
+				confirmFlag(&p.Report))
 		}
 	})
 	if err == nil && len(p.Refusals) > 0 {
@@ -66,8 +66,9 @@ func (c layoutPlanCmd) Run(a *app) error {
 	return err
 }
 
-// confirmation returns the --confirm flag for the warnings of a report, empty if none needs it.
-func confirmation(r *plan.Report) string {
+// confirmFlag returns the --confirm flag that acknowledges a plan's warnings, or "" if none needs
+// confirmation.
+func confirmFlag(r *plan.Report) string {
 	var codes []string
 	for _, n := range r.Warnings {
 		if n.Confirm && !slices.Contains(codes, string(n.Code)) {
@@ -90,11 +91,11 @@ func (c layoutExplainCmd) Run(a *app) error {
 	if c.Node != "" {
 		path += "/" + url.PathEscape(c.Node)
 	}
-	var e admin.Explained
-	if err := a.ask("GET", path, nil, &e); err != nil {
+	var e admin.LayoutExplanation
+	if err := a.callAdmin("GET", path, nil, &e); err != nil {
 		return err
 	}
-	return a.print(e, func() { a.printf("%s", e.Text) })
+	return a.printResult(e, func() { a.printf("%s", e.Text) })
 }
 
 type layoutRebalanceCmd struct {
@@ -103,24 +104,24 @@ type layoutRebalanceCmd struct {
 	applyFlags
 }
 
-// Run spreads the data more evenly.
+// Run rebalances the layout within a data movement budget.
 func (c layoutRebalanceCmd) Run(a *app) error {
 	budget, err := config.ParseSize(c.Budget)
 	if err != nil {
 		return usageError{fmt.Errorf("--budget: %w", err)}
 	}
-	in := admin.Rebalance{Budget: uint64(budget), DryRun: c.DryRun, Apply: c.apply()}
-	var done admin.Rebalanced
-	if err := a.ask("POST", "/v1/layout/rebalance", in, &done); err != nil {
+	in := admin.RebalanceRequest{Budget: uint64(budget), DryRun: c.DryRun, ApplyRequest: c.applyRequest()}
+	var done admin.RebalanceResult
+	if err := a.callAdmin("POST", "/v1/layout/rebalance", in, &done); err != nil {
 		return err
 	}
-	return a.print(done, func() {
+	return a.printResult(done, func() {
 		switch {
 		case done.Unchanged:
 			a.printf("no improvement found: the layout remains at version %d\n", done.Version)
 		case c.DryRun:
 			a.printf("%s\nApply it with granary layout rebalance --budget %s --version %d%s\n",
-				done.Report.Text(), c.Budget, done.Version, confirmation(done.Report))
+				done.Report.Text(), c.Budget, done.Version, confirmFlag(done.Report))
 		default:
 			a.printf("%s\nlayout version %d is live\n", done.Report.Text(), done.Version)
 		}
@@ -138,36 +139,36 @@ type layoutSimulateCmd struct {
 	bandwidthFlag
 }
 
-// Run computes a layout and prints it.
+// Run computes and prints a hypothetical layout.
 func (c layoutSimulateCmd) Run(a *app) error {
-	in, err := c.changes()
+	in, err := c.buildRequest()
 	if err != nil {
 		return err
 	}
 	var s admin.Simulation
 	switch {
 	case c.Roles != "" && c.Staged:
-		return usageError{errStagedFile}
+		return usageError{errStagedWithRoles}
 	case c.Roles == "" && c.Previous != "":
 		return usageError{errors.New("--previous requires --roles FILE")}
 	case c.Roles != "":
-		s, err = simulate(c.Roles, c.Previous, in)
+		s, err = simulateOffline(c.Roles, c.Previous, in)
 	default:
-		err = a.ask("POST", "/v1/layout/simulate", in, &s)
+		err = a.callAdmin("POST", "/v1/layout/simulate", in, &s)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(s, func() { a.printf("%s", s.Report.Text()) })
+	return a.printResult(s, func() { a.printf("%s", s.Report.Text()) })
 }
 
-// changes reads the flags.
-func (c layoutSimulateCmd) changes() (in admin.Simulate, err error) {
+// buildRequest validates the flags and converts them to an admin API request.
+func (c layoutSimulateCmd) buildRequest() (in admin.SimulateRequest, err error) {
 	in.Staged, in.Remove = c.Staged, c.Remove
-	if in.Bandwidth, err = c.bandwidth(); err != nil {
+	if in.Bandwidth, err = c.parseBandwidth(); err != nil {
 		return in, err
 	}
-	if in.NewParams, err = c.params(); err != nil {
+	if in.NewParams, err = c.newParams(); err != nil {
 		return in, err
 	}
 	for _, text := range c.Add {
@@ -180,7 +181,7 @@ func (c layoutSimulateCmd) changes() (in admin.Simulate, err error) {
 		if err != nil {
 			return in, usageError{fmt.Errorf("--add %s: %w", text, err)}
 		}
-		in.Add = append(in.Add, admin.Imagined{Name: name, Zone: zone, Capacity: uint64(capacity)})
+		in.Add = append(in.Add, admin.HypotheticalNode{Name: name, Zone: zone, Capacity: uint64(capacity)})
 	}
 	for _, text := range c.Resize {
 		name, size, ok := cutLast(text, ":")
@@ -191,7 +192,7 @@ func (c layoutSimulateCmd) changes() (in admin.Simulate, err error) {
 		if err != nil {
 			return in, usageError{fmt.Errorf("--resize %s: %w", text, err)}
 		}
-		in.Resize = append(in.Resize, admin.Resized{Node: name, Capacity: uint64(capacity)})
+		in.Resize = append(in.Resize, admin.ResizedNode{Node: name, Capacity: uint64(capacity)})
 	}
 	return in, nil
 }
@@ -204,9 +205,9 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s[:i], s[i+len(sep):], true
 }
 
-// simulate computes the layout of the cluster in a file, with changes. It starts from the previous layout in
-// another file, if one is named.
-func simulate(path, previous string, in admin.Simulate) (s admin.Simulation, err error) {
+// simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
+// server. If previous is not empty, it starts from the layout saved in that file.
+func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.Simulation, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return s, usageError{err}
@@ -228,19 +229,19 @@ func simulate(path, previous string, in admin.Simulate) (s admin.Simulation, err
 		return s, usageError{err}
 	}
 	maps.Copy(input.Names, f.Names())
-	input.Roles, input.Params = f.Roles(), in.Over(f.Params)
+	input.Roles, input.Params = f.Roles(), in.ApplyTo(f.Params)
 	report, err := plan.Make(input)
 	if err != nil {
 		return s, err
 	}
-	if err := admin.Refused(report); err != nil {
+	if err := admin.CheckFeasible(report); err != nil {
 		return s, err
 	}
 	return admin.SimulationOf(report), nil
 }
 
-// applyChanges changes the nodes of a file as the flags say.
-func applyChanges(path string, f *roles.File, in admin.Simulate) error {
+// applyChanges applies the --remove, --resize and --add flags to the nodes of a roles file.
+func applyChanges(path string, f *roles.File, in admin.SimulateRequest) error {
 	find := func(name string) int {
 		return slices.IndexFunc(f.Nodes, func(n roles.Node) bool { return n.Name == name })
 	}

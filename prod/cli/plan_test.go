@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// simulated is what programs may read from a simulation. These fields must not change.
-type simulated struct {
+// simulationJSON holds the fields of layout simulate --json that scripts may rely on. They must not change.
+type simulationJSON struct {
 	Usable        uint64             `json:"usable"`
 	Bound         uint64             `json:"bound"`
 	PartitionSize uint64             `json:"partition_size"`
@@ -22,17 +22,17 @@ type simulated struct {
 	Table         [][]string         `json:"table"`
 }
 
-// simulateJSON runs layout simulate with --json, without a server, and keeps what it prints in a file.
-func simulateJSON(t *testing.T, args string) (simulated, string) {
+// simulateJSON runs layout simulate --json without a server, and saves its output to a file.
+func simulateJSON(t *testing.T, args string) (simulationJSON, string) {
 	t.Helper()
 	var out, errOut bytes.Buffer
-	code := Main(context.Background(), World{Args: strings.Fields("layout simulate --json " + args),
+	code := Main(context.Background(), Invocation{Args: strings.Fields("layout simulate --json " + args),
 		In: strings.NewReader(""), Out: &out, Err: &errOut,
 		Env: []string{"GRANARY_DATA_FOLDER=no-such-folder"}})
 	if code != 0 {
 		t.Fatalf("%s: exit %d: %s", args, code, &errOut)
 	}
-	var s simulated
+	var s simulationJSON
 	if err := json.Unmarshal(out.Bytes(), &s); err != nil {
 		t.Fatal(err)
 	}
@@ -43,9 +43,10 @@ func simulateJSON(t *testing.T, args string) (simulated, string) {
 	return s, path
 }
 
-// TestSimulateFiles: a layout is made from a file alone, and the next one follows what was printed.
+// TestSimulateFiles checks that layout simulate works from a roles file alone, and accepts its own output as
+// the previous layout.
 func TestSimulateFiles(t *testing.T) {
-	first, path := simulateJSON(t, "--roles "+talkFile)
+	first, path := simulateJSON(t, "--roles "+exampleRolesFile)
 	if first.Bound != 15e12 || first.PartitionSize != 58139534883 || first.Usable != 256*58139534883 ||
 		!slices.Equal(first.Limiting, []string{"neptune"}) || first.Moves != 0 || len(first.Table) != 256 ||
 		len(first.Prices) != 7 || first.Prices["celeri"] != 1 || first.Prices["io"] != 0 {
@@ -56,11 +57,11 @@ func TestSimulateFiles(t *testing.T) {
 			t.Errorf("partition %d is on %q", p, row)
 		}
 	}
-	again, _ := simulateJSON(t, "--roles "+talkFile)
+	again, _ := simulateJSON(t, "--roles "+exampleRolesFile)
 	if !slices.EqualFunc(first.Table, again.Table, slices.Equal) {
 		t.Error("the same file gives another table")
 	}
-	for change, want := range map[string]simulated{
+	for change, want := range map[string]simulationJSON{
 		"":                                {Usable: first.Usable, Moves: 0},
 		"--remove celeri":                 {Usable: 10e12, Moves: 86},
 		"--add persil:neptune:10T":        {Usable: 20e12, Moves: 64},
@@ -68,7 +69,7 @@ func TestSimulateFiles(t *testing.T) {
 		"--add persil:pluto:10T":          {Usable: 256 * 87719298245, Moves: 113},
 		"--partitions 512 --resize io:1T": {Usable: 1e12, Moves: 0},
 	} {
-		got, _ := simulateJSON(t, "--roles "+talkFile+" --previous "+path+" "+change)
+		got, _ := simulateJSON(t, "--roles "+exampleRolesFile+" --previous "+path+" "+change)
 		if got.Usable != want.Usable || got.Moves != want.Moves {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", change, got.Usable, got.Moves, want.Usable,
 				want.Moves)

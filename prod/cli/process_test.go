@@ -23,29 +23,29 @@ import (
 	"granary/core/cluster/membership"
 )
 
-// asProgram makes the test binary be the program.
-const asProgram = "CLI_TEST_IS_GRANARY"
+// runAsGranaryEnv is the environment variable that makes the test binary act as the granary program.
+const runAsGranaryEnv = "CLI_TEST_IS_GRANARY"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) == "" {
+	if os.Getenv(runAsGranaryEnv) == "" {
 		os.Exit(m.Run())
 	}
-	os.Exit(Main(context.Background(), World{Args: os.Args[1:], Env: os.Environ(), In: os.Stdin,
+	os.Exit(Main(context.Background(), Invocation{Args: os.Args[1:], Env: os.Environ(), In: os.Stdin,
 		Out: os.Stdout,
 		Err: os.Stderr}))
 }
 
-// waitMax bounds every wait of these tests. A sound run never reaches it.
-const waitMax = 30 * time.Second
+// testTimeout limits every wait in these tests. A passing run never reaches it.
+const testTimeout = 30 * time.Second
 
-// process is a running program.
+// process is a running granary subprocess with its captured output.
 type process struct {
 	t    *testing.T
 	cmd  *exec.Cmd
 	mu   sync.Mutex
 	text bytes.Buffer
-	more chan struct{} // closed and replaced when there is more text
-	done chan struct{} // closed when it has ended
+	more chan struct{} // closed and replaced whenever output arrives
+	done chan struct{} // closed when the process has exited
 }
 
 func (p *process) Write(b []byte) (int, error) {
@@ -57,21 +57,21 @@ func (p *process) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// output returns what the process has printed so far.
+// output returns the process's output so far.
 func (p *process) output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.text.String()
 }
 
-// run starts the program in a folder. The end of the test kills it.
-func run(t *testing.T, dir string, args ...string) *process {
+// startGranary starts granary in dir. The process is killed when the test ends.
+func startGranary(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
-	return runWith(t, dir, "", args...)
+	return startGranaryWithInput(t, dir, "", args...)
 }
 
-// runWith is run with a text on standard input.
-func runWith(t *testing.T, dir, in string, args ...string) *process {
+// startGranaryWithInput is like startGranary, with in as standard input.
+func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *process {
 	t.Helper()
 	p := &process{t: t, cmd: exec.Command(os.Args[0], args...), more: make(chan struct{}),
 		done: make(chan struct{})}
@@ -81,7 +81,7 @@ func runWith(t *testing.T, dir, in string, args ...string) *process {
 			p.cmd.Env = append(p.cmd.Env, pair)
 		}
 	}
-	p.cmd.Env = append(p.cmd.Env, asProgram+"=1")
+	p.cmd.Env = append(p.cmd.Env, runAsGranaryEnv+"=1")
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -96,10 +96,10 @@ func runWith(t *testing.T, dir, in string, args ...string) *process {
 	return p
 }
 
-// await returns the match as soon as the output matches the pattern.
-func (p *process) await(pattern string) []string {
+// awaitOutput waits until the process's output matches pattern, and returns the submatches.
+func (p *process) awaitOutput(pattern string) []string {
 	p.t.Helper()
-	late := time.After(waitMax)
+	late := time.After(testTimeout)
 	for re := regexp.MustCompile(pattern); ; {
 		p.mu.Lock()
 		text, more := p.text.String(), p.more
@@ -117,20 +117,20 @@ func (p *process) await(pattern string) []string {
 	}
 }
 
-// beginsWith checks the first line that is no line of the log.
-func (p *process) beginsWith(want string) {
+// checkFirstLine checks the prefix of the first output line that is not a log line.
+func (p *process) checkFirstLine(want string) {
 	p.t.Helper()
-	if got := p.await(`(?m)^[a-zA-Z]+ .*\n`)[0]; !strings.HasPrefix(got, want) {
+	if got := p.awaitOutput(`(?m)^[a-zA-Z]+ .*\n`)[0]; !strings.HasPrefix(got, want) {
 		p.t.Errorf("%v begins with %q, want %q", p.cmd.Args[1:], got, want)
 	}
 }
 
-// exit waits for the end, and returns the exit code and the output.
-func (p *process) exit() (int, string) {
+// awaitExit waits for the process to exit, and returns its exit code and output.
+func (p *process) awaitExit() (int, string) {
 	p.t.Helper()
 	select {
 	case <-p.done:
-	case <-time.After(waitMax):
+	case <-time.After(testTimeout):
 		p.t.Fatalf("%v did not end:\n%s", p.cmd.Args[1:], p.output())
 	}
 	return p.cmd.ProcessState.ExitCode(), p.text.String()
@@ -146,11 +146,11 @@ func (p *process) signal(s syscall.Signal) {
 // TestK2V reads, writes, lists, polls and deletes items of a --dev store.
 func TestK2V(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	server.await(`eval "\$\(granary env\)"`)
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	server.awaitOutput(`eval "\$\(granary env\)"`)
 	ok := func(want string, args ...string) string {
 		t.Helper()
-		code, text := run(t, dir, append([]string{"k2v"}, args...)...).exit()
+		code, text := startGranary(t, dir, append([]string{"k2v"}, args...)...).awaitExit()
 		if code != 0 || !regexp.MustCompile(want).MatchString(text) {
 			t.Fatalf("k2v %q: exit %d: %s; want %s", args, code, text, want)
 		}
@@ -158,9 +158,9 @@ func TestK2V(t *testing.T) {
 	}
 	token := strings.Fields(ok(`^token    \S+\n$`, "insert", "demo", "mail", "a", "hello"))[1]
 	ok(`value    "hello"`, "read", "demo", "mail", "a")
-	poll := run(t, dir, "k2v", "poll", "demo", "mail", "a", "--token", token, "--timeout", "60s")
+	poll := startGranary(t, dir, "k2v", "poll", "demo", "mail", "a", "--token", token, "--timeout", "60s")
 	ok(`^token    \S+\n$`, "insert", "demo", "mail", "a", "bye", "--token", token)
-	if code, text := poll.exit(); code != 0 || !strings.Contains(text, `value    "bye"`) {
+	if code, text := poll.awaitExit(); code != 0 || !strings.Contains(text, `value    "bye"`) {
 		t.Errorf("poll: exit %d: %s", code, text)
 	}
 	ok("has concurrent values", "insert", "demo", "mail", "a", "too")
@@ -176,43 +176,44 @@ func TestK2V(t *testing.T) {
 		"the current token is ": {"insert", "demo", "locks", "l", "ben", "--if-absent"},
 		"PreconditionFailed":    {"delete", "demo", "locks", "l", "--if-token", held},
 	} {
-		code, text := run(t, dir, append([]string{"k2v"}, args...)...).exit()
+		code, text := startGranary(t, dir, append([]string{"k2v"}, args...)...).awaitExit()
 		if code != 1 || !strings.Contains(text, want) {
 			t.Errorf("k2v %q: exit %d: %s; want %s", args, code, text, want)
 		}
 	}
-	if code, text := run(t, dir, "k2v", "read", "demo", "mail", "b").exit(); code != 1 ||
+	if code, text := startGranary(t, dir, "k2v", "read", "demo", "mail", "b").awaitExit(); code != 1 ||
 		!strings.Contains(text, "no such item") {
 		t.Errorf("read of nothing: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "k2v", "--data", "nowhere", "read", "demo", "mail", "b").exit(); code != 2 ||
+	if code, text := startGranary(t, dir, "k2v", "--data", "nowhere", "read", "demo", "mail",
+		"b").awaitExit(); code != 2 ||
 		!strings.Contains(text, "K2V_ENDPOINT") {
 		t.Errorf("no store: exit %d: %s", code, text)
 	}
 }
 
-// A token that begins with a hyphen is accepted as a value.
+// TestHyphenatedToken checks that a causality token starting with a hyphen is not parsed as a flag.
 func TestHyphenatedToken(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"--token", "-0dpeJ7aMZT7R2jahVcYog"}, {"--token=-0dpeJ7aMZT7R2jahVcYog"},
 		{"--token", "-0dpeJ7aMZT7R2jahVcYog", "--data", "nowhere"}} {
 		args = append([]string{"k2v", "insert", "demo", "mail", "a", "bye"}, args...)
-		if _, text := run(t, dir, args...).exit(); !strings.Contains(text, "K2V_ENDPOINT") {
+		if _, text := startGranary(t, dir, args...).awaitExit(); !strings.Contains(text, "K2V_ENDPOINT") {
 			t.Errorf("%q: %s; want to be told that there is no store", args, text)
 		}
 	}
-	code, text := run(t, dir, "k2v", "insert", "demo", "mail", "a", "bye", "--token").exit()
+	code, text := startGranary(t, dir, "k2v", "insert", "demo", "mail", "a", "bye", "--token").awaitExit()
 	if code != 2 || !strings.Contains(text, "missing value") {
 		t.Errorf("no token: exit %d: %s", code, text)
 	}
 }
 
-// TestDevServer does what a new user does: server --dev, env, an S3 client, Ctrl-C.
+// TestDevServer follows a new user's first steps: server --dev, env, an S3 client, and Ctrl-C.
 func TestDevServer(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	server.await(`eval "\$\(granary env\)"`)
-	code, text := run(t, dir, "env").exit()
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	server.awaitOutput(`eval "\$\(granary env\)"`)
+	code, text := startGranary(t, dir, "env").awaitExit()
 	if code != 0 {
 		t.Fatalf("env: exit %d: %s", code, text)
 	}
@@ -225,11 +226,11 @@ func TestDevServer(t *testing.T) {
 		t.Errorf("env printed %v", env)
 	}
 	putAndGet(t, env["AWS_ENDPOINT_URL"], env["AWS_ACCESS_KEY_ID"], env["AWS_SECRET_ACCESS_KEY"], "demo")
-	if code, text := run(t, dir, "env", "--json").exit(); code != 0 ||
+	if code, text := startGranary(t, dir, "env", "--json").awaitExit(); code != 0 ||
 		strings.Contains(text, env["AWS_SECRET_ACCESS_KEY"]) {
 		t.Errorf("env --json: exit %d, with the secret: %s", code, text)
 	}
-	if _, text := run(t, dir, "status").exit(); !strings.Contains(text, "a --dev store") {
+	if _, text := startGranary(t, dir, "status").awaitExit(); !strings.Contains(text, "a --dev store") {
 		t.Errorf("status: %s", text)
 	}
 
@@ -239,21 +240,22 @@ func TestDevServer(t *testing.T) {
 		"stop it; then granary init":        {"node", "invite"},
 		"a --dev store: one node with a si": {"layout", "assign", "x"},
 	} {
-		if code, text := run(t, dir, args...).exit(); code != ExitFailed || !strings.Contains(text, what) {
+		if code, text := startGranary(t, dir, args...).awaitExit(); code != ExitFailed ||
+			!strings.Contains(text, what) {
 			t.Errorf("%v beside a --dev server: exit %d, want %q: %s", args, code, what, text)
 		}
 	}
 
 	server.signal(syscall.SIGINT)
-	if code, text := server.exit(); code != 0 {
+	if code, text := server.awaitExit(); code != 0 {
 		t.Errorf("after Ctrl-C: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "env").exit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "env").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "no server is running") ||
 		strings.Contains(text, "export") {
 		t.Errorf("env without a server: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "server").exit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "server").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "holds a --dev store") {
 		t.Errorf("server on a --dev store: exit %d: %s", code, text)
 	}
@@ -261,7 +263,7 @@ func TestDevServer(t *testing.T) {
 
 func putAndGet(t *testing.T, url, id, secret, bucket string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	c, err := minio.New(strings.TrimPrefix(url, "http://"),
 		&minio.Options{Creds: credentials.NewStaticV4(id, secret, ""),
@@ -283,7 +285,7 @@ func putAndGet(t *testing.T, url, id, secret, bucket string) {
 	}
 }
 
-// freePort returns an address that no process listens at.
+// freePort returns a loopback address with an unused port.
 func freePort(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -294,13 +296,13 @@ func freePort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestThreeCommands makes a cluster of three sites with three commands, stores an object, and restarts a
-// node.
-func TestThreeCommands(t *testing.T) {
+// TestInitAndJoinThreeZones creates a three-zone cluster with three commands, stores an object, and restarts
+// a node.
+func TestInitAndJoinThreeZones(t *testing.T) {
 	dir := t.TempDir()
-	first := run(t, dir, "init", "--zone", "paris", "--data", "a", "--s3-listen", "127.0.0.1:0",
+	first := startGranary(t, dir, "init", "--zone", "paris", "--data", "a", "--s3-listen", "127.0.0.1:0",
 		"--advertise", freePort(t))
-	first.await("This process is the node")
+	first.awaitOutput("This process is the node")
 	var tokens []string
 	words := regexp.MustCompile(`granary join (granary-join-\S+)`)
 	for _, m := range words.FindAllStringSubmatch(first.output(), -1) {
@@ -309,17 +311,17 @@ func TestThreeCommands(t *testing.T) {
 	if len(tokens) != 2 || tokens[0] == tokens[1] {
 		t.Fatalf("init printed tokens %q, want two", tokens)
 	}
-	first.await("(?s)Warning: other machines cannot join.*granary join.*2 more nodes needed")
-	first.beginsWith("survives the loss of: nothing yet; with 2 more machines")
-	if code, text := run(t, dir, "key", "create", "early", "--data", "a").exit(); code != ExitFailed ||
+	first.awaitOutput("(?s)Warning: other machines cannot join.*granary join.*2 more nodes needed")
+	first.checkFirstLine("survives the loss of: nothing yet; with 2 more machines")
+	if code, text := startGranary(t, dir, "key", "create", "early", "--data", "a").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "2 more nodes needed") {
 		t.Errorf("a key before the cluster is complete: exit %d: %s", code, text)
 	}
-	second := run(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "b", "--s3-listen", "127.0.0.1:0",
+	second := startGranary(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "b", "--s3-listen", "127.0.0.1:0",
 		"--advertise",
 		freePort(t))
-	second.await("! nodes \\S+ and \\S+ share the name") // that of this machine
-	second.beginsWith("survives the loss of: nothing yet; with another machine")
+	second.awaitOutput("! nodes \\S+ and \\S+ share the name") // both default to the host name
+	second.checkFirstLine("survives the loss of: nothing yet; with another machine")
 	far, err := membership.ParseToken(tokens[1])
 	if far.Addr = "192.0.2.1:3901"; err != nil {
 		t.Fatal(err)
@@ -333,93 +335,93 @@ func TestThreeCommands(t *testing.T) {
 		{far.String(), "lyon", ExitFailed, "other nodes cannot reach this node"},
 		{tokens[1], "ZONE", ExitUsage, "replace ZONE"},
 	} {
-		code, text := run(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
-			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").exit()
+		code, text := startGranary(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
+			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").awaitExit()
 		if code != mistake.code || !regexp.MustCompile(mistake.want).MatchString(text) {
 			t.Errorf("exit %d: %s; want %q", code, text, mistake.want)
 		}
 	}
-	third := run(t, dir, "join", tokens[1], "--zone", "nice", "--data", "c", "--s3-listen", "127.0.0.1:0",
+	third := startGranary(t, dir, "join", tokens[1], "--zone", "nice", "--data", "c", "--s3-listen", "127.0.0.1:0",
 		"--advertise",
 		freePort(t))
-	third.await("Joined the cluster")
-	third.beginsWith("survives the loss of: ")
+	third.awaitOutput("Joined the cluster")
+	third.checkFirstLine("survives the loss of: ")
 	third.signal(syscall.SIGTERM)
-	if code, text := third.exit(); code != 0 {
+	if code, text := third.awaitExit(); code != 0 {
 		t.Errorf("a member that was stopped at once: exit %d: %s", code, text)
 	}
-	run(t, dir, "server", "--data", "c").await("granary \\S+ is running in")
+	startGranary(t, dir, "server", "--data", "c").awaitOutput("granary \\S+ is running in")
 	url := awaitReady(t, dir, "c")
 
-	code, text := run(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").exit()
+	code, text := startGranary(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").awaitExit()
 	key := regexp.MustCompile(`key id   (\S+)\nsecret   (\S+)`).FindStringSubmatch(text)
 	if code != 0 || key == nil {
 		t.Fatalf("key create: exit %d: %s", code, text)
 	}
-	code, text = run(t, dir, "bucket", "create", "photos", "--owner", key[1], "--data", "a").exit()
+	code, text = startGranary(t, dir, "bucket", "create", "photos", "--owner", key[1], "--data", "a").awaitExit()
 	if code != 0 {
 		t.Fatalf("bucket create: exit %d: %s", code, text)
 	}
 	putAndGet(t, url, key[1], key[2], "photos")
-	first.signal(syscall.SIGHUP) // which ends no node
+	first.signal(syscall.SIGHUP) // SIGHUP must not stop a node
 	for _, tt := range [][2]string{{"list", `anti-entropy .* (running|idle)`}, {"pause", "paused"},
 		{"resume", "running|idle"}} {
 		args := []string{"job", tt[0], "--data", "a"}
 		if tt[0] != "list" {
 			args = append(args, "anti-entropy")
 		}
-		code, text := run(t, dir, args...).exit()
+		code, text := startGranary(t, dir, args...).awaitExit()
 		if code != 0 || !regexp.MustCompile(tt[1]).MatchString(text) {
 			t.Errorf("job %s: exit %d: %s", tt[0], code, text)
 		}
 	}
 
 	second.signal(syscall.SIGTERM)
-	if code, text := second.exit(); code != 0 {
+	if code, text := second.awaitExit(); code != 0 {
 		t.Errorf("after SIGTERM: exit %d: %s", code, text)
 	}
-	run(t, dir, "server", "--data", "b").await("granary \\S+ is running in")
+	startGranary(t, dir, "server", "--data", "b").awaitOutput("granary \\S+ is running in")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
 	if _, err := os.Stat(filepath.Join(dir, "b", "granary.toml")); err != nil {
 		t.Errorf("what join was told was not kept: %v", err)
 	}
-	if code, text := run(t, dir, "server", "--dev", "--data", "c").exit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "server", "--dev", "--data", "c").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "in use") {
 		t.Errorf("--dev on a member's folder: exit %d: %s", code, text)
 	}
 }
 
-// TestStolenNode shuts out one of three nodes while it runs. The other two go on; what is stored then cannot
-// be read through the stolen one.
-func TestStolenNode(t *testing.T) {
+// TestEvictStolenNode evicts one of three nodes while it is running. The other two keep serving, and objects
+// stored afterwards cannot be read through the evicted node.
+func TestEvictStolenNode(t *testing.T) {
 	dir := t.TempDir()
-	first := run(t, dir, "init", "--zone", "paris", "--data", "a", "--s3-listen", "127.0.0.1:0",
+	first := startGranary(t, dir, "init", "--zone", "paris", "--data", "a", "--s3-listen", "127.0.0.1:0",
 		"--advertise", freePort(t), "--name", "a")
-	first.await("This process is the node")
-	first.await("2 more nodes needed")
+	first.awaitOutput("This process is the node")
+	first.awaitOutput("2 more nodes needed")
 	words := regexp.MustCompile(`granary join (granary-join-\S+)`)
 	tokens := words.FindAllStringSubmatch(first.output(), -1)
 	for i, name := range []string{"b", "c"} {
-		run(t, dir, "join", tokens[i][1], "--zone", name, "--data", name, "--s3-listen", "127.0.0.1:0",
-			"--advertise", freePort(t), "--name", name).await("Joined the cluster")
+		startGranary(t, dir, "join", tokens[i][1], "--zone", name, "--data", name, "--s3-listen", "127.0.0.1:0",
+			"--advertise", freePort(t), "--name", name).awaitOutput("Joined the cluster")
 	}
 	url, stolen := awaitReady(t, dir, "a"), awaitReady(t, dir, "c")
 	awaitReady(t, dir, "b")
-	code, text := run(t, dir, "node", "remove", "c", "--data", "a").exit()
+	code, text := startGranary(t, dir, "node", "remove", "c", "--data", "a").awaitExit()
 	if code != ExitFailed || !strings.Contains(text, "--now") {
 		t.Errorf("node remove: exit %d: %s", code, text)
 	}
-	code, text = run(t, dir, "node", "remove", "--now", "c", "--data", "a").exit()
+	code, text = startGranary(t, dir, "node", "remove", "--now", "c", "--data", "a").awaitExit()
 	if code != 0 || !strings.Contains(text, "evicted node c") || strings.Contains(text, "NOT NOTIFIED") ||
 		!strings.Contains(text, "let another join") {
 		t.Fatalf("node remove --now: exit %d: %s", code, text)
 	}
-	code, text = run(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").exit()
+	code, text = startGranary(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").awaitExit()
 	key := regexp.MustCompile(`key id   (\S+)\nsecret   (\S+)`).FindStringSubmatch(text)
 	if code != 0 || key == nil {
 		t.Fatalf("key create: exit %d: %s", code, text)
 	}
-	code, text = run(t, dir, "bucket", "create", "photos", "--owner", key[1], "--data", "a").exit()
+	code, text = startGranary(t, dir, "bucket", "create", "photos", "--owner", key[1], "--data", "a").awaitExit()
 	if code != 0 {
 		t.Fatalf("bucket create: exit %d: %s", code, text)
 	}
@@ -432,7 +434,7 @@ func TestStolenNode(t *testing.T) {
 	if _, err := c.StatObject(context.Background(), "photos", "x", minio.StatObjectOptions{}); err == nil {
 		t.Error("the stolen node reads what was stored after its removal")
 	}
-	if _, text := run(t, dir, "status", "--data", "c").exit(); !strings.Contains(text, "was removed") {
+	if _, text := startGranary(t, dir, "status", "--data", "c").awaitExit(); !strings.Contains(text, "was removed") {
 		t.Errorf("status of the removed node: %s", text)
 	}
 }
@@ -440,8 +442,8 @@ func TestStolenNode(t *testing.T) {
 // awaitReady polls the status until S3 is served, and returns the endpoint.
 func awaitReady(t *testing.T, dir, data string) string {
 	t.Helper()
-	for end := time.Now().Add(waitMax); ; {
-		_, text := run(t, dir, "status", "--data", data).exit()
+	for end := time.Now().Add(testTimeout); ; {
+		_, text := startGranary(t, dir, "status", "--data", data).awaitExit()
 		if m := regexp.MustCompile(`S3 +(\S+), region \S+: ready`).FindStringSubmatch(text); m != nil {
 			return m[1]
 		}
@@ -451,33 +453,34 @@ func awaitReady(t *testing.T, dir, data string) string {
 	}
 }
 
-// TestInitOfRunningServer shows that init uses a running server, and refuses flags that cannot change that
-// server.
-func TestInitOfRunningServer(t *testing.T) {
+// TestInitUsesRunningServer checks that init uses an already running server, and rejects flags that cannot
+// take effect on it.
+func TestInitUsesRunningServer(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0")
-	server.await("S3 is not ready yet: .*run granary init or granary join")
-	if code, text := run(t, dir, "init", "--zone", "z", "--region", "eu").exit(); code != ExitUsage ||
+	server := startGranary(t, dir, "server", "--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0")
+	server.awaitOutput("S3 is not ready yet: .*run granary init or granary join")
+	if code, text := startGranary(t, dir, "init", "--zone", "z", "--region", "eu").awaitExit(); code != ExitUsage ||
 		!strings.Contains(text, "--region cannot change") {
 		t.Errorf("init with a flag for the server: exit %d: %s", code, text)
 	}
-	if code, text := run(t, dir, "init", "--zone", "z", "--replicas", "1").exit(); code != 0 {
+	if code, text := startGranary(t, dir, "init", "--zone", "z", "--replicas", "1").awaitExit(); code != 0 {
 		t.Errorf("init: exit %d: %s", code, text)
 	}
 	awaitReady(t, dir, "granary-data")
-	if code, text := run(t, dir, "init", "--zone", "z").exit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "init", "--zone", "z").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "belongs to a cluster already") {
 		t.Errorf("init again: exit %d: %s", code, text)
 	}
 }
 
-// TestSecondSignal shows that a second signal ends a server at once, although a client is still sending.
-func TestSecondSignal(t *testing.T) {
+// TestSecondSignalForcesExit checks that a second signal terminates the server immediately, even during an
+// upload.
+func TestSecondSignalForcesExit(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	url := server.await(`endpoint +http://(\S+)`)[1]
-	key := server.await(`key id +(\S+)`)[1]
-	_, text := run(t, dir, "env").exit()
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	url := server.awaitOutput(`endpoint +http://(\S+)`)[1]
+	key := server.awaitOutput(`key id +(\S+)`)[1]
+	_, text := startGranary(t, dir, "env").awaitExit()
 	secret := regexp.MustCompile(`SECRET_ACCESS_KEY='(.*)'`).FindStringSubmatch(text)[1]
 	c, err := minio.New(url, &minio.Options{Creds: credentials.NewStaticV4(key, secret, ""),
 		Region: "us-east-1"})
@@ -509,14 +512,14 @@ func TestSecondSignal(t *testing.T) {
 		}
 	}
 	server.signal(syscall.SIGTERM)
-	if code, text := server.exit(); code != 128+int(syscall.SIGTERM) ||
+	if code, text := server.awaitExit(); code != 128+int(syscall.SIGTERM) ||
 		!strings.Contains(text, "second signal") {
 		t.Errorf("exit %d: %s", code, text)
 	}
 }
 
-// TestSystemd: the service has started when commands find the node.
-func TestSystemd(t *testing.T) {
+// TestSystemdNotify checks that the admin socket is available by the time systemd receives READY=1.
+func TestSystemdNotify(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -525,14 +528,14 @@ func TestSystemd(t *testing.T) {
 	}
 	defer socket.Close()
 	t.Setenv("NOTIFY_SOCKET", path)
-	run(t, dir, "server", "--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0")
-	socket.SetReadDeadline(time.Now().Add(waitMax))
+	startGranary(t, dir, "server", "--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0")
+	socket.SetReadDeadline(time.Now().Add(testTimeout))
 	told := make([]byte, 100)
 	n, err := socket.Read(told)
 	if err != nil || string(told[:n]) != "READY=1" {
 		t.Fatalf("told %q: %v", told[:n], err)
 	}
-	if err := socketClient(filepath.Join(dir, "granary-data")).call(t.Context(), "GET", "/v1/status", nil,
+	if err := newSocketClient(filepath.Join(dir, "granary-data")).call(t.Context(), "GET", "/v1/status", nil,
 		nil); err != nil {
 		t.Error(err)
 	}

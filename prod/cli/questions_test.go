@@ -22,25 +22,25 @@ import (
 	"granary/sim/world"
 )
 
-// troubled is a cluster of three sites in the simulator, whose first node answers the command line. a1, b1
-// and c1 store data; a2 stores none yet.
-type troubled struct {
+// simCluster is a simulated three-zone cluster whose first node serves the admin API to the CLI. a1, b1 and
+// c1 store data, and a2 starts as a gateway.
+type simCluster struct {
 	*world.World
 	t   *testing.T
 	url string
-	mu  sync.Mutex // held while the world runs
+	mu  sync.Mutex // held while the simulation runs
 }
 
-func newTroubled(t *testing.T) *troubled {
+func newSimCluster(t *testing.T) *simCluster {
 	topology := netsim.Regular("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 	o := world.Default(1, topology)
 	o.Capacity, o.Gateways = 20_000_000, []string{"a2"}
 	w, err := world.New(o)
-	s := &troubled{World: w, t: t}
+	s := &simCluster{World: w, t: t}
 	s.must(err)
 	t.Cleanup(w.Close)
-	s.must(w.Form())
+	s.must(w.FormCluster())
 	key, err := w.MakeBucket("photos")
 	s.must(err)
 	for i, size := range []int{1000, 3_000_000, 5_000_000} {
@@ -52,14 +52,14 @@ func newTroubled(t *testing.T) *troubled {
 	return s
 }
 
-func (s *troubled) must(err error) {
+func (s *simCluster) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *troubled) put(key bucket.Key, path string, size int) {
+func (s *simCluster) put(key bucket.Key, path string, size int) {
 	var data []byte
 	for i := 0; len(data) < size; i++ {
 		data = fmt.Appendf(data, "%s %999d", path, i)
@@ -69,15 +69,15 @@ func (s *troubled) put(key bucket.Key, path string, size int) {
 		Service: "s3"}
 	_, err := signer.Sign(&auth.Request{Method: "PUT", Path: path, Host: r.Host, Header: r.Header,
 		ContentLength: r.ContentLength}, s.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
-	env, s3, _ := s.Serve(0)
+	env, s3, _ := s.ServeS3(0)
 	env.Go("put", func() { s3.ServeHTTP(rec, r.WithContext(env.Background())) })
 	if s.must(errors.Join(err, s.Sched.Run(10*time.Second))); rec.Header().Get("ETag") == "" {
 		s.t.Fatal(rec.Body)
 	}
 }
 
-// ServeHTTP answers the command line. Some seconds pass after each request.
-func (s *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP serves an admin API request, then advances the simulation by five seconds.
+func (s *simCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := errors.Join(s.Admin(s.Machines[0], w, r), s.Sched.Run(5*time.Second)); err != nil {
@@ -85,23 +85,24 @@ func (s *troubled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// incidental is what changes with every change of the protocols or formats.
-var incidental = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)|` +
+// volatileOutput matches output that varies with any change to the protocols or formats, and is masked in the
+// story files.
+var volatileOutput = regexp.MustCompile(`\d\d:\d\d|\d+\.\d ms|up \d\w+|cluster  \w+|(?m:^storage .*)|` +
 	`\S+ KB|limited by node \w+`)
 
-// padding fills columns, whose widths depend on what is incidental.
-var padding = regexp.MustCompile(`(\S)  +`)
+// columnPadding matches table padding, whose width depends on the masked output.
+var columnPadding = regexp.MustCompile(`(\S)  +`)
 
-// do runs a command of a story: one of granary, or what happens to a machine.
-func (s *troubled) do(words []string) string {
+// runStep runs one step of a story: a granary command, or an event such as a machine's crash.
+func (s *simCluster) runStep(words []string) string {
 	if words[0] == "granary" {
 		var out bytes.Buffer
-		code := Main(context.Background(), World{Args: append(words[1:], "--admin", s.url),
+		code := Main(context.Background(), Invocation{Args: append(words[1:], "--admin", s.url),
 			Out: &out, Err: &out})
 		if code != 0 {
 			fmt.Fprintf(&out, "-- exit %d\n", code)
 		}
-		text := padding.ReplaceAllString(incidental.ReplaceAllString(out.String(), "…"), "$1  ")
+		text := columnPadding.ReplaceAllString(volatileOutput.ReplaceAllString(out.String(), "…"), "$1  ")
 		return strings.ReplaceAll(text, "\n\n", "\n.\n")
 	}
 	s.mu.Lock()
@@ -127,13 +128,13 @@ func (s *troubled) do(words []string) string {
 	return ""
 }
 
-// TestQuestions holds the answers to an operator's questions, from real nodes in trouble. In the stories, a
-// dot stands for an empty line.
+// TestQuestions records the output of status, verify, usage and stop-check for simulated clusters with
+// failures. In the story files, a dot stands for an empty line.
 func TestQuestions(t *testing.T) {
 	for _, name := range []string{"healthy", "zone-down", "disk-lost", "layout-changing", "all-at-once"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "questions", name+".txt")
-			golden.Check(t, path, golden.Replay(t, path, newTroubled(t).do))
+			golden.Check(t, path, golden.Replay(t, path, newSimCluster(t).runStep))
 		})
 	}
 }

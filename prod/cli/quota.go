@@ -7,48 +7,49 @@ import (
 	"granary/prod/config"
 )
 
-// usage prints how full a bucket is, or all of them. nil: it is not known, for the reason why.
-func (a *app) usage(u *admin.Usage, why string) {
-	if why != "" {
-		a.printf("stored   unknown: %s\n", why)
+// printUsage prints the space usage of one bucket or of all buckets. If the usage is unknown, u is nil and
+// usageErr gives the reason.
+func (a *app) printUsage(u *admin.Usage, usageErr string) {
+	if usageErr != "" {
+		a.printf("stored   unknown: %s\n", usageErr)
 	}
 	if u == nil {
 		return
 	}
-	a.printf("stored   %s, %s\n", plural(int(u.Objects), "object"), approx(u.Bytes))
+	a.printf("stored   %s, %s\n", plural(int(u.Objects), "object"), formatSize(u.Bytes))
 	if u.Versions > 0 {
 		a.printf("versions %d, including delete markers\n", u.Versions)
 	}
 	if u.Uploads > 0 || u.UploadBytes > 0 {
-		a.printf("uploads  %d in progress, %s\n", u.Uploads, approx(u.UploadBytes))
+		a.printf("uploads  %d in progress, %s\n", u.Uploads, formatSize(u.UploadBytes))
 	}
 	if u.Items > 0 {
-		a.printf("K2V      %s, %s\n", plural(int(u.Items), "item"), approx(u.ItemBytes))
+		a.printf("K2V      %s, %s\n", plural(int(u.Items), "item"), formatSize(u.ItemBytes))
 	}
 }
 
-// printBucketUsage is usage for one bucket. It adds what counts against quotas.
+// printBucketUsage prints a bucket's space usage, including the size charged against quotas.
 func (a *app) printBucketUsage(b admin.Bucket) {
-	a.usage(b.Usage, b.UsageError)
+	a.printUsage(b.Usage, b.UsageError)
 	if u := b.Usage; u != nil && u.MetadataBytes > 0 {
-		a.printf("charged  %s against quotas, including %s of metadata\n", approx(u.ChargedBytes),
-			approx(u.MetadataBytes))
+		a.printf("charged  %s against quotas, including %s of metadata\n", formatSize(u.ChargedBytes),
+			formatSize(u.MetadataBytes))
 	}
 }
 
-func (a *app) quota(q admin.Quota) {
-	if text := quotaText(q); text != "" {
+func (a *app) printQuota(q admin.Quota) {
+	if text := formatQuota(q); text != "" {
 		a.printf("quota    %s\n", text)
 	}
 }
 
-func quotaText(q admin.Quota) string {
+func formatQuota(q admin.Quota) string {
 	var list []string
 	if q.Objects > 0 {
 		list = append(list, plural(int(q.Objects), "object"))
 	}
 	if q.Bytes > 0 {
-		list = append(list, approx(q.Bytes))
+		list = append(list, formatSize(q.Bytes))
 	}
 	return strings.Join(list, ", ")
 }
@@ -59,7 +60,7 @@ type bucketQuotaCmd struct {
 	Objects *int64  `placeholder:"N" help:"Maximum number of objects; 0 removes the limit."`
 }
 
-// Run changes the quota of a bucket, or shows it.
+// Run shows or sets a bucket's quota.
 func (c bucketQuotaCmd) Run(a *app) error {
 	in := admin.NewQuota{Objects: c.Objects}
 	if c.Size != nil {
@@ -74,12 +75,12 @@ func (c bucketQuotaCmd) Run(a *app) error {
 		method, path, body = "GET", bucketPath(c.Name), nil
 	}
 	var b admin.Bucket
-	if err := a.ask(method, path, body, &b); err != nil {
+	if err := a.callAdmin(method, path, body, &b); err != nil {
 		return err
 	}
-	return a.print(b, func() {
+	return a.printResult(b, func() {
 		a.printBucketUsage(b)
-		a.quota(b.Quota)
+		a.printQuota(b.Quota)
 		if b.Quota == (admin.Quota{}) {
 			a.printf("quota    none\n")
 		}
@@ -91,21 +92,21 @@ type keyQuotaCmd struct {
 	Size string `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
 }
 
-// Run changes the quota of an access key.
+// Run sets an access key's quota.
 func (c keyQuotaCmd) Run(a *app) error {
 	size, err := config.ParseSize(c.Size)
 	if err != nil {
 		return usageError{err}
 	}
 	var k admin.Key
-	if err := a.ask("PUT", keyPath(c.ID)+"/quota", admin.KeyQuota{Bytes: int64(size)}, &k); err != nil {
+	if err := a.callAdmin("PUT", keyPath(c.ID)+"/quota", admin.KeyQuota{Bytes: int64(size)}, &k); err != nil {
 		return err
 	}
-	return a.print(k, func() {
+	return a.printResult(k, func() {
 		if k.QuotaBytes == 0 {
 			a.printf("key %s has no quota\n", k.ID)
 			return
 		}
-		a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, approx(k.QuotaBytes))
+		a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, formatSize(k.QuotaBytes))
 	})
 }

@@ -10,20 +10,21 @@ import (
 
 func readThroughPath(bucket string) string { return bucketPath(bucket) + "/read-through" }
 
-// beginReadThrough lets the buckets read from their sources.
-func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
+// beginReadThrough enables read-through on the destination buckets if --read-through is set, so that they
+// serve missing objects from their sources.
+func (c importCmd) beginReadThrough(a *app, moves []importer.Task) error {
 	if !c.ReadThrough {
 		return nil
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
-		if err := a.ask("PUT", readThroughPath(m.To.Name), admin.Source{Endpoint: from.Endpoint,
+		if err := a.callAdmin("PUT", readThroughPath(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 		var b admin.Bucket
-		if err := a.ask("GET", bucketPath(m.To.Name), nil, &b); err != nil {
+		if err := a.callAdmin("GET", bucketPath(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
 			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
@@ -34,8 +35,8 @@ func (c importCmd) beginReadThrough(a *app, moves []importer.Move) error {
 	return nil
 }
 
-// endReadThrough ends that for the buckets that lack nothing.
-func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []importer.Receipt) error {
+// endReadThrough disables read-through on the buckets that were imported completely.
+func (c importCmd) endReadThrough(a *app, moves []importer.Task, receipts []importer.Report) error {
 	if !c.ReadThrough {
 		return nil
 	}
@@ -45,7 +46,7 @@ func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []impo
 				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
-		if err := a.ask("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {
 			return fmt.Errorf("disable read-through for %s: %w", r.Bucket, err)
 		}
 		fmt.Fprintf(a.Err, "%s: import complete, read-through is disabled\n", r.Bucket)
@@ -53,23 +54,23 @@ func (c importCmd) endReadThrough(a *app, moves []importer.Move, receipts []impo
 	return nil
 }
 
-type bucketSourceCmd struct {
+type bucketReadThroughCmd struct {
 	Name string `arg:"" help:"Bucket name."`
 	Off  bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
 }
 
-// Run shows or ends the read-through of a bucket.
-func (c bucketSourceCmd) Run(a *app) error {
+// Run shows or disables a bucket's read-through.
+func (c bucketReadThroughCmd) Run(a *app) error {
 	if c.Off {
-		if err := a.ask("DELETE", readThroughPath(c.Name), nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", readThroughPath(c.Name), nil, nil); err != nil {
 			return err
 		}
 	}
 	var b admin.Bucket
-	if err := a.ask("GET", bucketPath(c.Name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
 		return err
 	}
-	return a.print(b.ReadThrough, func() {
+	return a.printResult(b.ReadThrough, func() {
 		if s := b.ReadThrough; s != nil {
 			a.printf("%s reads missing objects from %s/%s\n", b.Name, s.Endpoint, s.Bucket)
 			return

@@ -7,12 +7,12 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// TestImportReadThrough: an object is visible before its copy. What a client writes while the copy is under
-// way stays. The read-through ends with the import.
+// TestImportReadThrough checks that an object is readable before it is imported, that a client write during
+// the import is kept, and that read-through is disabled when the import completes.
 func TestImportReadThrough(t *testing.T) {
 	here, ctx := t.TempDir(), t.Context()
-	from, _ := devStoreIn(t, t.TempDir(), "demo")
-	to, _ := devStoreIn(t, here, "demo")
+	from, _ := startDevStore(t, t.TempDir(), "demo")
+	to, _ := startDevStore(t, here, "demo")
 	put := func(b *s3client.Bucket, text string) {
 		t.Helper()
 		if _, err := b.Put(ctx, "k", nil, strings.NewReader(text), int64(len(text))); err != nil {
@@ -26,18 +26,18 @@ func TestImportReadThrough(t *testing.T) {
 		}
 	}
 	put(from, "old")
-	proxy, reached, free := holding(t, from.Endpoint, "bytes=0-")
-	p := runWith(t, here, from.Secret+"\n", "import", proxy, "--key", from.Key, "--read-through")
-	p.await("read-through is enabled")
+	proxy, reached, free := newBlockingProxy(t, from.Endpoint, "bytes=0-")
+	p := startGranaryWithInput(t, here, from.Secret+"\n", "import", proxy, "--key", from.Key, "--read-through")
+	p.awaitOutput("read-through is enabled")
 	<-reached
 	sees("old")
-	if _, text := run(t, here, "bucket", "read-through", "demo", "--json").exit(); !strings.Contains(text,
+	if _, text := startGranary(t, here, "bucket", "read-through", "demo", "--json").awaitExit(); !strings.Contains(text,
 		proxy) || strings.Contains(text, from.Secret) {
 		t.Errorf("want the source without its secret: %s", text)
 	}
 	put(to, "newer")
 	close(free)
-	if code, text := p.exit(); code != 0 || !strings.Contains(text, "demo/k: written here since") {
+	if code, text := p.awaitExit(); code != 0 || !strings.Contains(text, "demo/k: written here since") {
 		t.Error(text)
 	}
 	sees("newer")

@@ -7,12 +7,12 @@ type reclaimCmd struct {
 	Yes bool `help:"Confirm that uploads and downloads longer than a minute fail during the reclaim."`
 }
 
-// Run has the cluster free the space of replaced and deleted data.
+// Run asks the cluster to free the space of overwritten and deleted data early.
 func (c reclaimCmd) Run(a *app) error {
-	if err := a.ask("POST", "/v1/reclaim", admin.ReclaimNow{Yes: c.Yes}, nil); err != nil {
+	if err := a.callAdmin("POST", "/v1/reclaim", admin.ReclaimRequest{Yes: c.Yes}, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() {
+	return a.printResult(admin.Empty{}, func() {
 		a.printf("the space will be freed in about five minutes: see granary status\n")
 	})
 }

@@ -19,21 +19,22 @@ import (
 	"granary/prod/encryption"
 )
 
-// secretMax bounds a line of standard input that holds a secret, in bytes.
-const secretMax = 4 << 10
+// maxSecretSize is the maximum length in bytes of a secret read from standard input.
+const maxSecretSize = 4 << 10
 
-// readLine reads a line of standard input, and no more. Spaces stay: a password may begin with one.
-func (a *app) readLine(what string) (string, error) {
+// readLine reads exactly one line from standard input, without echo on a terminal. It does not read ahead, so
+// later prompts can share a pipe. Spaces are preserved, because a password may start with one.
+func (a *app) readLine(prompt string) (string, error) {
 	var line string
 	var err error
 	if isTerminal(a.In) {
 		var typed []byte
-		fmt.Fprintf(a.Err, "%s: ", what)
+		fmt.Fprintf(a.Err, "%s: ", prompt)
 		typed, err = term.ReadPassword(int(a.In.(*os.File).Fd()))
 		fmt.Fprintln(a.Err)
 		line = string(typed)
 	} else {
-		for next := []byte{0}; err == nil && next[0] != '\n' && len(line) < secretMax; {
+		for next := []byte{0}; err == nil && next[0] != '\n' && len(line) < maxSecretSize; {
 			if _, err = io.ReadFull(a.In, next); err == nil {
 				line += string(next)
 			}
@@ -43,14 +44,14 @@ func (a *app) readLine(what string) (string, error) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = errors.New("the input is empty")
 		}
-		return "", usageError{fmt.Errorf("read the %s from standard input: %w", what, err)}
+		return "", usageError{fmt.Errorf("read the %s from standard input: %w", prompt, err)}
 	}
 	return line, nil
 }
 
-// readWord is readLine for what has no spaces around it.
-func (a *app) readWord(what string) (string, error) {
-	line, err := a.readLine(what)
+// readTrimmedLine is like readLine, but trims surrounding whitespace.
+func (a *app) readTrimmedLine(prompt string) (string, error) {
+	line, err := a.readLine(prompt)
 	return strings.TrimSpace(line), err
 }
 
@@ -62,15 +63,15 @@ type bucketListCmd struct{}
 // Run lists buckets.
 func (bucketListCmd) Run(a *app) error {
 	var list []admin.Bucket
-	if err := a.ask("GET", "/v1/buckets", nil, &list); err != nil {
+	if err := a.callAdmin("GET", "/v1/buckets", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("BUCKET", "OWNER", "CREATED", "KEYS")
+	return a.printResult(list, func() {
+		t := a.newTable("BUCKET", "OWNER", "CREATED", "KEYS")
 		for _, b := range list {
-			t.row(b.Name, b.Owner, day(b.Created), len(b.Grants))
+			t.addRow(b.Name, b.Owner, formatTime(b.Created), len(b.Grants))
 		}
-		t.end("no buckets; create one with granary bucket create NAME")
+		t.flush("no buckets; create one with granary bucket create NAME")
 	})
 }
 
@@ -82,10 +83,10 @@ type bucketCreateCmd struct {
 // Run creates a bucket.
 func (c bucketCreateCmd) Run(a *app) error {
 	var b admin.Bucket
-	if err := a.ask("POST", "/v1/buckets", admin.NewBucket{Name: c.Name, Owner: c.Owner}, &b); err != nil {
+	if err := a.callAdmin("POST", "/v1/buckets", admin.NewBucket{Name: c.Name, Owner: c.Owner}, &b); err != nil {
 		return err
 	}
-	return a.print(b, func() { a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner) })
+	return a.printResult(b, func() { a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner) })
 }
 
 type bucketDeleteCmd struct {
@@ -94,44 +95,44 @@ type bucketDeleteCmd struct {
 
 // Run deletes a bucket.
 func (c bucketDeleteCmd) Run(a *app) error {
-	if err := a.ask("DELETE", bucketPath(c.Name), nil, nil); err != nil {
+	if err := a.callAdmin("DELETE", bucketPath(c.Name), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() { a.printf("deleted bucket %s\n", c.Name) })
+	return a.printResult(admin.Empty{}, func() { a.printf("deleted bucket %s\n", c.Name) })
 }
 
 type bucketInfoCmd struct {
 	Name string `arg:"" help:"Bucket name."`
 }
 
-// Run shows a bucket.
+// Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app) error {
 	var b admin.Bucket
-	if err := a.ask("GET", bucketPath(c.Name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
 		return err
 	}
-	return a.print(b, func() { a.bucket(b) })
+	return a.printResult(b, func() { a.printBucket(b) })
 }
 
-func (a *app) bucket(b admin.Bucket) {
+func (a *app) printBucket(b admin.Bucket) {
 	a.printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\nreads    %s\n", b.Name, b.ID, b.Owner,
-		day(b.Created), b.Consistency)
+		formatTime(b.Created), b.Consistency)
 	a.printBucketUsage(b)
-	a.quota(b.Quota)
+	a.printQuota(b.Quota)
 	a.printBucketLock(b)
 	if s := b.ReadThrough; s != nil {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}
-	if b.CopyTo != nil {
-		a.printf("replica  %s/%s, see granary bucket replicate %s\n", b.CopyTo.Endpoint, b.CopyTo.Bucket,
+	if b.Replication != nil {
+		a.printf("replica  %s/%s, see granary bucket replicate %s\n", b.Replication.Endpoint, b.Replication.Bucket,
 			b.Name)
 	}
 	a.printf("\n")
-	t := a.table("KEY", "PERMISSIONS")
+	t := a.newTable("KEY", "PERMISSIONS")
 	for _, g := range b.Grants {
-		t.row(g.Key, permissions(g))
+		t.addRow(g.Key, formatPermissions(g))
 	}
-	t.end("no key has access; see granary bucket allow")
+	t.flush("no key has access; see granary bucket allow")
 	if len(b.Policy) > 0 {
 		public := "grants no public access"
 		if b.Public {
@@ -141,11 +142,11 @@ func (a *app) bucket(b admin.Bucket) {
 	}
 	if len(b.Rules) > 0 {
 		a.printf("\n")
-		a.rules(b)
+		a.printCORSRules(b)
 	}
 }
 
-func permissions(g admin.Grant) string {
+func formatPermissions(g admin.Grant) string {
 	var list []string
 	for _, p := range []struct {
 		name string
@@ -166,17 +167,17 @@ type bucketConsistencyCmd struct {
 	Level string `arg:"" enum:"read-after-write,monotonic,eventual" help:"Consistency level: ${enum}."`
 }
 
-// Run sets the level.
+// Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
 	var b admin.Bucket
-	err := a.ask("PUT", bucketPath(c.Name)+"/consistency", admin.Consistency{Level: c.Level}, &b)
+	err := a.callAdmin("PUT", bucketPath(c.Name)+"/consistency", admin.Consistency{Level: c.Level}, &b)
 	if err != nil {
 		return err
 	}
-	return a.print(b, func() { a.bucket(b) })
+	return a.printResult(b, func() { a.printBucket(b) })
 }
 
-// grantFlags name a key and permissions.
+// grantFlags holds the bucket, access key and permissions for bucket allow and bucket deny.
 type grantFlags struct {
 	Name   string `arg:"" help:"Bucket name."`
 	Key    string `required:"" placeholder:"KEY" help:"Access key ID or name."`
@@ -186,27 +187,27 @@ type grantFlags struct {
 	Prefix string `placeholder:"PREFIX" help:"Limit to this key prefix, using the bucket policy."`
 }
 
-func (g grantFlags) run(a *app, what string) error {
+func (g grantFlags) changeGrant(a *app, action string) error {
 	if g.Prefix != "" {
-		return g.folder(a, what)
+		return g.changePrefixGrant(a, action)
 	}
 	var b admin.Bucket
 	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner}
-	if err := a.ask("POST", bucketPath(g.Name)+"/"+what, in, &b); err != nil {
+	if err := a.callAdmin("POST", bucketPath(g.Name)+"/"+action, in, &b); err != nil {
 		return err
 	}
-	return a.print(b, func() { a.bucket(b) })
+	return a.printResult(b, func() { a.printBucket(b) })
 }
 
 type bucketAllowCmd struct{ grantFlags }
 
-// Run grants permissions.
-func (c bucketAllowCmd) Run(a *app) error { return c.run(a, "allow") }
+// Run grants an access key permissions on a bucket.
+func (c bucketAllowCmd) Run(a *app) error { return c.changeGrant(a, "allow") }
 
 type bucketDenyCmd struct{ grantFlags }
 
-// Run removes permissions.
-func (c bucketDenyCmd) Run(a *app) error { return c.run(a, "deny") }
+// Run revokes an access key's permissions on a bucket.
+func (c bucketDenyCmd) Run(a *app) error { return c.changeGrant(a, "deny") }
 
 type bucketCORSCmd struct {
 	Name   string `arg:"" help:"Bucket name."`
@@ -214,10 +215,10 @@ type bucketCORSCmd struct {
 	Delete bool   `xor:"change" help:"Delete the rules."`
 }
 
-// corsFileMax bounds a file of rules, in bytes.
-const corsFileMax = 1 << 20
+// maxCORSFileSize is the maximum size of a CORS configuration file in bytes.
+const maxCORSFileSize = 1 << 20
 
-// Run shows or sets rules.
+// Run shows, sets or deletes a bucket's CORS rules.
 func (c bucketCORSCmd) Run(a *app) error {
 	var rules admin.CORS
 	if c.Set != "" {
@@ -226,7 +227,7 @@ func (c bucketCORSCmd) Run(a *app) error {
 			return usageError{err}
 		}
 		defer f.Close()
-		d := json.NewDecoder(io.LimitReader(f, corsFileMax))
+		d := json.NewDecoder(io.LimitReader(f, maxCORSFileSize))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&rules); err != nil {
 			return usageError{fmt.Errorf("file %s: %w", c.Set, err)}
@@ -238,14 +239,14 @@ func (c bucketCORSCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
 	if c.Set != "" || c.Delete {
-		err = a.ask("PUT", bucketPath(c.Name)+"/cors", rules, &b)
+		err = a.callAdmin("PUT", bucketPath(c.Name)+"/cors", rules, &b)
 	} else {
-		err = a.ask("GET", bucketPath(c.Name), nil, &b)
+		err = a.callAdmin("GET", bucketPath(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(b.CORS, func() { a.rules(b) })
+	return a.printResult(b.CORS, func() { a.printCORSRules(b) })
 }
 
 type bucketLifecycleCmd struct {
@@ -253,36 +254,37 @@ type bucketLifecycleCmd struct {
 	DryRun bool   `help:"Show how much the rules would expire today."`
 }
 
-// Run shows the lifecycle rules, or what they would delete.
+// Run shows a bucket's lifecycle rules or, with --dry-run, how much they would expire today.
 func (c bucketLifecycleCmd) Run(a *app) error {
 	if c.DryRun {
-		return c.preview(a)
+		return c.previewExpiration(a)
 	}
 	var b admin.Bucket
-	if err := a.ask("GET", bucketPath(c.Name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
 		return err
 	}
-	return a.print(append(lifecycle.Rules{}, b.Lifecycle...), func() {
-		t := a.table("RULE", "OBJECTS", "ACTION")
+	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
+		t := a.newTable("RULE", "OBJECTS", "ACTION")
 		for _, r := range b.Lifecycle {
-			does := r.String()
+			action := r.String()
 			if r.Disabled {
-				does = "disabled: " + does
+				action = "disabled: " + action
 			}
-			t.row(r.ID, r.Filter.String(), does)
+			t.addRow(r.ID, r.Filter.String(), action)
 		}
-		t.end("no lifecycle rules; set them with S3's PutBucketLifecycleConfiguration")
+		t.flush("no lifecycle rules; set them with S3's PutBucketLifecycleConfiguration")
 		a.printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
-			lifecycle.UploadDays)
+			lifecycle.DefaultUploadDays)
 	})
 }
 
-// preview adds up what would go of all parts of the bucket.
-func (c bucketLifecycleCmd) preview(a *app) error {
-	var all admin.Expiring
+// previewExpiration pages through the bucket's lifecycle preview and prints the totals that would expire
+// today.
+func (c bucketLifecycleCmd) previewExpiration(a *app) error {
+	var all admin.LifecyclePreview
 	for from := ""; ; {
-		var part admin.Expiring
-		if err := a.ask("GET", bucketPath(c.Name)+"/lifecycle/preview?from="+from, nil, &part); err != nil {
+		var part admin.LifecyclePreview
+		if err := a.callAdmin("GET", bucketPath(c.Name)+"/lifecycle/preview?from="+from, nil, &part); err != nil {
 			return err
 		}
 		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
@@ -291,53 +293,53 @@ func (c bucketLifecycleCmd) preview(a *app) error {
 			break
 		}
 	}
-	return a.print(all, func() {
-		t := a.table("WOULD EXPIRE TODAY", "AMOUNT")
-		t.row("objects", strconv.FormatInt(all.Objects, 10))
-		t.row("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
-		t.row("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
-		t.row("space freed", approx(all.Bytes))
-		t.end("")
+	return a.printResult(all, func() {
+		t := a.newTable("WOULD EXPIRE TODAY", "AMOUNT")
+		t.addRow("objects", strconv.FormatInt(all.Objects, 10))
+		t.addRow("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
+		t.addRow("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
+		t.addRow("space freed", formatSize(all.Bytes))
+		t.flush("")
 	})
 }
 
-// rules prints the CORS rules of a bucket.
-func (a *app) rules(b admin.Bucket) {
-	t := a.table("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
+// printCORSRules prints a bucket's CORS rules as a table.
+func (a *app) printCORSRules(b admin.Bucket) {
+	t := a.newTable("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
 	for _, r := range b.Rules {
 		age := "-"
 		if r.MaxAge != nil {
 			age = strconv.Itoa(int(*r.MaxAge))
 		}
-		t.row(some(r.Origins), some(r.Methods), some(r.Headers), some(r.Expose), age)
+		t.addRow(joinOrDash(r.Origins), joinOrDash(r.Methods), joinOrDash(r.Headers), joinOrDash(r.Expose), age)
 	}
-	t.end("no CORS rules: cross-origin requests are not allowed; see granary bucket cors --help")
+	t.flush("no CORS rules: cross-origin requests are not allowed; see granary bucket cors --help")
 }
 
-func some(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
+func joinOrDash(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
 
 type keyListCmd struct{}
 
 // Run lists access keys.
 func (keyListCmd) Run(a *app) error {
 	var list []admin.Key
-	if err := a.ask("GET", "/v1/keys", nil, &list); err != nil {
+	if err := a.callAdmin("GET", "/v1/keys", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
+	return a.printResult(list, func() {
+		t := a.newTable("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
 		for _, k := range list {
-			t.row(k.ID, k.Name, day(k.Created), end(k.Expires), yes(k.CreateBuckets))
+			t.addRow(k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires), yesNo(k.CreateBuckets))
 		}
-		t.end("no access keys; create one with granary key create NAME")
+		t.flush("no access keys; create one with granary key create NAME")
 	})
 }
 
 type keyCreateCmd struct {
-	Name          string `arg:"" optional:"" help:"Display name."`
-	CreateBuckets bool   `help:"Allow the key to create buckets."`
-	Expires       span   `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
-	ShowSecret    bool   `help:"Include the secret in --json output."`
+	Name          string       `arg:"" optional:"" help:"Display name."`
+	CreateBuckets bool         `help:"Allow the key to create buckets."`
+	Expires       durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
+	ShowSecret    bool         `help:"Include the secret in --json output."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 }
@@ -347,14 +349,14 @@ func (c keyCreateCmd) Run(a *app) error {
 	var k admin.Key
 	in := admin.NewKey{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
 		EnableObjectLock: c.EnableObjectLock}
-	if err := a.ask("POST", "/v1/keys", in, &k); err != nil {
+	if err := a.callAdmin("POST", "/v1/keys", in, &k); err != nil {
 		return err
 	}
 	shown := k
 	if !c.ShowSecret {
 		shown.Secret = ""
 	}
-	return a.print(shown, func() {
+	return a.printResult(shown, func() {
 		a.printf("key id   %s\nsecret   %s\n\nTo show the secret again: granary key info %s --show-secret\n",
 			k.ID, k.Secret, k.ID)
 		if !k.CreateBuckets {
@@ -364,53 +366,53 @@ func (c keyCreateCmd) Run(a *app) error {
 }
 
 type keyImportCmd struct {
-	ID            string `arg:"" help:"Access key ID. The secret is read from standard input."`
-	Name          string `placeholder:"NAME" help:"Display name."`
-	CreateBuckets bool   `help:"Allow the key to create buckets."`
-	Expires       span   `placeholder:"TIME" help:"Lifetime, such as 90d (default: keep the current expiry)."`
+	ID            string       `arg:"" help:"Access key ID. The secret is read from standard input."`
+	Name          string       `placeholder:"NAME" help:"Display name."`
+	CreateBuckets bool         `help:"Allow the key to create buckets."`
+	Expires       durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d (default: keep the current expiry)."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 }
 
 // Run imports an access key.
 func (c keyImportCmd) Run(a *app) error {
-	secret, err := a.readWord("secret")
+	secret, err := a.readTrimmedLine("secret")
 	if err != nil {
 		return err
 	}
 	var k admin.Key
 	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock}
-	if err := a.ask("POST", "/v1/keys/import", in, &k); err != nil {
+	if err := a.callAdmin("POST", "/v1/keys/import", in, &k); err != nil {
 		return err
 	}
-	return a.print(k, func() { a.printf("imported key %s\n", k.ID) })
+	return a.printResult(k, func() { a.printf("imported key %s\n", k.ID) })
 }
 
 type keyRotateCmd struct {
-	ID         string `arg:"" help:"Access key ID or name."`
-	Overlap    span   `default:"24h" help:"How long the old secret remains valid (default: ${default})."`
-	ShowSecret bool   `help:"Include the new secret in --json output."`
+	ID         string       `arg:"" help:"Access key ID or name."`
+	Overlap    durationFlag `default:"24h" help:"How long the old secret remains valid (default: ${default})."`
+	ShowSecret bool         `help:"Include the new secret in --json output."`
 }
 
-// Run gives an access key a new secret.
+// Run rotates an access key's secret.
 func (c keyRotateCmd) Run(a *app) error {
 	var k admin.Key
-	in := admin.Rotation{OverlapSeconds: c.Overlap.seconds()}
-	if err := a.ask("POST", keyPath(c.ID)+"/rotate", in, &k); err != nil {
+	in := admin.RotateKeyRequest{OverlapSeconds: c.Overlap.seconds()}
+	if err := a.callAdmin("POST", keyPath(c.ID)+"/rotate", in, &k); err != nil {
 		return err
 	}
 	shown := k
 	if !c.ShowSecret {
 		shown.Secret = ""
 	}
-	return a.print(shown, func() {
+	return a.printResult(shown, func() {
 		a.printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
 		if k.FormerSecretUntil.IsZero() {
 			a.printf("The old secret is no longer valid.\n")
 			return
 		}
-		a.printf("The old secret expires at %s UTC. Update all clients before then.\n", day(k.FormerSecretUntil))
+		a.printf("The old secret expires at %s UTC. Update all clients before then.\n", formatTime(k.FormerSecretUntil))
 	})
 }
 
@@ -420,10 +422,10 @@ type keyDeleteCmd struct {
 
 // Run revokes an access key.
 func (c keyDeleteCmd) Run(a *app) error {
-	if err := a.ask("DELETE", keyPath(c.ID), nil, nil); err != nil {
+	if err := a.callAdmin("DELETE", keyPath(c.ID), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() { a.printf("revoked key %s and removed its permissions\n", c.ID) })
+	return a.printResult(admin.Empty{}, func() { a.printf("revoked key %s and removed its permissions\n", c.ID) })
 }
 
 type keyInfoCmd struct {
@@ -438,17 +440,18 @@ func (c keyInfoCmd) Run(a *app) error {
 		path += "/secret"
 	}
 	var k admin.Key
-	if err := a.ask("GET", path, nil, &k); err != nil {
+	if err := a.callAdmin("GET", path, nil, &k); err != nil {
 		return err
 	}
-	return a.print(k, func() {
+	return a.printResult(k, func() {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
-			"create buckets  %s\n", k.ID, k.Name, day(k.Created), end(k.Expires), yes(k.CreateBuckets))
+			"create buckets  %s\n", k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires),
+			yesNo(k.CreateBuckets))
 		if k.EnableObjectLock {
 			a.printf("object lock     can enable\n")
 		}
 		if !k.FormerSecretUntil.IsZero() {
-			a.printf("old secret      valid until %s\n", day(k.FormerSecretUntil))
+			a.printf("old secret      valid until %s\n", formatTime(k.FormerSecretUntil))
 		}
 		if k.Secret != "" {
 			a.printf("secret          %s\n", k.Secret)
@@ -459,35 +462,35 @@ func (c keyInfoCmd) Run(a *app) error {
 		}
 		a.printf("buckets         %s\n", buckets)
 		if k.QuotaBytes > 0 {
-			a.printf("quota           %s in total for the buckets it owns\n", approx(k.QuotaBytes))
+			a.printf("quota           %s in total for the buckets it owns\n", formatSize(k.QuotaBytes))
 		}
 	})
 }
 
-type inviteCmd struct{}
+type nodeInviteCmd struct{}
 
 // Run issues a join token.
-func (inviteCmd) Run(a *app) error {
+func (nodeInviteCmd) Run(a *app) error {
 	var t admin.JoinToken
-	if err := a.ask("POST", "/v1/nodes", nil, &t); err != nil {
+	if err := a.callAdmin("POST", "/v1/nodes", nil, &t); err != nil {
 		return err
 	}
-	return a.print(t, func() {
-		a.onlyHere(t.Address)
+	return a.printResult(t, func() {
+		a.warnIfLoopback(t.Address)
 		a.printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
 			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)
 	})
 }
 
-type configCheckCmd struct{ settings }
+type configCheckCmd struct{ configFlags }
 
 // Run checks the configuration.
 func (c configCheckCmd) Run(a *app) error {
-	loaded, err := a.load(c.settings)
+	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
-	return a.print(map[string]any{"ok": true, "file": loaded.File}, func() {
+	return a.printResult(map[string]any{"ok": true, "file": loaded.File}, func() {
 		if loaded.File == "" {
 			a.printf("the configuration is valid (no file; from defaults, environment and flags)\n")
 			return
@@ -496,22 +499,22 @@ func (c configCheckCmd) Run(a *app) error {
 	})
 }
 
-type configShowCmd struct{ settings }
+type configShowCmd struct{ configFlags }
 
 // Run shows the configuration.
 func (c configShowCmd) Run(a *app) error {
-	loaded, err := a.load(c.settings)
+	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
-	return a.print(loaded.Values(), func() { a.printf("%s", loaded.Show()) })
+	return a.printResult(loaded.Values(), func() { a.printf("%s", loaded.Show()) })
 }
 
 type configExampleCmd struct{}
 
-// Run prints the example.
+// Run prints an annotated example configuration.
 func (configExampleCmd) Run(a *app) error {
-	return a.print(map[string]string{"toml": config.Example()}, func() { a.printf("%s", config.Example()) })
+	return a.printResult(map[string]string{"toml": config.Example()}, func() { a.printf("%s", config.Example()) })
 }
 
 type configKeyCmd struct{}
@@ -519,5 +522,5 @@ type configKeyCmd struct{}
 // Run generates a key for encryption at rest.
 func (configKeyCmd) Run(a *app) error {
 	key := encryption.NewSecret()
-	return a.print(map[string]string{"key": key}, func() { a.printf("%s\n", key) })
+	return a.printResult(map[string]string{"key": key}, func() { a.printf("%s\n", key) })
 }

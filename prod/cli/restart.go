@@ -18,14 +18,15 @@ type nodeRestartCmd struct {
 	Wait    time.Duration `default:"10m" help:"Timeout for each node to restart (default: ${default})."`
 }
 
-// Run restarts nodes, each when it may stop. It ends at the first that does not come back.
+// Run restarts this node or, with --rolling, all nodes in turn, each once it is safe to stop. It aborts at
+// the first node that fails to come back.
 func (c nodeRestartCmd) Run(a *app) error {
 	var all, todo []admin.Node
-	if err := a.ask("GET", "/v1/nodes", nil, &all); err != nil {
+	if err := a.callAdmin("GET", "/v1/nodes", nil, &all); err != nil {
 		return err
 	}
 	for _, n := range all {
-		if n.Self { // last, since it watches the others
+		if n.Self { // restart this node last, because the command monitors the other nodes through it
 			todo = append(todo, n)
 		} else if c.Rolling && !n.Removed && !n.Lost {
 			todo = slices.Insert(todo, 0, n)
@@ -35,59 +36,60 @@ func (c nodeRestartCmd) Run(a *app) error {
 		return errors.New("this node is not in a cluster: stop and start it manually")
 	}
 	for i, n := range todo {
-		name := cmp.Or(n.Name, short(n.ID))
-		if err := a.restart(n.ID, time.Now().Add(c.Wait)); err != nil {
+		name := cmp.Or(n.Name, shortID(n.ID))
+		if err := a.restartNode(n.ID, time.Now().Add(c.Wait)); err != nil {
 			return fmt.Errorf("%d of %d nodes were restarted; %s: %w", i, len(todo), name, err)
 		}
 		if !a.JSON {
 			a.printf("restarted %s (%d of %d)\n", name, i+1, len(todo))
 		}
 	}
-	return a.print(admin.Done{}, func() {})
+	return a.printResult(admin.Empty{}, func() {})
 }
 
-// restart restarts a node, and waits until it is back.
-func (a *app) restart(id string, end time.Time) error {
-	starts, err := a.awaitStart(id, 0, end)
+// restartNode restarts a node once it is safe to stop, and waits until it is back online.
+func (a *app) restartNode(id string, deadline time.Time) error {
+	starts, err := a.awaitStart(id, 0, deadline)
 	if err != nil {
 		return err
 	}
-	s, err := a.awaitYes("POST", "/v1/nodes/"+id+"/restart", end)
+	s, err := a.awaitSafeToStop("POST", "/v1/nodes/"+id+"/restart", deadline)
 	if err != nil {
 		return err
 	}
-	if !s.May {
-		return errors.New(refusedStop(s))
+	if !s.MayStop {
+		return errors.New(unsafeStopReason(s))
 	}
-	_, err = a.awaitStart(id, starts, end)
+	_, err = a.awaitStart(id, starts, deadline)
 	return err
 }
 
-// awaitStart waits until a node is up, after more than so many starts. It returns their number. The server
-// that is asked may be down meanwhile.
-func (a *app) awaitStart(id string, after uint64, end time.Time) (uint64, error) {
-	for ; ; a.pause() {
+// awaitStart waits until a node is online with a start count greater than after, and returns that count. It
+// tolerates failed status requests, because the queried server may itself be restarting.
+func (a *app) awaitStart(id string, after uint64, deadline time.Time) (uint64, error) {
+	for ; ; a.waitPollInterval() {
 		var s admin.Status
-		err := a.ask("GET", "/v1/status", nil, &s)
+		err := a.callAdmin("GET", "/v1/status", nil, &s)
 		for _, n := range s.Nodes {
 			if n.ID == id && n.Connected && n.Starts > after && s.Ready {
 				return n.Starts, nil
 			}
 		}
-		if a.ctx.Err() != nil || time.Now().After(end) {
+		if a.ctx.Err() != nil || time.Now().After(deadline) {
 			return 0, errors.Join(errors.New("the node is offline or not ready: see its log and granary status"), err)
 		}
 	}
 }
 
-// serve runs a node until it stops. For a restart, the program that is installed now takes over the process,
-// as granary server with the same settings. So that needs no supervisor, and none notices it.
-func (a *app) serve(d *daemon.Daemon, s settings) error {
-	program, unknown := os.Executable() // before an upgrade moves the file
+// runDaemon runs the node until it stops. On a restart request it replaces the process with the currently
+// installed binary, as granary server with the same settings. A restart therefore needs no supervisor, and a
+// supervisor sees no exit.
+func (a *app) runDaemon(d *daemon.Daemon, s configFlags) error {
+	program, pathErr := os.Executable() // resolved now, because an upgrade may move the binary
 	if err := d.Run(a.ctx); !errors.Is(err, daemon.ErrRestart) {
 		return err
 	}
-	flags, err := s.flags()
+	flags, err := s.overrides()
 	args := []string{program, "server"}
 	if a.Data != "" {
 		args = append(args, "--data", a.Data)
@@ -98,7 +100,7 @@ func (a *app) serve(d *daemon.Daemon, s settings) error {
 	for _, f := range flags {
 		args = append(args, "--set", f.Key+"="+f.Value)
 	}
-	if err = cmp.Or(err, unknown); err == nil {
+	if err = cmp.Or(err, pathErr); err == nil {
 		err = syscall.Exec(program, args, a.Env)
 	}
 	return fmt.Errorf("the node stopped, but %s could not be started: %w", program, err)

@@ -9,56 +9,56 @@ type restoreCmd struct {
 	Snapshot string `arg:"" optional:"" help:"Snapshot to restore. Omit it to list the snapshots."`
 }
 
-// snapshotLine is a snapshot as JSON.
-type snapshotLine struct {
+// snapshotJSON is the --json representation of a metadata snapshot.
+type snapshotJSON struct {
 	Name  string `json:"name"`
 	Bytes int64  `json:"bytes"`
 }
 
-// Run restores a snapshot, or lists them.
+// Run restores a metadata snapshot, or lists the snapshots if none is named.
 func (c restoreCmd) Run(a *app) error {
-	loaded, err := a.load(settings{})
+	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
 	folder := loaded.Config.Data.Folder
 	if c.Snapshot == "" {
-		return a.snapshots(folder)
+		return a.printSnapshots(folder)
 	}
 	done, err := daemon.Restore(a.ctx, loaded.Config, c.Snapshot)
 	if err != nil {
 		return err
 	}
-	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.Gone}
-	return a.print(out, func() {
+	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.MissingBlocks}
+	return a.printResult(out, func() {
 		a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
 			done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
 		if done.Replaced != "" {
 			a.printf("The previous metadata is saved in %s; delete the file when you no longer need it.\n",
 				done.Replaced)
 		}
-		if done.Gone > 0 {
+		if done.MissingBlocks > 0 {
 			a.printf("The disk no longer holds %s referenced by the snapshot; other nodes have them.\n",
-				plural(done.Gone, "block"))
+				plural(done.MissingBlocks, "block"))
 		}
 	})
 }
 
-// snapshots lists the snapshots in a data folder.
-func (a *app) snapshots(folder string) error {
+// printSnapshots lists the metadata snapshots in a data directory.
+func (a *app) printSnapshots(folder string) error {
 	list, err := daemon.Snapshots(folder)
 	if err != nil {
 		return err
 	}
-	lines := make([]snapshotLine, len(list))
+	lines := make([]snapshotJSON, len(list))
 	for i, s := range list {
-		lines[i] = snapshotLine{s.Name, s.Bytes}
+		lines[i] = snapshotJSON{s.Name, s.Bytes}
 	}
-	return a.print(lines, func() {
-		t := a.table("SNAPSHOT", "SIZE")
+	return a.printResult(lines, func() {
+		t := a.newTable("SNAPSHOT", "SIZE")
 		for _, s := range list {
-			t.row(s.Name, config.Size(s.Bytes).Approx())
+			t.addRow(s.Name, config.Size(s.Bytes).Approx())
 		}
-		t.end("no snapshots in " + folder)
+		t.flush("no snapshots in " + folder)
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"granary/prod/sched"
 )
 
-// s3 returns a client of a bucket. Endpoint and key come from the environment, as granary env prints them, or
-// from the --dev store in the data folder.
-func (a *app) s3(bucket string) (*s3client.Bucket, error) {
+// newS3Client returns an S3 client for a bucket. The endpoint and credentials come from the variables that
+// granary env prints, or else from the --dev store in the data directory.
+func (a *app) newS3Client(bucket string) (*s3client.Bucket, error) {
 	b := &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: outbound.New(), Name: bucket,
 		Endpoint: a.getenv("AWS_ENDPOINT_URL"), Key: a.getenv("AWS_ACCESS_KEY_ID"),
 		Secret: a.getenv("AWS_SECRET_ACCESS_KEY"),
@@ -19,7 +19,7 @@ func (a *app) s3(bucket string) (*s3client.Bucket, error) {
 	if b.Endpoint != "" && b.Key != "" && b.Secret != "" {
 		return b, nil
 	}
-	dev, s, err := a.devStore("AWS_ENDPOINT_URL")
+	dev, s, err := a.loadDevStore("AWS_ENDPOINT_URL")
 	b.Endpoint, b.Region, b.Key, b.Secret = s.S3.Endpoint, s.S3.Region, dev.KeyID, dev.Secret
 	return b, err
 }

@@ -22,44 +22,45 @@ import (
 
 type serverCmd struct {
 	Dev bool `help:"Run a single-node development store with a ready-made access key and bucket."`
-	settings
+	configFlags
 }
 
 // Run runs a node until it is stopped.
 func (c serverCmd) Run(a *app) error {
 	a.dev = c.Dev
-	loaded, err := a.load(c.settings)
+	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
-	release := a.untilSignal()
-	d, err := a.start(loaded, c.Dev)
+	release := a.trapSignals()
+	d, err := a.startDaemon(loaded, c.Dev)
 	if err != nil {
 		return err
 	}
-	if release() != nil { // /readyz may have said yes already, so this is an ordinary stop
+	if release() != nil { // /readyz may already have reported ready, so treat the signal as a normal shutdown
 		return d.StopNow()
 	}
 	if c.Dev {
-		a.welcome(d, loaded.Config)
+		a.printDevBanner(d, loaded.Config)
 		return d.Run(a.ctx)
 	}
 	var s admin.Status
-	if err := socketClient(d.Data()).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+	if err := newSocketClient(d.DataDir()).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 		return errors.Join(err, d.StopNow())
 	}
-	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.Data(), s.S3.Endpoint)
+	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), s.S3.Endpoint)
 	if !s.Ready {
-		a.printf("S3 is not ready yet: %s\n", s.Missing)
+		a.printf("S3 is not ready yet: %s\n", s.NotReadyReason)
 	}
-	if err := a.tellSystemd(); err != nil {
+	if err := a.notifySystemd(); err != nil {
 		return errors.Join(err, d.StopNow())
 	}
-	return a.serve(d, c.settings)
+	return a.runDaemon(d, c.configFlags)
 }
 
-// tellSystemd ends the start of a service of Type=notify: commands find the node from now on.
-func (a *app) tellSystemd() error {
+// notifySystemd sends READY=1 to systemd if the node runs as a Type=notify service. It is called once CLI
+// commands can reach the node.
+func (a *app) notifySystemd() error {
 	socket := a.getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return nil
@@ -75,16 +76,16 @@ func (a *app) tellSystemd() error {
 	return nil
 }
 
-// errInterrupted ends a command that was told to stop before its node served.
+// errInterrupted is returned when a signal stops a command before its node is serving.
 var errInterrupted = errors.New("stopped by a signal before the node was ready; its stored data is intact")
 
-// untilSignal cancels a.ctx on SIGINT and SIGTERM, so that a node that is starting is closed in order.
-// release ends that, and returns errInterrupted if a signal came. Else a later signal waits in a.signals for
-// the node.
-func (a *app) untilSignal() (release func() error) {
-	whole, signals := a.ctx, make(chan os.Signal, 2)
+// trapSignals makes SIGINT and SIGTERM cancel a.ctx, so that a node that is still starting shuts down
+// cleanly. release restores the context and returns errInterrupted if a signal arrived. Otherwise, later
+// signals are queued in a.signals for the running node.
+func (a *app) trapSignals() (release func() error) {
+	parent, signals := a.ctx, make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	ctx, cancel := context.WithCancel(whole)
+	ctx, cancel := context.WithCancel(parent)
 	a.ctx, a.signals = ctx, signals
 	result := make(chan error, 1)
 	go func() {
@@ -99,54 +100,55 @@ func (a *app) untilSignal() (release func() error) {
 	}()
 	return func() error {
 		cancel()
-		a.ctx = whole
+		a.ctx = parent
 		return <-result
 	}
 }
 
-// start starts the server.
-func (a *app) start(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
+// startDaemon starts the server. For a --dev store, it first applies development defaults to the log level
+// and listen addresses.
+func (a *app) startDaemon(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
 	c := loaded.Config
 	if dev && loaded.Origin("log.level") == "default" {
 		c.Log.Level = "warn"
 	}
-	usual := func(key, port string, listen *string) {
+	setDevDefault := func(key, port string, listen *string) {
 		if !dev || loaded.Origin(key) != "default" {
 			return
 		}
 		if loaded.Origin("s3.listen") != "default" {
-			port = "0" // the default ports may be another store's
+			port = "0" // with a custom S3 address, another store may be using the default ports
 		}
 		*listen = "127.0.0.1:" + port
 	}
-	usual("k2v.listen", config.K2VPort, &c.K2V.Listen)
-	usual("web.listen", config.WebPort, &c.Web.Listen)
-	usual("admin.listen", config.AdminPort, &c.Admin.Listen)
+	setDevDefault("k2v.listen", config.K2VPort, &c.K2V.Listen)
+	setDevDefault("web.listen", config.WebPort, &c.Web.Listen)
+	setDevDefault("admin.listen", config.AdminPort, &c.Admin.Listen)
 	for _, l := range c.Mail.Listeners() {
 		if dev && l.DevPort != "" {
-			usual(l.Key(), portOrAny(l.DevPort), l.Addr)
+			setDevDefault(l.Key(), portOrAny(l.DevPort), l.Addr)
 		}
 	}
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
-		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.keep(loaded) }})
+		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.saveConfig(loaded) }})
 }
 
-// portOrAny returns a port of loopback, or 0 if another program has it. So mail keeps no --dev store from
-// starting.
-func portOrAny(usual string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:"+usual)
+// portOrAny returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not
+// prevent a --dev store from starting.
+func portOrAny(port string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		return "0"
 	}
 	l.Close()
-	return usual
+	return port
 }
 
-// welcome prints how to use a --dev store.
-func (a *app) welcome(d *daemon.Daemon, c config.Config) {
+// printDevBanner prints the endpoints of a --dev store and instructions for using it.
+func (a *app) printDevBanner(d *daemon.Daemon, c config.Config) {
 	data := ""
 	if filepath.Clean(c.Data.Folder) != config.DefaultFolder {
-		data = " --data " + shellWord(c.Data.Folder)
+		data = " --data " + shellQuoteIfNeeded(c.Data.Folder)
 	}
 	a.printf(`granary is ready: a development store in %s
 
@@ -163,18 +165,18 @@ To configure the AWS CLI and SDKs, including the secret key, run in another shel
   eval "$(%s)"
 
 Press Ctrl-C to stop the server. The data is kept.
-`, c.Data.Folder, d.S3URL(), d.Dev().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
-		demoMail(d), a.program()+" console"+data, a.program()+" env"+data)
+`, c.Data.Folder, d.S3URL(), d.DevCredentials().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
+		devMailBanner(d), a.programName()+" console"+data, a.programName()+" env"+data)
 }
 
-// demoMail returns the lines of the welcome about mail.
-func demoMail(d *daemon.Daemon) string {
+// devMailBanner returns the mail lines of the --dev banner, or "" if mail is disabled.
+func devMailBanner(d *daemon.Daemon) string {
 	listen := d.Mail().Listen
 	if len(listen) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("  mail       %s, password %s\n             %s\n", daemon.DevAddress,
-		d.Dev().MailPassword(), mailListeners(listen))
+		d.DevCredentials().MailPassword(), formatMailListeners(listen))
 }
 
 type initCmd struct {
@@ -182,9 +184,9 @@ type initCmd struct {
 	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
-	// From may also go on with a cluster that was founded with it.
+	// From can also resume the restore on a cluster that was already created from the same backup.
 	From string `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
-	settings
+	configFlags
 }
 
 // Run creates a cluster.
@@ -193,52 +195,52 @@ func (c initCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
 			c.Replicas)}
 	}
-	loaded, err := a.load(c.settings)
+	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
 	if daemon.IsDev(loaded.Config.Data.Folder) {
-		return c.fromDev(a, loaded)
+		return c.convertDevStore(a, loaded)
 	}
-	zones, err := c.minZones(a, isTerminal(a.In) && isTerminal(a.Out) && !a.JSON)
+	zones, err := c.chooseMinZones(a, isTerminal(a.In) && isTerminal(a.Out) && !a.JSON)
 	if err != nil {
 		return err
 	}
 	params := admin.Params{Replicas: c.Replicas, MinZones: zones}
-	var from *admin.Backup
+	var backup *admin.Backup
 	if c.From != "" {
-		if from, err = a.openBackup(c.From); err != nil {
+		if backup, err = a.openBackup(c.From); err != nil {
 			return err
 		}
-		params = from.Layout.Params
+		params = backup.Layout.Params
 		c.Replicas = params.Replicas
 	}
-	found := func(server *client, o admin.Offer) (s admin.Status, err error) {
+	createCluster := func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
 		o.Gateway = c.Gateway
-		in := admin.Init{Params: params, Offer: o}
+		in := admin.InitRequest{Params: params, RoleOffer: o}
 		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil {
 			return s, err
 		}
-		s = a.greet(server, s, "Created a cluster with %s and this machine as its first node.\n",
+		s = a.printMemberGreeting(server, s, "Created a cluster with %s and this machine as its first node.\n",
 			plural(c.Replicas, "replica"))
 		missing := c.Replicas
 		if !c.Gateway {
 			missing--
 		}
-		return s, a.invite(server, s, missing)
+		return s, a.printJoinCommands(server, s, missing)
 	}
-	if from != nil {
-		found = a.thenLoad(from, found)
+	if backup != nil {
+		createCluster = a.withBackupRestore(backup, createCluster)
 	}
-	return a.member(c.settings, nil, found)
+	return a.becomeMember(c.configFlags, nil, createCluster)
 }
 
-// invite prints a join command for each machine that is missing.
-func (a *app) invite(server *client, s admin.Status, missing int) error {
+// printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
+func (a *app) printJoinCommands(server *adminClient, s admin.Status, missing int) error {
 	if missing < 1 || a.JSON {
 		return nil
 	}
-	a.onlyHere(s.Node.PeersAddress)
+	a.warnIfLoopback(s.Node.PeersAddress)
 	a.printf("\n%s needed. On each, run one of these commands, replacing ZONE with its zone (a site, home or rack).\n"+
 		"Each token can be used once, within an hour:\n\n", plural(missing, "more machine"))
 	for range missing {
@@ -252,22 +254,22 @@ func (a *app) invite(server *client, s admin.Status, missing int) error {
 	return nil
 }
 
-// setAdvertise is how a node gets an address that other machines reach.
-const setAdvertise = `set advertise = "HOST", with the machine's name or address, under [peers] in the ` +
+// advertiseHint explains how to give a node an address that other machines can reach.
+const advertiseHint = `set advertise = "HOST", with the machine's name or address, under [peers] in the ` +
 	"configuration\n(granary.toml in /etc/granary, or in the data directory), and restart the node"
 
-// onlyHere warns before join tokens that name an address of loopback.
-func (a *app) onlyHere(address string) {
+// warnIfLoopback warns that other machines cannot use join tokens that contain a loopback address.
+func (a *app) warnIfLoopback(address string) {
 	if config.IsLoopback(address) {
 		a.printf("\nWarning: other machines cannot join, because this node's address is %s. To fix this,\n%s.\n"+
-			"Then issue new tokens with granary node invite.\n", address, setAdvertise)
+			"Then issue new tokens with granary node invite.\n", address, advertiseHint)
 	}
 }
 
 type joinCmd struct {
 	Token   string `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
 	Gateway bool   `help:"Make this node a gateway, which stores no data."`
-	settings
+	configFlags
 }
 
 // Run joins a cluster.
@@ -275,7 +277,7 @@ func (c joinCmd) Run(a *app) error {
 	word := c.Token
 	if word == "" || word == "-" {
 		if word = a.getenv("GRANARY_JOIN_TOKEN"); word == "" {
-			line, err := a.readWord("join token")
+			line, err := a.readTrimmedLine("join token")
 			if err != nil {
 				return err
 			}
@@ -286,56 +288,59 @@ func (c joinCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return a.member(c.settings, &token, func(server *client, o admin.Offer) (s admin.Status, err error) {
+	return a.becomeMember(c.configFlags, &token, func(server *adminClient, o admin.RoleOffer) (s admin.Status,
+		err error) {
 		if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 			return s, err
 		}
 		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
 		if s.Cluster == nil && config.IsLoopback(own) && !local {
 			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
-				"Then join again; the token was not used", own, setAdvertise)
+				"Then join again; the token was not used", own, advertiseHint)
 		}
 		o.Gateway = c.Gateway
-		err = server.call(a.ctx, "POST", "/v1/join", admin.Join{Token: word, Offer: o}, &s)
+		err = server.call(a.ctx, "POST", "/v1/join", admin.JoinRequest{Token: word, RoleOffer: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
-				"on that machine\n%s", err, token.Addr, setAdvertise)
+				"on that machine\n%s", err, token.Addr, advertiseHint)
 		}
 		if err != nil {
 			return s, err
 		}
-		return a.greet(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
+		return a.printMemberGreeting(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
 			plural(len(s.Nodes), "node")), nil
 	})
 }
 
-// member makes this node a member of a cluster: it calls act with the server that runs on the data folder. If
-// none runs, it starts one, and keeps it running. token is the join token, nil for a new cluster.
-func (a *app) member(s settings, token *membership.Token,
-	act func(*client, admin.Offer) (admin.Status, error)) error {
-	loaded, err := a.load(s)
+// becomeMember runs action, which creates or joins a cluster, against the server in the data directory. If no
+// server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
+// creating a cluster.
+func (a *app) becomeMember(s configFlags, token *membership.Token,
+	action func(*adminClient, admin.RoleOffer) (admin.Status, error)) error {
+	loaded, err := a.loadConfig(s)
 	if err != nil {
 		return err
 	}
 	if s.Zone != nil && *s.Zone == "ZONE" {
 		return usageError{errors.New("--zone ZONE: replace ZONE with the name of this machine's zone")}
 	}
-	server := socketClient(loaded.Config.Data.Folder)
-	var now admin.Status
-	err = server.call(a.ctx, "GET", "/v1/status", nil, &now)
+	server := newSocketClient(loaded.Config.Data.Folder)
+	var status admin.Status
+	err = server.call(a.ctx, "GET", "/v1/status", nil, &status)
 	if err == nil {
-		if err := s.onlyOffer(); err != nil {
+		if err := s.checkNoServerFlags(); err != nil {
 			return err
 		}
-		now, err = act(server, offer(loaded.Config))
+		status, err = action(server, offerFromConfig(loaded.Config))
 		if err != nil {
 			return err
 		}
-		if err := a.joined(now); err != nil || a.JSON || now.Console.URL == "" {
+		if err := a.printNextStep(status); err != nil || a.JSON || status.Console.URL == "" {
 			return err
 		}
 		a.printf("\n")
-		return a.signInLink(server, "keys") // not below, where the output may be the log of a service
+		// only with a separate server: otherwise the link could end up in a service log
+		return a.printSignInLink(server, "keys")
 	}
 	if !errors.Is(err, errNoServer) {
 		return err
@@ -345,53 +350,54 @@ func (a *app) member(s settings, token *membership.Token,
 			"home or rack")}
 	}
 	if token != nil && loaded.Config.Peers == (config.Peers{}) {
-		if s.Advertise = a.advertise(token.Addr); s.Advertise != nil {
-			if loaded, err = a.load(s); err != nil {
+		if s.Advertise = a.detectAdvertiseAddr(token.Addr); s.Advertise != nil {
+			if loaded, err = a.loadConfig(s); err != nil {
 				return err
 			}
 		}
 	}
-	release := a.untilSignal()
-	d, err := a.start(loaded, false)
+	release := a.trapSignals()
+	d, err := a.startDaemon(loaded, false)
 	if err != nil {
 		return err
 	}
-	now, err = act(server, offer(loaded.Config))
+	status, err = action(server, offerFromConfig(loaded.Config))
 	isMember := err == nil
 	if isMember {
-		err = a.joined(now)
+		err = a.printNextStep(status)
 	}
-	told := release()
-	if told != nil && !isMember {
-		err = told
+	interrupted := release()
+	if interrupted != nil && !isMember {
+		err = interrupted
 	}
-	if err != nil || told != nil {
+	if err != nil || interrupted != nil {
 		return errors.Join(err, d.StopNow())
 	}
 	if !a.JSON {
 		a.printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
-			a.program(), a.dataFlag())
+			a.programName(), a.dataFlag())
 	}
-	return a.serve(d, s)
+	return a.runDaemon(d, s)
 }
 
-// dataFlag returns the flag by which a later command names the same data folder.
+// dataFlag returns the --config or --data flag with which a later command selects the same data directory.
 func (a *app) dataFlag() string {
 	switch {
 	case a.Config != "":
-		return " --config " + shellWord(a.Config)
+		return " --config " + shellQuoteIfNeeded(a.Config)
 	case a.Data != "":
-		return " --data " + shellWord(a.Data)
+		return " --data " + shellQuoteIfNeeded(a.Data)
 	}
 	return ""
 }
 
-// advertise returns the local address of this machine towards a peer, nil if the peer is on this machine.
-func (a *app) advertise(peer string) *string {
+// detectAdvertiseAddr returns this machine's address on the route to peer, with the default peer port. It
+// returns nil if peer is a loopback address or the route cannot be determined.
+func (a *app) detectAdvertiseAddr(peer string) *string {
 	if config.IsLoopback(peer) {
 		return nil
 	}
-	c, err := net.Dial("udp", peer) // sends nothing
+	c, err := net.Dial("udp", peer) // selects a route without sending a packet
 	if err != nil {
 		return nil
 	}
@@ -405,15 +411,16 @@ func (a *app) advertise(peer string) *string {
 	return &addr
 }
 
-// offer returns the zone and the capacity of the configuration.
-func offer(c config.Config) admin.Offer {
-	return admin.Offer{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
+// offerFromConfig returns the zone and capacity with which this node joins a cluster.
+func offerFromConfig(c config.Config) admin.RoleOffer {
+	return admin.RoleOffer{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
 }
 
-// onlyOffer refuses flags that cannot change a running server.
-func (s settings) onlyOffer() error {
+// checkNoServerFlags rejects configuration flags that cannot take effect on an already running server, which
+// is all except --zone and --capacity.
+func (s configFlags) checkNoServerFlags() error {
 	s.Zone, s.Capacity = nil, nil
-	flags, err := s.flags()
+	flags, err := s.overrides()
 	if err != nil {
 		return usageError{err}
 	}
@@ -431,9 +438,10 @@ func (s settings) onlyOffer() error {
 		"settings: stop it first, or omit the flags", strings.Join(names, ", "))}
 }
 
-// keep saves the settings in the data folder, unless a configuration file exists.
-func (a *app) keep(loaded *config.Loaded) error {
-	text := loaded.Chosen("data.folder")
+// saveConfig writes the non-default settings to the data directory, unless a configuration file already
+// exists.
+func (a *app) saveConfig(loaded *config.Loaded) error {
+	text := loaded.OverridesTOML("data.folder")
 	if loaded.File != "" || text == "" {
 		return nil
 	}
@@ -450,34 +458,34 @@ func (a *app) keep(loaded *config.Loaded) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// greet prints the first lines of a new member: what may fail now, then a greeting. It returns the status
-// that it went by.
-func (a *app) greet(server *client, s admin.Status, format string, args ...any) admin.Status {
+// printMemberGreeting waits briefly for the first layout, then prints the cluster's fault tolerance and a
+// greeting. It returns the latest status.
+func (a *app) printMemberGreeting(server *adminClient, s admin.Status, format string, args ...any) admin.Status {
 	if s = a.awaitLayout(server, s); !a.JSON {
-		a.survival(s.Survival)
+		a.printFaultTolerance(s.FaultTolerance)
 		a.printf(format, args...)
 	}
 	return s
 }
 
-// awaitLayout waits a moment for the first layout if the cluster has enough nodes for one, and until the node
-// knows what may fail. It returns the last status.
-func (a *app) awaitLayout(server *client, s admin.Status) admin.Status {
-	for range layoutPolls {
-		stores := 0
+// awaitLayout polls briefly until the node is ready and has computed the cluster's fault tolerance. It
+// returns at once if there are too few storage nodes for a layout. The result is the latest status.
+func (a *app) awaitLayout(server *adminClient, s admin.Status) admin.Status {
+	for range maxLayoutPolls {
+		storageNodes := 0
 		for _, n := range s.Nodes {
 			if n.Capacity > 0 && !n.Removed {
-				stores++
+				storageNodes++
 			}
 		}
-		known := s.Survival == nil || s.Survival.Loss != ""
-		if s.Ready && known || s.Cluster == nil || stores < s.Cluster.Replicas {
+		known := s.FaultTolerance == nil || s.FaultTolerance.Survives != ""
+		if s.Ready && known || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
 		select {
 		case <-a.ctx.Done():
 			return s
-		case <-time.After(layoutPoll):
+		case <-time.After(layoutPollInterval):
 		}
 		var now admin.Status
 		if server.call(a.ctx, "GET", "/v1/status", nil, &now) != nil {
@@ -488,30 +496,30 @@ func (a *app) awaitLayout(server *client, s admin.Status) admin.Status {
 	return s
 }
 
-// layoutPolls times layoutPoll is how long join waits for the first layout.
+// init and join wait at most maxLayoutPolls × layoutPollInterval for the first layout.
 const (
-	layoutPolls = 20
-	layoutPoll  = 100 * time.Millisecond
+	maxLayoutPolls     = 20
+	layoutPollInterval = 100 * time.Millisecond
 )
 
-// joined prints whether the cluster is complete, and if not, what is missing.
-func (a *app) joined(s admin.Status) error {
-	return a.print(s, func() {
-		waits := slices.ContainsFunc(s.Nodes, func(n admin.Node) bool {
+// printNextStep prints the state of the cluster after init or join, and the operator's next step.
+func (a *app) printNextStep(s admin.Status) error {
+	return a.printResult(s, func() {
+		unassigned := slices.ContainsFunc(s.Nodes, func(n admin.Node) bool {
 			return n.Self && n.Capacity > 0 && n.Partitions == 0
 		})
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
-		a.warnings(admin.SharedNames(s.Nodes))
+		a.printWarnings(admin.DuplicateNameWarnings(s.Nodes))
 		a.printf("\n")
 		switch {
 		case s.Ready && a.fromDev:
 			a.printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
 				s.S3.Endpoint)
 			return
-		case s.Ready && grows(s):
-			a.printf("S3 is available at %s. %s\n", s.S3.Endpoint, growth(s.Cluster))
+		case s.Ready && isGrowing(s):
+			a.printf("S3 is available at %s. %s\n", s.S3.Endpoint, growthAdvice(s.Cluster))
 			return
-		case s.Ready && waits:
+		case s.Ready && unassigned:
 			a.printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
 				"its share, and granary layout apply assigns it\n", s.S3.Endpoint)
 			return
@@ -526,15 +534,15 @@ func (a *app) joined(s admin.Status) error {
 				s.S3.Endpoint)
 			return
 		}
-		a.printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.Missing)
+		a.printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
 	})
 }
 
 type envCmd struct{}
 
-// Run prints the environment of S3 clients.
+// Run prints the environment variables that point S3 clients at the --dev store.
 func (envCmd) Run(a *app) error {
-	loaded, err := a.load(settings{})
+	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
@@ -548,7 +556,7 @@ func (envCmd) Run(a *app) error {
 		return err
 	}
 	var s admin.Status
-	if err := socketClient(data).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+	if err := newSocketClient(data).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 		if errors.Is(err, errNoServer) {
 			err = fmt.Errorf("%w in %s: start it with granary server --dev", errNoServer, data)
 		}
@@ -569,15 +577,15 @@ func (envCmd) Run(a *app) error {
 			shown[v.name] = v.value
 		}
 	}
-	return a.print(shown, func() {
+	return a.printResult(shown, func() {
 		for _, v := range vars {
 			a.printf("export %s=%s\n", v.name, shellQuote(v.value))
 		}
 	})
 }
 
-// shellWord returns s as one word of a POSIX shell, quoted only where it must be.
-func shellWord(s string) string {
+// shellQuoteIfNeeded returns s as a single POSIX shell word, quoting it only if necessary.
+func shellQuoteIfNeeded(s string) string {
 	if s != "" && strings.Trim(s,
 		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {
 		return s
@@ -585,7 +593,7 @@ func shellWord(s string) string {
 	return shellQuote(s)
 }
 
-// shellQuote returns s as one quoted word of a POSIX shell.
+// shellQuote returns s as a single-quoted POSIX shell word.
 func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -11,21 +11,21 @@ import (
 	"granary/prod/config"
 )
 
-// table prints rows in columns.
+// table prints rows of text in aligned columns. The header is printed with the first row.
 type table struct {
-	a    *app
-	w    *tabwriter.Writer
-	head []string
-	rows int
+	a      *app
+	w      *tabwriter.Writer
+	header []string
+	rows   int
 }
 
-func (a *app) table(head ...string) *table {
-	return &table{a: a, w: tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0), head: head}
+func (a *app) newTable(head ...string) *table {
+	return &table{a: a, w: tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0), header: head}
 }
 
-func (t *table) row(cells ...any) {
+func (t *table) addRow(cells ...any) {
 	if t.rows == 0 {
-		fmt.Fprintln(t.w, strings.Join(t.head, "\t"))
+		fmt.Fprintln(t.w, strings.Join(t.header, "\t"))
 	}
 	t.rows++
 	for i, c := range cells {
@@ -41,82 +41,82 @@ func (t *table) row(cells ...any) {
 	fmt.Fprintln(t.w)
 }
 
-// end prints the table, or the text empty if it has no rows.
-func (t *table) end(empty string) {
+// flush prints the table, or placeholder if it has no rows.
+func (t *table) flush(placeholder string) {
 	if t.rows == 0 {
-		t.a.printf("%s\n", empty)
+		t.a.printf("%s\n", placeholder)
 	}
 	t.w.Flush()
 }
 
-func day(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") }
 
-func yes(b bool) string {
+func yesNo(b bool) string {
 	if b {
 		return "yes"
 	}
 	return "no"
 }
 
-func plural(n int, what string) string {
+func plural(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-func short(id string) string { return id[:min(len(id), 8)] }
+func shortID(id string) string { return id[:min(len(id), 8)] }
 
-func approx[N int64 | uint64](n N) string { return config.Size(n).Approx() }
+func formatSize[N int64 | uint64](n N) string { return config.Size(n).Approx() }
 
 type statusCmd struct {
 	Ready bool `help:"Exit with an error unless S3 is ready, for readiness probes."`
 }
 
-// Run shows the node and its cluster.
+// Run shows the status of the node and its cluster.
 func (c statusCmd) Run(a *app) error {
 	var s admin.Status
-	if err := a.ask("GET", "/v1/status", nil, &s); err != nil {
+	if err := a.callAdmin("GET", "/v1/status", nil, &s); err != nil {
 		return err
 	}
 	if c.Ready && !s.Ready {
-		return fmt.Errorf("S3 is not ready: %s", s.Missing)
+		return fmt.Errorf("S3 is not ready: %s", s.NotReadyReason)
 	}
-	return a.print(s, func() { a.status(s) })
+	return a.printResult(s, func() { a.printStatus(s) })
 }
 
-// survival prints what may fail now.
-func (a *app) survival(s *admin.Survival) {
+// printFaultTolerance prints which zone or node failures the cluster can currently survive.
+func (a *app) printFaultTolerance(s *admin.FaultTolerance) {
 	if s == nil {
 		return
 	}
 	a.printf("survives the loss of: %s\n", s.Text)
 	if n := len(s.Buckets); n > 0 {
-		names := strings.Join(s.Buckets[:min(n, bucketsShown)], ", ")
-		if n > bucketsShown {
-			names += fmt.Sprintf(" and %d others", n-bucketsShown)
+		names := strings.Join(s.Buckets[:min(n, maxBucketsShown)], ", ")
+		if n > maxBucketsShown {
+			names += fmt.Sprintf(" and %d others", n-maxBucketsShown)
 		}
 		a.printf("         unavailable in these buckets, and for some large objects in others: %s\n", names)
 	}
 }
 
-// bucketsShown is how many buckets a line names.
-const bucketsShown = 10
+// maxBucketsShown is the number of buckets after which a list is truncated.
+const maxBucketsShown = 10
 
-func (a *app) status(s admin.Status) {
-	a.survival(s.Survival)
-	a.integrity(s.Integrity)
-	a.room(s.Space)
+func (a *app) printStatus(s admin.Status) {
+	a.printFaultTolerance(s.FaultTolerance)
+	a.printIntegrity(s.Integrity)
+	a.printFreeSpace(s.Space)
 	ready := "ready"
 	if !s.Ready {
-		ready = "NOT READY: " + s.Missing
+		ready = "NOT READY: " + s.NotReadyReason
 	}
 	dev := ""
 	if s.Dev {
 		dev = ", a --dev store"
 	}
 	up := (time.Duration(s.Node.UptimeSeconds) * time.Second).String()
-	a.printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, short(s.Node.ID), s.Version, up, dev)
+	a.printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, shortID(s.Node.ID), s.Version, up, dev)
 	a.printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, ready)
 	if s.K2V != "" {
 		a.printf("K2V      %s\n", s.K2V)
@@ -125,38 +125,38 @@ func (a *app) status(s admin.Status) {
 		a.printf("web      %s\n", s.Web)
 	}
 	if len(s.Mail) > 0 {
-		a.printf("mail     %s\n", mailListeners(s.Mail))
+		a.printf("mail     %s\n", formatMailListeners(s.Mail))
 	}
 	encrypted := ""
 	if s.Storage.Encrypted {
 		encrypted = ", encrypted"
 	}
-	a.printf("storage  metadata %s, disk %s free of %s%s\n", approx(s.Storage.MetadataBytes),
-		approx(s.Storage.DiskFree), approx(s.Storage.DiskTotal), encrypted)
+	a.printf("storage  metadata %s, disk %s free of %s%s\n", formatSize(s.Storage.MetadataBytes),
+		formatSize(s.Storage.DiskFree), formatSize(s.Storage.DiskTotal), encrypted)
 	if n := s.Storage.GarbageBytes; n > 0 {
-		a.printf("         %s of overwritten and deleted objects will be freed\n", approx(n))
+		a.printf("         %s of overwritten and deleted objects will be freed\n", formatSize(n))
 	}
 	for _, d := range s.Storage.Disks {
-		a.disk(d)
+		a.printDisk(d)
 	}
 	if s.Stored != nil {
 		a.printf("buckets  %d\n", s.Stored.Buckets)
-		a.usage(s.Stored.Usage, s.Stored.Error)
+		a.printUsage(s.Stored.Usage, s.Stored.Error)
 	}
 	if c := s.Cluster; c != nil {
-		a.printf("cluster  %s, %s", short(c.ID), plural(c.Replicas, "replica"))
+		a.printf("cluster  %s, %s", shortID(c.ID), plural(c.Replicas, "replica"))
 		if c.Layout > 0 {
 			a.printf(", layout version %d", c.Layout)
 		}
 		a.printf("\n")
-		a.change(c.Change)
+		a.printMigration(c.Migration)
 		a.printf("\n")
-		a.nodes(s.Nodes)
+		a.printNodes(s.Nodes)
 	}
-	a.warnings(s.Warnings)
+	a.printWarnings(s.Warnings)
 }
 
-func (a *app) warnings(list []string) {
+func (a *app) printWarnings(list []string) {
 	if len(list) > 0 {
 		a.printf("\nWarnings:\n")
 	}
@@ -165,19 +165,19 @@ func (a *app) warnings(list []string) {
 	}
 }
 
-func (a *app) disk(d admin.Disk) {
+func (a *app) printDisk(d admin.Disk) {
 	switch {
 	case d.Error != "":
 		a.printf("  disk   %s: NOT IN USE: %s\n", d.Path, d.Error)
 	case d.Share == 0:
-		a.printf("  disk   %s: %s free of %s, draining\n", d.Path, approx(d.Free), approx(d.Total))
+		a.printf("  disk   %s: %s free of %s, draining\n", d.Path, formatSize(d.Free), formatSize(d.Total))
 	default:
-		a.printf("  disk   %s: %s free of %s\n", d.Path, approx(d.Free), approx(d.Total))
+		a.printf("  disk   %s: %s free of %s\n", d.Path, formatSize(d.Free), formatSize(d.Total))
 	}
 }
 
-// change prints the progress of a migration to a new layout.
-func (a *app) change(c *admin.LayoutChange) {
+// printMigration prints the progress of a layout migration, if one is running.
+func (a *app) printMigration(c *admin.MigrationProgress) {
 	if c == nil {
 		return
 	}
@@ -194,10 +194,10 @@ func (a *app) change(c *admin.LayoutChange) {
 	}
 }
 
-func (a *app) nodes(list []admin.Node) {
-	t := a.table("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
+func (a *app) printNodes(list []admin.Node) {
+	t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
 	for _, n := range list {
-		capacity, state, rtt := approx(n.Capacity), "offline", ""
+		capacity, state, rtt := formatSize(n.Capacity), "offline", ""
 		if n.Capacity == 0 {
 			capacity = "gateway"
 		}
@@ -220,20 +220,20 @@ func (a *app) nodes(list []admin.Node) {
 		if n.RTTMillis > 0 {
 			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
 		}
-		t.row(short(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
+		t.addRow(shortID(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
 	}
-	t.end("no nodes: this node is not in a cluster; see granary init and granary join")
+	t.flush("no nodes: this node is not in a cluster; see granary init and granary join")
 }
 
 type nodeListCmd struct{}
 
-// Run lists the members.
+// Run lists the cluster's nodes.
 func (nodeListCmd) Run(a *app) error {
 	var list []admin.Node
-	if err := a.ask("GET", "/v1/nodes", nil, &list); err != nil {
+	if err := a.callAdmin("GET", "/v1/nodes", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() { a.nodes(list) })
+	return a.printResult(list, func() { a.printNodes(list) })
 }
 
 type nodeRemoveCmd struct {
@@ -241,36 +241,36 @@ type nodeRemoveCmd struct {
 	Now  bool   `help:"Evict a stolen node immediately, even if it stores data or is still running."`
 }
 
-// Run removes a member.
+// Run removes a node from the cluster.
 func (c nodeRemoveCmd) Run(a *app) error {
 	if c.Now {
-		return c.shutOut(a)
+		return c.evictNode(a)
 	}
-	if err := a.ask("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil, nil); err != nil {
+	if err := a.callAdmin("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() {
+	return a.printResult(admin.Empty{}, func() {
 		a.printf("removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
 			c.Node)
 	})
 }
 
-// shutOut removes a stolen node.
-func (c nodeRemoveCmd) shutOut(a *app) error {
-	var r admin.Removal
-	if err := a.ask("POST", "/v1/nodes/"+url.PathEscape(c.Node)+"/remove-now", nil, &r); err != nil {
+// evictNode removes a stolen node immediately, without waiting for its data to migrate.
+func (c nodeRemoveCmd) evictNode(a *app) error {
+	var r admin.RemovalResult
+	if err := a.callAdmin("POST", "/v1/nodes/"+url.PathEscape(c.Node)+"/remove-now", nil, &r); err != nil {
 		return err
 	}
-	return a.print(r, func() {
+	return a.printResult(r, func() {
 		a.printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
-		if len(r.Unheard) > 0 {
+		if len(r.NotNotified) > 0 {
 			a.printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
-				strings.Join(r.Unheard, ", "))
+				strings.Join(r.NotNotified, ", "))
 		}
-		if r.Waits == "" {
+		if r.DelayReason == "" {
 			a.printf("layout version %d re-replicates its data to other nodes: see granary status\n", r.Layout)
 		} else {
-			a.printf("its data is not being re-replicated yet: %s\n", r.Waits)
+			a.printf("its data is not being re-replicated yet: %s\n", r.DelayReason)
 		}
 		a.printf("The node's secrets are compromised: rotate the access keys and check for unknown nodes (granary " +
 			"key list, granary node list)\n")
@@ -282,13 +282,13 @@ type nodeAcceptLossCmd struct {
 	Yes  bool   `help:"Confirm the loss of any data held only by this node."`
 }
 
-// Run declares the data of a node lost.
+// Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
 	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/accept-loss"
-	if err := a.ask("POST", path, admin.AcceptLoss{Yes: c.Yes}, nil); err != nil {
+	if err := a.callAdmin("POST", path, admin.AcceptLossRequest{Yes: c.Yes}, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() {
+	return a.printResult(admin.Empty{}, func() {
 		a.printf("node %s is marked as lost and is excluded from quorums\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 	})

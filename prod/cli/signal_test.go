@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// TestSignalWhileStarting: a signal cancels the start of a node, not the process, and only until the node
-// serves. A signal after that waits for the node.
+// TestSignalWhileStarting checks that a signal during startup cancels the start without killing the process,
+// and that a later signal is queued for the running node.
 func TestSignalWhileStarting(t *testing.T) {
 	whole := context.Background()
 	a := &app{ctx: whole}
-	release := a.untilSignal()
+	release := a.trapSignals()
 	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestSignalWhileStarting(t *testing.T) {
 	if err := release(); !errors.Is(err, errInterrupted) || a.ctx != whole {
 		t.Errorf("release = %v, want errInterrupted and the context put back", err)
 	}
-	if err := a.untilSignal()(); err != nil {
+	if err := a.trapSignals()(); err != nil {
 		t.Errorf("release = %v without a signal", err)
 	}
 	defer signal.Stop(a.signals)

@@ -22,10 +22,10 @@ import (
 	"granary/core/s3/policy"
 )
 
-// siteWorkers is how many files are sent at a time.
-const siteWorkers = 8
+// transferWorkers is the number of concurrent requests that forEachKey makes.
+const transferWorkers = 8
 
-type sitePublishCmd struct {
+type websitePublishCmd struct {
 	Folder string `arg:"" name:"directory" help:"Directory that contains the website."`
 	Bucket string `arg:"" help:"Bucket name. The bucket is created if it does not exist."`
 	Delete bool   `help:"Delete objects that have no matching local file."`
@@ -33,42 +33,42 @@ type sitePublishCmd struct {
 	Error  string `placeholder:"KEY" help:"Error document (default: 404.html or error.html, if present)."`
 }
 
-// published counts the changes of a publication, as --json prints them.
-type published struct {
+// publishResult is the --json output of granary website publish: the website's URL and the file counts.
+type publishResult struct {
 	Address   string `json:"address,omitempty"`
 	Uploaded  int    `json:"uploaded"`
 	Unchanged int    `json:"unchanged"`
 	Deleted   int    `json:"deleted"`
 }
 
-// Run uploads what has changed, makes the bucket a public web site, and prints its address.
-func (c sitePublishCmd) Run(a *app) error {
-	files, err := siteFiles(c.Folder)
+// Run uploads new and changed files, enables public static website hosting on the bucket, and prints the URL.
+func (c websitePublishCmd) Run(a *app) error {
+	files, err := listWebsiteFiles(c.Folder)
 	if err != nil {
 		return err
 	}
-	to, err := a.s3(c.Bucket)
+	to, err := a.newS3Client(c.Bucket)
 	if err != nil {
 		return err
 	}
-	p := publishing{to: to, sitePublishCmd: c, files: files}
+	p := publisher{bucket: to, websitePublishCmd: c, files: files}
 	if err := p.run(a.ctx); err != nil {
 		return err
 	}
-	return a.print(p.done, func() {
-		a.printf("%d uploaded, %d unchanged, %d deleted\n", p.done.Uploaded, p.done.Unchanged, p.done.Deleted)
-		if p.done.Address == "" {
+	return a.printResult(p.result, func() {
+		a.printf("%d uploaded, %d unchanged, %d deleted\n", p.result.Uploaded, p.result.Unchanged, p.result.Deleted)
+		if p.result.Address == "" {
 			a.printf("Static website hosting is not enabled on the server: set web.listen.\n")
 			return
 		}
-		a.printf("%s\n", p.done.Address)
+		a.printf("%s\n", p.result.Address)
 	})
 }
 
-// siteFiles returns the keys of a folder's files in the order of upload. Pages come last, so that their
-// images and scripts are there first. Hidden files are left out, except .well-known. A symbolic link that
-// leads out of the folder is an error, so that nothing is uploaded then.
-func siteFiles(folder string) (keys []string, err error) {
+// listWebsiteFiles returns the object keys for a directory's files in upload order. HTML pages come last, so
+// that their images and scripts already exist. Hidden files are skipped, except .well-known. A symbolic link
+// that leaves the directory is an error, which is detected before any upload.
+func listWebsiteFiles(folder string) (keys []string, err error) {
 	root, err := os.OpenRoot(folder)
 	if err != nil {
 		return nil, err
@@ -101,64 +101,64 @@ func siteFiles(folder string) (keys []string, err error) {
 	if err == nil && len(keys) == 0 {
 		err = fmt.Errorf("%s contains no files", folder)
 	}
-	slices.SortStableFunc(keys, func(a, b string) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(keys, func(a, b string) int { return uploadPhase(a) - uploadPhase(b) })
 	return keys, err
 }
 
-func rank(key string) int {
+func uploadPhase(key string) int {
 	if strings.Contains(path.Base(key), ".htm") {
 		return 1
 	}
 	return 0
 }
 
-// publishing is one run of site publish.
-type publishing struct {
-	sitePublishCmd
-	to    *s3client.Bucket
-	files []string
-	etags map[string]string // of the bucket's objects, by key
+// publisher holds the state of one run of granary website publish.
+type publisher struct {
+	websitePublishCmd
+	bucket *s3client.Bucket
+	files  []string
+	etags  map[string]string // ETags of the bucket's existing objects, by key
 
-	mu   sync.Mutex
-	done published
+	mu     sync.Mutex
+	result publishResult
 }
 
-func (p *publishing) run(ctx context.Context) error {
-	if err := p.list(ctx); err != nil {
+func (p *publisher) run(ctx context.Context) error {
+	if err := p.loadETags(ctx); err != nil {
 		return err
 	}
-	for _, last := range []int{0, 1} {
+	for _, phase := range []int{0, 1} {
 		var keys []string
 		for _, key := range p.files {
-			if rank(key) == last {
+			if uploadPhase(key) == phase {
 				keys = append(keys, key)
 			}
 		}
-		if err := each(ctx, keys, p.upload); err != nil {
+		if err := forEachKey(ctx, keys, p.uploadFile); err != nil {
 			return err
 		}
 	}
 	if p.Delete {
-		var gone []string
+		var stale []string
 		for key := range p.etags {
 			if !slices.Contains(p.files, key) {
-				gone = append(gone, key)
+				stale = append(stale, key)
 			}
 		}
-		if err := each(ctx, gone, p.remove); err != nil {
+		if err := forEachKey(ctx, stale, p.deleteObject); err != nil {
 			return err
 		}
 	}
-	return errors.Join(p.configure(ctx), p.open(ctx))
+	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
 }
 
-// each calls f for all keys, several at a time, until one call fails.
-func each(ctx context.Context, keys []string, f func(context.Context, string) error) error {
+// forEachKey calls f for every key concurrently, and stops at the first error.
+func forEachKey(ctx context.Context, keys []string, f func(context.Context, string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan string)
 	var wg sync.WaitGroup
-	for range siteWorkers {
+	for range transferWorkers {
 		wg.Go(func() {
 			for key := range next {
 				if err := f(ctx, key); err != nil {
@@ -178,13 +178,13 @@ func each(ctx context.Context, keys []string, f func(context.Context, string) er
 	return context.Cause(ctx)
 }
 
-// list reads the ETags of the bucket's objects. It creates a missing bucket.
-func (p *publishing) list(ctx context.Context) error {
+// loadETags lists the ETags of the bucket's objects, or creates the bucket if it does not exist.
+func (p *publisher) loadETags(ctx context.Context) error {
 	p.etags = map[string]string{}
 	for marker := ""; ; {
-		page, err := p.to.List(ctx, "", marker)
-		if s3client.Absent(err) {
-			return p.to.CreateBucket(ctx)
+		page, err := p.bucket.List(ctx, "", marker)
+		if s3client.IsNotFound(err) {
+			return p.bucket.CreateBucket(ctx)
 		}
 		if err != nil {
 			return err
@@ -198,8 +198,8 @@ func (p *publishing) list(ctx context.Context) error {
 	}
 }
 
-// upload sends a file unless the bucket has it.
-func (p *publishing) upload(ctx context.Context, key string) error {
+// uploadFile uploads a file, unless its MD5 matches the ETag of the existing object.
+func (p *publisher) uploadFile(ctx context.Context, key string) error {
 	f, err := os.OpenInRoot(p.Folder, filepath.FromSlash(key))
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (p *publishing) upload(ctx context.Context, key string) error {
 		return err
 	}
 	if p.etags[key] == hex.EncodeToString(etag.Sum(nil)) {
-		p.count(&p.done.Unchanged)
+		p.increment(&p.result.Unchanged)
 		return nil
 	}
 	head := make([]byte, 512)
@@ -222,45 +222,45 @@ func (p *publishing) upload(ctx context.Context, key string) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err = p.to.Put(ctx, key, siteHeaders(key, head[:n]), f, size); err == nil {
-		p.count(&p.done.Uploaded)
+	if _, err = p.bucket.Put(ctx, key, contentHeaders(key, head[:n]), f, size); err == nil {
+		p.increment(&p.result.Uploaded)
 	}
 	return err
 }
 
-func (p *publishing) remove(ctx context.Context, key string) error {
-	err := p.to.Delete(ctx, key, "")
+func (p *publisher) deleteObject(ctx context.Context, key string) error {
+	err := p.bucket.Delete(ctx, key, "")
 	if err == nil {
-		p.count(&p.done.Deleted)
+		p.increment(&p.result.Deleted)
 	}
 	return err
 }
 
-func (p *publishing) count(n *int) {
+func (p *publisher) increment(n *int) {
 	p.mu.Lock()
 	*n++
 	p.mu.Unlock()
 }
 
-// siteTypes are media types that not every system knows.
-var siteTypes = map[string]string{".ico": "image/x-icon", ".map": "application/json", ".md": "text/markdown",
+// extraContentTypes maps file extensions to media types that some systems' MIME databases lack.
+var extraContentTypes = map[string]string{".ico": "image/x-icon", ".map": "application/json", ".md": "text/markdown",
 	".txt": "text/plain; charset=utf-8", ".webmanifest": "application/manifest+json", ".woff": "font/woff",
 	".woff2": "font/woff2", ".mp4": "video/mp4", ".webm": "video/webm", ".mp3": "audio/mpeg"}
 
-// siteCodings are the content codings of compressed files, by their extensions.
-var siteCodings = map[string]string{".br": "br", ".gz": "gzip", ".zst": "zstd"}
+// contentEncodings maps the extensions of compressed files to their Content-Encoding.
+var contentEncodings = map[string]string{".br": "br", ".gz": "gzip", ".zst": "zstd"}
 
-// siteHeaders returns the content type and coding of a file that begins with head. A compressed file has the
-// type of its content.
-func siteHeaders(key string, head []byte) http.Header {
+// contentHeaders returns the Content-Type and Content-Encoding headers for a file, given its key and first
+// bytes. A precompressed file gets the type of its uncompressed content.
+func contentHeaders(key string, head []byte) http.Header {
 	h := http.Header{}
-	if coding := siteCodings[path.Ext(key)]; coding != "" {
+	if coding := contentEncodings[path.Ext(key)]; coding != "" {
 		original := strings.TrimSuffix(key, path.Ext(key))
-		if kind := siteType(original); kind != "" {
+		if kind := contentTypeOf(original); kind != "" {
 			return http.Header{"Content-Type": {kind}, "Content-Encoding": {coding}}
 		}
 	}
-	kind := siteType(key)
+	kind := contentTypeOf(key)
 	if kind == "" {
 		kind = http.DetectContentType(head)
 	}
@@ -268,62 +268,63 @@ func siteHeaders(key string, head []byte) http.Header {
 	return h
 }
 
-func siteType(key string) string {
-	ending := strings.ToLower(path.Ext(key))
-	if kind := siteTypes[ending]; kind != "" {
+func contentTypeOf(key string) string {
+	ext := strings.ToLower(path.Ext(key))
+	if kind := extraContentTypes[ext]; kind != "" {
 		return kind
 	}
-	return mime.TypeByExtension(ending)
+	return mime.TypeByExtension(ext)
 }
 
-// siteHeader is the response header with the URL of a bucket's site.
-const siteHeader = "X-Granary-Website"
+// websiteURLHeader is the response header that carries the URL of a bucket's website.
+const websiteURLHeader = "X-Granary-Website"
 
-// configure sets how the bucket is served as a site. It changes an existing configuration only if a flag asks
-// for it.
-func (p *publishing) configure(ctx context.Context) error {
-	_, header, err := p.to.Setting(ctx, "website")
-	if s3client.Absent(err) || err == nil && p.Index+p.Error != "" {
-		index, explain := p.Index, p.Error
+// configureWebsite sets the bucket's website configuration. An existing configuration is replaced only if
+// --index or --error is set.
+func (p *publisher) configureWebsite(ctx context.Context) error {
+	_, header, err := p.bucket.GetSetting(ctx, "website")
+	if s3client.IsNotFound(err) || err == nil && p.Index+p.Error != "" {
+		index, errorDoc := p.Index, p.Error
 		if index == "" {
 			index = "index.html"
 		}
 		for _, key := range []string{"404.html", "error.html"} {
-			if explain == "" && slices.Contains(p.files, key) {
-				explain = key
+			if errorDoc == "" && slices.Contains(p.files, key) {
+				errorDoc = key
 			}
 		}
-		header, err = p.to.Set(ctx, "website", []byte(siteDocument(index, explain)))
+		header, err = p.bucket.PutSetting(ctx, "website", []byte(websiteConfigXML(index, errorDoc)))
 	}
-	p.done.Address = header.Get(siteHeader)
+	p.result.Address = header.Get(websiteURLHeader)
 	return err
 }
 
-// siteDocument returns the configuration of a site.
-func siteDocument(index, explain string) string {
+// websiteConfigXML returns the body of a PutBucketWebsite request.
+func websiteConfigXML(index, errorDoc string) string {
 	escape := func(s string) string {
 		var b strings.Builder
 		xml.EscapeText(&b, []byte(s))
 		return b.String()
 	}
 	text := "<IndexDocument><Suffix>" + escape(index) + "</Suffix></IndexDocument>"
-	if explain != "" {
-		text += "<ErrorDocument><Key>" + escape(explain) + "</Key></ErrorDocument>"
+	if errorDoc != "" {
+		text += "<ErrorDocument><Key>" + escape(errorDoc) + "</Key></ErrorDocument>"
 	}
 	return "<WebsiteConfiguration>" + text + "</WebsiteConfiguration>"
 }
 
-// open adds public read access to the bucket's policy, and keeps the rest of it.
-func (p *publishing) open(ctx context.Context) error {
-	raw, _, err := p.to.Setting(ctx, "policy")
-	if err != nil && !s3client.Absent(err) {
+// allowPublicRead adds anonymous read access to the bucket policy, keeping its other statements.
+func (p *publisher) allowPublicRead(ctx context.Context) error {
+	raw, _, err := p.bucket.GetSetting(ctx, "policy")
+	if err != nil && !s3client.IsNotFound(err) {
 		return err
 	}
 	before := string(raw)
-	after, err := policy.Load(p.Bucket, before).With(p.Bucket, policy.Folder(p.Bucket, "", "", policy.Reads))
+	after, err := policy.Load(p.Bucket, before).With(p.Bucket, policy.FolderStatement(p.Bucket, "", "",
+		policy.AccessRead))
 	if err != nil || after.Document() == before {
 		return err
 	}
-	_, err = p.to.Set(ctx, "policy", []byte(after.Document()))
+	_, err = p.bucket.PutSetting(ctx, "policy", []byte(after.Document()))
 	return err
 }

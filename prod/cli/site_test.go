@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// fill writes files by their paths.
-func fill(t *testing.T, folder string, files map[string]string) {
+// writeFiles creates files under folder from a map of paths to contents.
+func writeFiles(t *testing.T, folder string, files map[string]string) {
 	t.Helper()
 	for name, text := range files {
 		name = filepath.Join(folder, name)
@@ -24,22 +24,23 @@ func fill(t *testing.T, folder string, files map[string]string) {
 	}
 }
 
-// TestPublish: a folder becomes a public site. Unchanged files are not sent again, and --delete removes
-// objects without a file.
-func TestPublish(t *testing.T) {
+// TestWebsitePublish checks that a directory becomes a public website, that unchanged files are not uploaded
+// again, and that --delete removes objects with no local file.
+func TestWebsitePublish(t *testing.T) {
 	dir := t.TempDir()
-	server := run(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	port := server.await(`websites +http://BUCKET\.web\.localhost:(\d+)/`)[1]
-	server.await(`eval "\$\(granary env\)"`)
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	port := server.awaitOutput(`websites +http://BUCKET\.web\.localhost:(\d+)/`)[1]
+	server.awaitOutput(`eval "\$\(granary env\)"`)
 	publish := func(want string, args ...string) {
 		t.Helper()
-		code, text := run(t, dir, append([]string{"website", "publish", "pages", "blog"}, args...)...).exit()
+		code, text := startGranary(t, dir, append([]string{"website", "publish", "pages", "blog"},
+			args...)...).awaitExit()
 		want += "\nhttp://blog.web.localhost:" + port + "/\n"
 		if code != 0 || text != want {
 			t.Fatalf("publish %q: exit %d: %s; want %s", args, code, text, want)
 		}
 	}
-	fill(t, dir, map[string]string{"pages/index.html": "<h1>home", "pages/a b/index.html": "<h1>a b",
+	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>home", "pages/a b/index.html": "<h1>a b",
 		"pages/app.js": "js", "pages/app.js.gz": "gz", "pages/.git/config": "secret",
 		"pages/404.html": "none"})
 	publish("5 uploaded, 0 unchanged, 0 deleted")
@@ -77,39 +78,39 @@ func TestPublish(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "pages/app.js")); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, dir, map[string]string{"pages/index.html": "<h1>new"})
+	writeFiles(t, dir, map[string]string{"pages/index.html": "<h1>new"})
 	publish("1 uploaded, 3 unchanged, 0 deleted")
 	publish("0 uploaded, 4 unchanged, 1 deleted", "--delete")
-	code, text := run(t, dir, "website", "publish", "nowhere", "blog").exit()
+	code, text := startGranary(t, dir, "website", "publish", "nowhere", "blog").awaitExit()
 	if code != 1 || !regexp.MustCompile("nowhere").MatchString(text) {
 		t.Errorf("no folder: exit %d: %s", code, text)
 	}
 	if err := os.Symlink(dir, filepath.Join(dir, "pages/link")); err != nil {
 		t.Fatal(err)
 	}
-	code, text = run(t, dir, "website", "publish", "pages", "blog").exit()
+	code, text = startGranary(t, dir, "website", "publish", "pages", "blog").awaitExit()
 	if code != 1 || !strings.Contains(text, "pages/link is a symbolic link to a directory") {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
 	}
 }
 
-// TestPublishStaysInFolder: links within the folder are followed, and links out of it are refused, also if
-// they appear after the folder was listed.
-func TestPublishStaysInFolder(t *testing.T) {
+// TestPublishRejectsEscapingSymlinks checks that symbolic links within the directory are followed, and that
+// links leading outside it are rejected even if they appear after the directory was listed.
+func TestPublishRejectsEscapingSymlinks(t *testing.T) {
 	for target, allowed := range map[string]bool{"index.html": true, "../private": false} {
 		dir := t.TempDir()
-		fill(t, dir, map[string]string{"pages/index.html": "", "private": ""})
+		writeFiles(t, dir, map[string]string{"pages/index.html": "", "private": ""})
 		folder := filepath.Join(dir, "pages")
 		if err := os.Symlink(target, filepath.Join(folder, "link")); err != nil {
 			t.Fatal(err)
 		}
-		if keys, err := siteFiles(folder); (err == nil) != allowed {
+		if keys, err := listWebsiteFiles(folder); (err == nil) != allowed {
 			t.Errorf("a link to %s: listed %q, %v", target, keys, err)
 		}
 		const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e" // so the file is read, but not sent
-		p := publishing{sitePublishCmd: sitePublishCmd{Folder: folder},
+		p := publisher{websitePublishCmd: websitePublishCmd{Folder: folder},
 			etags: map[string]string{"link": emptyMD5}}
-		if err := p.upload(t.Context(), "link"); (err == nil) != allowed {
+		if err := p.uploadFile(t.Context(), "link"); (err == nil) != allowed {
 			t.Errorf("a link to %s: upload: %v", target, err)
 		}
 	}

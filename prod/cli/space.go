@@ -12,32 +12,32 @@ type usageCmd struct {
 	All bool `help:"List all buckets and keys, not only the largest."`
 }
 
-// Run shows how full everything is.
+// Run shows space usage by zone, node, bucket and access key.
 func (c usageCmd) Run(a *app) error {
-	var f admin.Fullness
-	if err := a.ask("GET", "/v1/usage", nil, &f); err != nil {
+	var f admin.UsageReport
+	if err := a.callAdmin("GET", "/v1/usage", nil, &f); err != nil {
 		return err
 	}
-	return a.print(f, func() {
-		a.room(f.Space)
-		t := a.table("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
-		for _, site := range f.Sites {
-			t.fill(site.Zone, "(all)", site.Fill)
+	return a.printResult(f, func() {
+		a.printFreeSpace(f.ClusterSpace)
+		t := a.newTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
+		for _, zone := range f.Zones {
+			t.addUsageRow(zone.Zone, "(all)", zone.SpaceUsage)
 			for _, n := range f.Nodes {
-				if n.Zone == site.Zone {
-					t.fill(" ", n.Name, n.Fill)
+				if n.Zone == zone.Zone {
+					t.addUsageRow(" ", n.Name, n.SpaceUsage)
 				}
 			}
 		}
-		t.end("")
-		c.shares(a, "BUCKET", f.Buckets)
-		c.shares(a, "OWNER", f.Keys)
-		a.warnings(f.Warnings)
+		t.flush("")
+		c.printShares(a, "BUCKET", f.Buckets)
+		c.printShares(a, "OWNER", f.Keys)
+		a.printWarnings(f.Warnings)
 	})
 }
 
-// room prints how much more the cluster can take.
-func (a *app) room(s *health.Space) {
+// printFreeSpace prints how much more object data the cluster can store.
+func (a *app) printFreeSpace(s *health.ClusterSpace) {
 	if s == nil {
 		return
 	}
@@ -46,39 +46,39 @@ func (a *app) room(s *health.Space) {
 		about = "about "
 	}
 	a.printf("free space for %s%s of objects, out of %s; limited by node %s",
-		about, approx(s.Room), approx(s.Usable), s.Limit)
-	if s.Days > 0 && s.Room > 0 {
-		a.printf("; full within %s", plural(s.Days, "day"))
+		about, formatSize(s.Free), formatSize(s.Usable), s.LimitedBy)
+	if s.DaysLeft > 0 && s.Free > 0 {
+		a.printf("; full within %s", plural(s.DaysLeft, "day"))
 	}
 	a.printf("\n")
 }
 
-// fill adds the row of a site or a node.
-func (t *table) fill(site, node string, f health.Fill) {
+// addUsageRow adds the space usage of a zone or a node to the table.
+func (t *table) addUsageRow(zone, node string, f health.SpaceUsage) {
 	if f.Unknown {
-		t.row(site, node, approx(f.Capacity), "unknown", "", "", "", "")
+		t.addRow(zone, node, formatSize(f.Capacity), "unknown", "", "", "", "")
 		return
 	}
 	days := ""
-	if f.Days > 0 {
-		days = fmt.Sprint(f.Days)
+	if f.DaysLeft > 0 {
+		days = fmt.Sprint(f.DaysLeft)
 	}
-	t.row(site, node, approx(f.Capacity), approx(f.Used), approx(f.Other), approx(f.Free),
+	t.addRow(zone, node, formatSize(f.Capacity), formatSize(f.Used), formatSize(f.Other), formatSize(f.Free),
 		fmt.Sprintf("%d %%", f.Percent), days)
 }
 
-// shares prints buckets or access keys.
-func (c usageCmd) shares(a *app, head string, list []admin.Share) {
-	t, shown := a.table("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
+// printShares prints the space usage of buckets or access keys. Without --all it prints only the largest.
+func (c usageCmd) printShares(a *app, head string, list []admin.UsageEntry) {
+	t, shown := a.newTable("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
 	if !c.All {
-		shown = min(shown, bucketsShown)
+		shown = min(shown, maxBucketsShown)
 	}
 	for _, s := range list[:shown] {
-		name, quota := cmp.Or(s.Name, s.ID), quotaText(s.Quota)
+		name, quota := cmp.Or(s.Name, s.ID), formatQuota(s.Quota)
 		if s.Error != "" {
-			t.row(name, "", "unknown", quota, "")
+			t.addRow(name, "", "unknown", quota, "")
 		} else {
-			t.row(name, s.Objects, approx(s.Bytes), quota, approx(s.Room))
+			t.addRow(name, s.Objects, formatSize(s.Bytes), quota, formatSize(s.FreeBytes))
 		}
 	}
 	t.w.Flush()

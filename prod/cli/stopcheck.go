@@ -18,48 +18,49 @@ type nodeStopCheckCmd struct {
 	DryRun bool          `help:"Check only; do not block other nodes from stopping."`
 }
 
-// Run says whether nodes may stop now. It fails if they may not.
+// Run checks whether a node or zone can be stopped without failing requests, and returns an error if not.
 func (c nodeStopCheckCmd) Run(a *app) error {
 	method, path := "POST", "/v1/stop-check?"+url.Values{"node": {c.Node}, "zone": {c.Zone}}.Encode()
 	if c.DryRun {
 		method = "GET"
 	}
-	s, err := a.awaitYes(method, path, time.Now().Add(c.Wait))
+	s, err := a.awaitSafeToStop(method, path, time.Now().Add(c.Wait))
 	if err != nil {
 		return err
 	}
-	if !s.May {
-		return errors.Join(a.print(s, func() {}), errors.New(refusedStop(s)))
+	if !s.MayStop {
+		return errors.Join(a.printResult(s, func() {}), errors.New(unsafeStopReason(s)))
 	}
-	return a.print(s, func() {
+	return a.printResult(s, func() {
 		a.printf("safe to stop %s: no requests will fail\n", strings.Join(s.Nodes, ", "))
 		if !c.DryRun {
 			a.printf("Treated as stopped until restarted, for at most %.0f minutes. Use --dry-run to check only.\n",
-				restart.PermitTime.Minutes())
+				restart.PermitTTL.Minutes())
 		}
 	})
 }
 
-// awaitYes asks until nodes may stop, or never may, or the time is over. It tells for what it waits.
-func (a *app) awaitYes(method, path string, end time.Time) (admin.StopCheck, error) {
-	for said := ""; ; a.pause() {
+// awaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
+// It reports each new reason for waiting on standard error.
+func (a *app) awaitSafeToStop(method, path string, deadline time.Time) (admin.StopCheck, error) {
+	for lastReason := ""; ; a.waitPollInterval() {
 		var s admin.StopCheck
-		err := a.ask(method, path, nil, &s)
-		if err != nil || s.May || s.Until == "" || !time.Now().Before(end) {
+		err := a.callAdmin(method, path, nil, &s)
+		if err != nil || s.MayStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
 		}
-		if why := refusedStop(s); why != said {
-			fmt.Fprintf(a.Err, "%s\n", why)
-			said = why
+		if reason := unsafeStopReason(s); reason != lastReason {
+			fmt.Fprintf(a.Err, "%s\n", reason)
+			lastReason = reason
 		}
 	}
 }
 
-// refusedStop says why nodes may not stop, and when they may.
-func refusedStop(s admin.StopCheck) string {
-	why := fmt.Sprintf("not safe: %s would stop without %s", s.Stops, strings.Join(s.Nodes, ", "))
+// unsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
+func unsafeStopReason(s admin.StopCheck) string {
+	reason := fmt.Sprintf("not safe: %s would stop without %s", s.Impact, strings.Join(s.Nodes, ", "))
 	if s.Until == "" {
-		return why + ". This layout never allows it; add replicas, or spread them over more zones"
+		return reason + ". This layout never allows it; add replicas, or spread them over more zones"
 	}
-	return why + ". Wait until " + s.Until
+	return reason + ". Wait until " + s.Until
 }

@@ -10,14 +10,15 @@ import (
 	"granary/core/api/admin"
 )
 
-// span is a time on the command line: 90d, or as time.ParseDuration has it.
-type span time.Duration
+// durationFlag is a duration on the command line: a number of days such as 90d, or whole seconds in the
+// syntax of time.ParseDuration.
+type durationFlag time.Duration
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (s *span) UnmarshalText(text []byte) error {
+func (s *durationFlag) UnmarshalText(text []byte) error {
 	if days, ok := strings.CutSuffix(string(text), "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			*s = span(time.Duration(n) * 24 * time.Hour)
+			*s = durationFlag(time.Duration(n) * 24 * time.Hour)
 			return nil
 		}
 	}
@@ -25,35 +26,35 @@ func (s *span) UnmarshalText(text []byte) error {
 	if err != nil || d < 0 || d%time.Second != 0 {
 		return fmt.Errorf("%.40q: expected a duration such as 90d, 12h or 30s", text)
 	}
-	*s = span(d)
+	*s = durationFlag(d)
 	return nil
 }
 
-// seconds returns the time as the admin API has it.
-func (s span) seconds() int64 { return int64(time.Duration(s) / time.Second) }
+// seconds returns the duration in seconds, the unit of the admin API.
+func (s durationFlag) seconds() int64 { return int64(time.Duration(s) / time.Second) }
 
-// end prints when something ends.
-func end(t time.Time) string {
+// formatExpiry formats an expiry time. The zero time means "never".
+func formatExpiry(t time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}
-	return day(t)
+	return formatTime(t)
 }
 
 type tokenCreateCmd struct {
-	Name    string `arg:"" help:"Token name, which appears in the audit log."`
-	Scope   string `required:"" enum:"${scopes}" help:"One of ${enum}; each includes the preceding scopes."`
-	Expires span   `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
+	Name    string       `arg:"" help:"Token name, which appears in the audit log."`
+	Scope   string       `required:"" enum:"${scopes}" help:"One of ${enum}; each includes the preceding scopes."`
+	Expires durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
 }
 
-// Run creates a token of the admin API.
+// Run creates an admin API token.
 func (c tokenCreateCmd) Run(a *app) error {
 	var t admin.Token
 	in := admin.NewToken{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
-	if err := a.ask("POST", "/v1/tokens", in, &t); err != nil {
+	if err := a.callAdmin("POST", "/v1/tokens", in, &t); err != nil {
 		return err
 	}
-	return a.print(t, func() {
+	return a.printResult(t, func() {
 		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
 			"granary --admin URL.\n", t.Secret)
 	})
@@ -61,18 +62,18 @@ func (c tokenCreateCmd) Run(a *app) error {
 
 type tokenListCmd struct{}
 
-// Run lists the tokens of the admin API.
+// Run lists the admin API tokens.
 func (tokenListCmd) Run(a *app) error {
 	var list []admin.Token
-	if err := a.ask("GET", "/v1/tokens", nil, &list); err != nil {
+	if err := a.callAdmin("GET", "/v1/tokens", nil, &list); err != nil {
 		return err
 	}
-	return a.print(list, func() {
-		t := a.table("TOKEN", "SCOPE", "CREATED", "EXPIRES")
+	return a.printResult(list, func() {
+		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES")
 		for _, token := range list {
-			t.row(token.Name, token.Scope, day(token.Created), end(token.Expires))
+			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires))
 		}
-		t.end("no tokens; create one with granary token create NAME --scope SCOPE")
+		t.flush("no tokens; create one with granary token create NAME --scope SCOPE")
 	})
 }
 
@@ -80,10 +81,10 @@ type tokenDeleteCmd struct {
 	Name string `arg:"" help:"Token name."`
 }
 
-// Run revokes a token of the admin API.
+// Run revokes an admin API token.
 func (c tokenDeleteCmd) Run(a *app) error {
-	if err := a.ask("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, nil); err != nil {
+	if err := a.callAdmin("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, nil); err != nil {
 		return err
 	}
-	return a.print(admin.Done{}, func() { a.printf("revoked token %s\n", c.Name) })
+	return a.printResult(admin.Empty{}, func() { a.printf("revoked token %s\n", c.Name) })
 }

@@ -6,11 +6,11 @@ type upgradeFinishCmd struct{}
 
 // Run raises the feature level of the cluster.
 func (upgradeFinishCmd) Run(a *app) error {
-	var u admin.Upgraded
-	if err := a.ask("POST", "/v1/upgrade/finish", nil, &u); err != nil {
+	var u admin.UpgradeResult
+	if err := a.callAdmin("POST", "/v1/upgrade/finish", nil, &u); err != nil {
 		return err
 	}
-	return a.print(u, func() {
+	return a.printResult(u, func() {
 		if u.From == u.To {
 			a.printf("No upgrade to finish: the cluster is already at feature level %d, the level of this "+
 				"node's version.\n", u.To)

@@ -18,62 +18,62 @@ type verifyCmd struct {
 	Check  string `xor:"mode" placeholder:"FILE" help:"Check the signature of a report saved with --json."`
 }
 
-// Run verifies objects. It fails unless they are intact.
+// Run verifies the replicas of objects. It returns an error unless the verdict is intact.
 func (c verifyCmd) Run(a *app) error {
 	switch {
 	case (c.Bucket != "" || c.Wait) && (c.Last || c.Cancel || c.Check != ""):
 		return usageError{errors.New("--last, --cancel and --check cannot be combined with a bucket or --wait")}
 	case c.Check != "":
-		return a.checkReport(c.Check)
+		return a.checkReportSignature(c.Check)
 	case c.Last:
-		return a.lastVerifications()
+		return a.printLastVerifications()
 	case c.Cancel:
-		if err := a.ask("DELETE", "/v1/verify", nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", "/v1/verify", nil, nil); err != nil {
 			return err
 		}
-		return a.print(admin.Done{}, func() { a.printf("cancelled all verifications on this node\n") })
+		return a.printResult(admin.Empty{}, func() { a.printf("cancelled all verifications on this node\n") })
 	}
 	r := &verify.Report{}
-	if err := a.ask("POST", "/v1/verify", admin.Verify{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
+	if err := a.callAdmin("POST", "/v1/verify", admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
 		return err
 	}
 	if c.Full && !c.Wait {
-		return a.print(r, func() {
+		return a.printResult(r, func() {
 			a.printf("started the verify job: see granary job list for progress, and granary verify --last for " +
 				"the result\n")
 		})
 	}
-	return c.await(a, r)
+	return c.awaitResult(a, r)
 }
 
-// await prints the result of a verification that has begun.
-func (c verifyCmd) await(a *app, begun *verify.Report) error {
+// awaitResult polls a running verification until it finishes, and prints its report.
+func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 	if isTerminal(a.Err) {
 		fmt.Fprintln(a.Err, "reading and comparing replicas…")
 	}
-	for ; ; a.pause() {
+	for ; ; a.waitPollInterval() {
 		var now admin.Integrity
-		if err := a.ask("GET", "/v1/verify", nil, &now); err != nil {
+		if err := a.callAdmin("GET", "/v1/verify", nil, &now); err != nil {
 			return err
 		}
 		r := now.Spot
 		if c.Full {
 			r = now.Full
 		}
-		if r == nil || !r.Began.Equal(begun.Began) {
+		if r == nil || !r.Began.Equal(started.Began) {
 			return errors.New("the verification was cancelled or the node restarted: see granary verify --last")
 		}
 		if r.Running() {
 			continue
 		}
-		if err := a.print(r, func() { a.verification(r) }); err != nil || r.Verdict == verify.Intact {
+		if err := a.printResult(r, func() { a.printVerifyReport(r) }); err != nil || r.Verdict == verify.Intact {
 			return err
 		}
 		return errors.New(verdictAdvice[r.Verdict])
 	}
 }
 
-// verdictAdvice says what to do after each bad verdict.
+// verdictAdvice holds the error message, with a remedy, for each verdict other than intact.
 var verdictAdvice = map[verify.Verdict]string{
 	verify.Degraded: "some replicas are missing. Online nodes repair theirs automatically: see granary status, and " +
 		"verify again later",
@@ -82,25 +82,25 @@ var verdictAdvice = map[verify.Verdict]string{
 		"see granary block lost",
 }
 
-func (a *app) lastVerifications() error {
+func (a *app) printLastVerifications() error {
 	var now admin.Integrity
-	if err := a.ask("GET", "/v1/verify", nil, &now); err != nil {
+	if err := a.callAdmin("GET", "/v1/verify", nil, &now); err != nil {
 		return err
 	}
-	return a.print(now, func() {
-		a.integrity(&now)
+	return a.printResult(now, func() {
+		a.printIntegrity(&now)
 		shown := map[string]bool{}
 		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {
 			if r != nil && !shown[string(r.Signature)] {
 				shown[string(r.Signature)] = true
 				a.printf("\n")
-				a.verification(r)
+				a.printVerifyReport(r)
 			}
 		}
 	})
 }
 
-func (a *app) checkReport(path string) error {
+func (a *app) checkReportSignature(path string) error {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -109,37 +109,37 @@ func (a *app) checkReport(path string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	return a.print(r, func() {
-		a.verification(r)
+	return a.printResult(r, func() {
+		a.printVerifyReport(r)
 		a.printf("\nThe signature is valid. Check that the signer's ID is one of your nodes: granary node " +
 			"list --json\n")
 	})
 }
 
-// integrity prints the lines of the status that say whether all is intact.
-func (a *app) integrity(i *admin.Integrity) {
+// printIntegrity prints the replica and verification lines of granary status.
+func (a *app) printIntegrity(i *admin.Integrity) {
 	if i != nil {
 		a.printf("replicas %s\nverified %s\n", i.Text, i.Verified)
 	}
 }
 
-// verdictLine returns the first line of a report.
+// verdictLine returns the headline of a verification report.
 func verdictLine(r *verify.Report) string {
 	switch r.Verdict {
 	case verify.Intact:
-		return "intact: every verified object has " + admin.CopiesText(r.Wanted)
+		return "intact: every verified object has " + admin.FormatReplicas(r.CopiesWanted)
 	case verify.Degraded:
-		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.CopiesText(r.Wanted),
-			plural(int(r.Below(r.Wanted)), "object"))
+		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.CopiesWanted),
+			plural(int(r.CountBelow(r.CopiesWanted)), "object"))
 	case verify.Unreadable:
-		return "UNREADABLE: no complete replica is reachable for " + plural(int(r.Below(1)), "object")
+		return "UNREADABLE: no complete replica is reachable for " + plural(int(r.CountBelow(1)), "object")
 	case verify.Unknown:
 		return "UNKNOWN: " + plural(r.Unlisted, "bucket") + " could not be listed"
 	}
-	return "running since " + day(r.Began) + " UTC"
+	return "running since " + formatTime(r.Began) + " UTC"
 }
 
-func (a *app) verification(r *verify.Report) {
+func (a *app) printVerifyReport(r *verify.Report) {
 	scope := plural(r.Buckets, "bucket")
 	if r.Bucket != "" {
 		scope = "bucket " + r.Bucket
@@ -150,10 +150,10 @@ func (a *app) verification(r *verify.Report) {
 		scope += ": all objects"
 	}
 	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), plural(int(r.Objects), "object"),
-		approx(r.Bytes), scope)
+		formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
-		a.printf("         %d with %s in %s\n", c.Objects, admin.CopiesText(c.Copies),
-			plural(c.Sites, "zone"))
+		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies),
+			plural(c.Zones, "zone"))
 	}
 	if r.Changed > 0 {
 		a.printf("         %d more were overwritten or deleted during verification\n", r.Changed)
@@ -162,29 +162,30 @@ func (a *app) verification(r *verify.Report) {
 		a.printf("not read %s\n", text)
 	}
 	if !r.Running() {
-		a.printf("period   %s to %s UTC\n", day(r.Began), day(r.Ended))
+		a.printf("period   %s to %s UTC\n", formatTime(r.Began), formatTime(r.Ended))
 		a.printf("signed   by %s, id %s\n", r.Node, r.Signer())
 	}
-	a.faultsOf(r)
+	a.printMissingReplicas(r)
 }
 
-// faultsOf prints the nodes and the objects of a report that lack copies.
-func (a *app) faultsOf(r *verify.Report) {
+// printMissingReplicas prints the nodes and objects for which a verification found missing or corrupt
+// replicas.
+func (a *app) printMissingReplicas(r *verify.Report) {
 	if len(r.Nodes) > 0 {
-		t := a.table("\nROWS AND BLOCKS ON", "CORRUPT", "MISSING", "NO RESPONSE")
+		t := a.newTable("\nROWS AND BLOCKS ON", "CORRUPT", "MISSING", "NO RESPONSE")
 		for _, n := range r.Nodes {
-			t.row(n.Node, n.Damaged, n.Missing, n.Unanswered)
+			t.addRow(n.Node, n.Damaged, n.Missing, n.Unanswered)
 		}
-		t.end("")
+		t.flush("")
 	}
 	if len(r.Worst) > 0 {
-		t := a.table("\nREPLICAS", "ZONES", "BUCKET", "KEY", "VERSION")
+		t := a.newTable("\nREPLICAS", "ZONES", "BUCKET", "KEY", "VERSION")
 		for _, o := range r.Worst {
-			t.row(o.Copies, o.Sites, o.Bucket, fmt.Sprintf("%q", o.Key), o.Version)
+			t.addRow(o.Copies, o.Zones, o.Bucket, fmt.Sprintf("%q", o.Key), o.Version)
 		}
-		t.end("")
+		t.flush("")
 	}
-	if more := r.Below(r.Wanted) - int64(len(r.Worst)); more > 0 {
+	if more := r.CountBelow(r.CopiesWanted) - int64(len(r.Worst)); more > 0 {
 		a.printf("and %d more\n", more)
 	}
 }

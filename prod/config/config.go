@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Config is the whole configuration of a node. Start from Default. The table in keys.go explains each key;
-// the example file is printed from it.
+// Config is the complete configuration of a node. Start from Default. The table in keys.go documents each key
+// and is the source of the example file.
 type Config struct {
 	Node     Node
 	Data     Data
@@ -17,46 +17,46 @@ type Config struct {
 	K2V      K2V
 	Web      Web
 	Mail     Mail
-	ACME     Authority
+	ACME     CertAuthority
 	Admin    Admin
 	Metadata Metadata
 	Reclaim  Reclaim
 	Log      Log
 	Audit    Audit
 	Dev      Dev
-	// Encryption is that of the data folder and the disks.
+	// Encryption configures encryption at rest of the data directory and the block disks.
 	Encryption Encryption
 }
 
-// Node is the name of the node, and the role that it offers to a cluster.
+// Node holds the node's display name and the zone and capacity with which it joins a cluster.
 type Node struct {
 	Name     string
 	Zone     string
-	Capacity Size // 0: the size of the disk minus the reserve
+	Capacity Size // 0: the disk size minus the reserve
 }
 
-// Data says where data lies.
+// Data configures the data directory and the block disks.
 type Data struct {
 	Folder string
-	Blocks string // empty: blocks in Folder
-	// Disks are several disks of the blocks, see ParseBlockDisk; empty: Blocks alone.
+	Blocks string // empty: the subdirectory "blocks" of Folder
+	// Disks lists several block disks in the syntax of ParseBlockDisk. If it is empty, only Blocks is used.
 	Disks   []string
-	Reserve Size // 0: as prod/diskfs chooses
+	Reserve Size // 0: diskfs.DefaultReserve
 	Fsync   bool
 }
 
-// Encryption is encryption at rest.
+// Encryption configures encryption at rest.
 type Encryption struct {
-	KeyFile string // empty: nothing is encrypted
+	KeyFile string // empty: encryption is disabled
 }
 
-// Peers says how nodes reach this one.
+// Peers configures the addresses for traffic between nodes.
 type Peers struct {
 	Listen    string // empty: see PeerListen
-	Advertise string // empty: the address it listens at
+	Advertise string // empty: the listen address
 }
 
-// S3 is the listener for clients and its limits.
+// S3 configures the S3 endpoint and its client limits.
 type S3 struct {
 	Listen         string
 	Region         string
@@ -64,34 +64,34 @@ type S3 struct {
 	SignatureV2    string
 	TLSCert        string
 	TLSKey         string
-	PlainHTTP      bool     // allows S3, K2V and web beyond loopback without TLS
+	PlainHTTP      bool     // allows S3, K2V and websites without TLS on non-loopback addresses
 	TrustedProxies []string // see Proxies
 	HeaderMax      Size
 	HeaderTimeout  time.Duration
 	StallTimeout   time.Duration
 	IdleTimeout    time.Duration
 	ConnectionsMax int
-	// RequestRate and ByteRate are what one client may ask a second; 0: any number.
+	// RequestRate and ByteRate are per-client limits, in requests and bytes per second. 0 means unlimited.
 	RequestRate int
 	ByteRate    Size
-	BucketsMax  int // of one key; 0: any number
+	BucketsMax  int // per access key; 0: unlimited
 }
 
-// TLS reports whether clients connect by TLS.
+// TLS reports whether the S3 endpoint uses TLS.
 func (s S3) TLS() bool { return s.TLSCert != "" }
 
-// Proxies returns the networks of TrustedProxies.
+// Proxies parses TrustedProxies.
 //
-// Errors: what is neither an address nor a network; a network of all addresses.
-func (s S3) Proxies() ([]netip.Prefix, error) { return networks(s.TrustedProxies, "proxies") }
+// Errors: an entry is neither an IP address nor a network, or is a network that matches every address.
+func (s S3) Proxies() ([]netip.Prefix, error) { return parseNetworks(s.TrustedProxies, "proxies") }
 
-// networks parses the addresses and networks of some kind of machines.
-func networks(texts []string, kind string) (list []netip.Prefix, err error) {
+// parseNetworks parses a list of IP addresses and CIDR networks. kind describes the hosts in error messages.
+func parseNetworks(texts []string, kind string) (list []netip.Prefix, err error) {
 	var errs []error
 	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
-		if one, bad := netip.ParseAddr(text); bad == nil {
-			network, err = one.Prefix(one.BitLen())
+		if addr, addrErr := netip.ParseAddr(text); addrErr == nil {
+			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil || network.Bits() == 0 || network.Addr().Is4In6() {
 			errs = append(errs, fmt.Errorf("%.60q: want an address or a network of %s, like 10.0.0.0/24",
@@ -103,107 +103,112 @@ func networks(texts []string, kind string) (list []netip.Prefix, err error) {
 	return list, errors.Join(errs...)
 }
 
-// K2V is the listener for K2V clients. Its region, certificate and limits of connections are those of S3.
+// K2V configures the K2V endpoint. It shares the region, certificate and connection limits of S3.
 type K2V struct {
-	Listen   string // empty: none
+	Listen   string // empty: disabled
 	ValueMax Size
 }
 
-// K2VPort is the port at which a --dev store serves K2V.
+// K2VPort is the K2V port of a --dev store.
 const K2VPort = "3904"
 
-// Web is the listener for web sites. Its limits of connections are those of S3.
+// Web configures static website hosting. It shares the connection limits of S3.
 type Web struct {
-	Listen  string // empty: none
+	Listen  string // empty: disabled
 	Domains []string
 	TLSCert string
 	TLSKey  string
-	// HTTPListen accepts plain HTTP and redirects it to Listen. Empty: none.
+	// HTTPListen is the address of a plain HTTP listener that redirects to Listen. Empty disables it.
 	HTTPListen string
-	// ReservedHosts are further names under which no site is served; "*.DOMAIN" is all names below DOMAIN.
+	// ReservedHosts lists additional host names under which no website is served. "*.DOMAIN" matches all
+	// subdomains of DOMAIN.
 	ReservedHosts []string
 }
 
-// TLS reports whether browsers connect by TLS.
+// TLS reports whether the website endpoint uses TLS.
 func (w Web) TLS() bool { return w.TLSCert != "" }
 
-// ACME in place of a certificate file means that the Authority issues the certificate.
+// ACME is the value of a tls_cert setting that requests certificates from the CertAuthority instead of a
+// file.
 const ACME = "acme"
 
-// Authority issues certificates by ACME.
-type Authority struct {
+// CertAuthority configures the certificate authority that issues certificates through ACME.
+type CertAuthority struct {
 	Email     string
 	Directory string
-	Root      string // empty: the root certificates of the system
-	// TenantNamesMax is for how many new host names of buckets the cluster orders certificates in a week.
+	Root      string // empty: the system's root certificates
+	// TenantNamesMax limits the number of new bucket host names per week for which the cluster orders
+	// certificates.
 	TenantNamesMax int
 }
 
-// WebPort is the port at which a --dev store serves web sites.
+// WebPort is the website port of a --dev store.
 const WebPort = "3902"
 
-// AdminPort is the usual port of the admin API and the console.
+// AdminPort is the conventional port of the admin API and the console.
 const AdminPort = "3903"
 
-// Admin is the listener of the admin API beside the socket in the data folder.
+// Admin configures the TCP listener of the admin API. The Unix socket in the data directory is always
+// available.
 type Admin struct {
-	Listen  string // empty: only the socket
-	URL     string // of the console, for browsers; empty: that of Listen
-	S3URL   string // of S3, for the console; empty: that of S3.Listen
+	Listen  string // empty: Unix socket only
+	URL     string // public URL of the console; empty: derived from Listen
+	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string
 	TLSKey  string
-	// ObjectLockDelay is how long a token waits to admit a machine or reduce copies under object lock.
+	// ObjectLockDelay is the waiting period before a token may add a node or reduce the replica count while a
+	// bucket has object lock.
 	ObjectLockDelay time.Duration
 }
 
-// TLS reports whether the admin API is served by TLS.
+// TLS reports whether the admin API uses TLS.
 func (a Admin) TLS() bool { return a.TLSCert != "" }
 
 // Metadata tunes the metadata store.
 type Metadata struct {
 	Fsync         bool
-	SnapshotEvery time.Duration // 0: no snapshots
-	Snapshots     int           // how many are kept; 0: none are taken
+	SnapshotEvery time.Duration // 0 disables snapshots
+	Snapshots     int           // number of snapshots to keep; 0 disables snapshots
 }
 
-// Reclaim says when the space of replaced, deleted and abandoned data is freed.
+// Reclaim controls when the space of overwritten, deleted and abandoned data is freed.
 type Reclaim struct {
-	// RequestMax is the longest time that a request may take.
+	// RequestMax is the maximum duration of a request.
 	RequestMax time.Duration
 }
 
 // Dev has the settings that only a --dev store accepts.
 type Dev struct {
-	// LifecycleDay is the length of the days that lifecycle rules count.
+	// LifecycleDay is the length of a day in lifecycle rules.
 	LifecycleDay time.Duration
 }
 
-// Log shapes the log.
+// Log configures the level and format of the log.
 type Log struct {
 	Level  string
 	Format string
 }
 
-// Syslog as the file of an Audit is the log of the system.
+// Syslog is the value of Audit.File that sends the audit log to syslog.
 const Syslog = "syslog"
 
-// Audit is the log of requests.
+// Audit configures the audit log.
 type Audit struct {
-	File    string // empty: none
+	File    string // empty: disabled
 	SizeMax Size
 	Keep    int
 }
 
-// PeersPort is the default port for peers.
+// PeersPort is the default port for traffic between nodes.
 const PeersPort = "3901"
 
-// DefaultFolder is the default data folder.
+// DefaultFolder is the default data directory.
 const DefaultFolder = "granary-data"
 
-// SystemFile configures the node that runs as a service of this machine. Packages create it.
+// SystemFile is the configuration file of a node that runs as a system service. The OS package creates it.
 const SystemFile = "/etc/granary/granary.toml"
 
-// FileName is the name of the configuration file inside a data folder.
+// FileName is the name of the configuration file inside a data directory.
 const FileName = "granary.toml"
 
 // Default returns the default configuration.
@@ -217,7 +222,7 @@ func Default() Config {
 			IdleTimeout: 2 * time.Minute, ConnectionsMax: 4096, BucketsMax: 100,
 		},
 		K2V:      K2V{ValueMax: 1 << 20},
-		ACME:     Authority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
+		ACME:     CertAuthority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
 		Web:      Web{Domains: []string{"web.localhost"}},
 		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
 		Admin:    Admin{ObjectLockDelay: 24 * time.Hour},

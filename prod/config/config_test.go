@@ -24,8 +24,9 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-// TestFaults shows every kind of fault, and that all faults of a source are reported at once.
-func TestFaults(t *testing.T) {
+// TestValidationErrors covers every kind of validation error, and checks that all errors of a source are
+// reported at once.
+func TestValidationErrors(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		env        []string
@@ -126,7 +127,7 @@ func TestFaults(t *testing.T) {
 				src.File = write(t, c.file)
 			}
 			_, err := Load(src)
-			var faults Faults
+			var faults ValidationErrors
 			if !errors.As(err, &faults) {
 				t.Fatalf("Load: %v, want faults", err)
 			}
@@ -145,7 +146,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestPlainHTTP: clients beyond loopback are served without TLS if somebody asks for it, or names proxies.
+// TestPlainHTTP checks that a non-loopback listener without TLS is accepted with s3.plain_http or trusted
+// proxies.
 func TestPlainHTTP(t *testing.T) {
 	for _, ask := range []string{"GRANARY_S3_PLAIN_HTTP=true", "GRANARY_S3_TLS_CERT=acme",
 		"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,2001:db8::/64"} {
@@ -157,8 +159,8 @@ func TestPlainHTTP(t *testing.T) {
 	}
 }
 
-// TestOrder shows that flags override the environment, which overrides the file.
-func TestOrder(t *testing.T) {
+// TestSourcePrecedence checks that flags override the environment, which overrides the file.
+func TestSourcePrecedence(t *testing.T) {
 	file := write(t, "[s3]\nlisten = \"127.0.0.1:1\"\nregion = \"a\"\nidle_timeout = "+
 		"\"5m\"\n[data]\nfolder = \"here\"\n")
 	got, err := Load(Sources{File: file,
@@ -219,15 +221,15 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	}
 }
 
-// TestChosen shows that the output of Chosen loads as the same configuration.
-func TestChosen(t *testing.T) {
+// TestOverridesRoundTrip checks that the output of OverridesTOML loads as the same configuration.
+func TestOverridesRoundTrip(t *testing.T) {
 	first, err := Load(Sources{Flags: []Setting{{"peers.advertise", "a.example", "--advertise"},
 		{"node.capacity", "1.5T", ""}, {"s3.domains", "s3.example, s4.example", ""},
 		{"data.folder", "/x", "--data"}, {"encryption.key_file", "key", ""}, {"data.disks", "a=1T", ""}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := Load(Sources{File: write(t, first.Chosen("data.folder"))})
+	second, err := Load(Sources{File: write(t, first.OverridesTOML("data.folder"))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,8 +270,8 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// TestSizeReturns shows that every size is read back as it was written.
-func TestSizeReturns(t *testing.T) {
+// TestSizeRoundTrip checks that ParseSize inverts Size.String.
+func TestSizeRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := Size(rapid.Int64Range(0, 1<<62).Draw(t, "size"))
 		if got, err := ParseSize(want.String()); err != nil || got != want {
@@ -289,8 +291,8 @@ func FuzzFile(f *testing.F) {
 			t.Fatal(err)
 		}
 		loaded, err := Load(Sources{File: path})
-		var faults Faults
-		if err != nil && !errors.As(err, &faults) && len(text) <= fileMax {
+		var faults ValidationErrors
+		if err != nil && !errors.As(err, &faults) && len(text) <= fileSizeMax {
 			t.Fatal(err)
 		}
 		if err == nil {
@@ -309,8 +311,8 @@ func FuzzSize(f *testing.F) {
 	})
 }
 
-// TestLists: a list on the command line may be written as in the file.
-func TestLists(t *testing.T) {
+// TestListSyntaxInFlags checks that a list on the command line may use TOML array syntax.
+func TestListSyntaxInFlags(t *testing.T) {
 	for text, want := range map[string]string{"a, b": "[a b]", `["a", "b"]`: "[a b]", "[]": "[]", "": "[]"} {
 		loaded, err := Load(Sources{Flags: []Setting{{Key: "s3.domains", Value: text}}})
 		if err != nil || fmt.Sprint(loaded.S3.Domains) != want {
@@ -323,8 +325,9 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// TestIgnored: variables that look like settings stop no command, since other programs may own them.
-func TestIgnored(t *testing.T) {
+// TestUnknownVariablesAreIgnored checks that an unknown GRANARY_ variable is not an error, since it may
+// belong to another program.
+func TestUnknownVariablesAreIgnored(t *testing.T) {
 	loaded, err := Load(Sources{Env: []string{"GRANARY_S3_LISTN=x", "GRANARY_SERVICE_HOST=1.2.3.4",
 		"GRANARY_PORT_80_TCP=x"}})
 	if err != nil {

@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// BlockDisk is one of several disks of the blocks.
+// BlockDisk is a parsed entry of data.disks.
 type BlockDisk struct {
 	Path string
-	// Capacity is its weight against the other disks, in bytes. 0: the disk is to be emptied. Negative: the
-	// size of the disk.
+	// Capacity is the disk's weight relative to the other disks, in bytes. Zero drains the disk, and a
+	// negative value means the size of the disk.
 	Capacity Size
 }
 
-// disksMax bounds the disks of a node.
+// disksMax is the maximum number of block disks per node.
 const disksMax = 64
 
-// ParseBlockDisk reads a disk of data.disks: PATH or PATH=SIZE.
+// ParseBlockDisk parses an entry of data.disks, which is PATH or PATH=SIZE.
 func ParseBlockDisk(s string) (BlockDisk, error) {
 	path, size, sized := strings.Cut(s, "=")
 	d := BlockDisk{Path: path, Capacity: -1}
@@ -38,15 +38,16 @@ func ParseBlockDisk(s string) (BlockDisk, error) {
 	return d, nil
 }
 
-// BlockDisks returns the disks of Disks, none if it is empty.
+// BlockDisks parses Disks. It returns nil if Disks is empty.
 //
-// Errors: every fault: a malformed disk, a folder that is listed twice, no disk that takes blocks.
+// Errors: all problems are joined: too many disks, a malformed entry, a duplicate directory, or no disk with
+// a nonzero capacity.
 func (d Data) BlockDisks() (list []BlockDisk, err error) {
 	var errs []error
 	if len(d.Disks) > disksMax {
 		errs = append(errs, fmt.Errorf("%d disks, at most %d", len(d.Disks), disksMax))
 	}
-	full := len(d.Disks) > 0
+	allDraining := len(d.Disks) > 0
 	for _, text := range d.Disks {
 		disk, err := ParseBlockDisk(text)
 		if err != nil {
@@ -57,10 +58,10 @@ func (d Data) BlockDisks() (list []BlockDisk, err error) {
 		if slices.ContainsFunc(list, same) {
 			errs = append(errs, fmt.Errorf("%.60q is listed twice", disk.Path))
 		}
-		full = full && disk.Capacity == 0
+		allDraining = allDraining && disk.Capacity == 0
 		list = append(list, disk)
 	}
-	if full && len(errs) == 0 {
+	if allDraining && len(errs) == 0 {
 		errs = append(errs, errors.New("every disk is to be emptied: want one that takes blocks"))
 	}
 	return list, errors.Join(errs...)

@@ -1,10 +1,11 @@
-// Package config reads the configuration of one node from a TOML file, the environment and flags. Flags
-// override the environment, which overrides the file, which overrides the defaults.
+// Package config loads a node's configuration from a TOML file, the environment and flags. Flags override the
+// environment, which overrides the file, which overrides the defaults.
 //
-// A key is written section.key. In the file it is a key of a table, in the environment GRANARY_SECTION_KEY,
-// as a flag --set section.key=value. Common keys have short flags, too. An unknown key is a fault, reported
-// with its line and the most similar key. Load reports every fault at once.
+// A key is named section.key. It can be set in the table [section] of the file, with the variable
+// GRANARY_SECTION_KEY, or with the flag --set section.key=value. Common keys also have their own flags. An
+// unknown key is an error, reported with its line number and the most similar valid key. Load reports all
+// errors at once.
 //
-// The cluster itself stores what its nodes agree on (replicas, zones, buckets, access keys). Commands change
-// that.
+// Cluster-wide settings (replica count, zones, buckets, access keys) are not part of this configuration. They
+// are stored in the cluster and changed with admin commands.
 package config

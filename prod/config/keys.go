@@ -9,27 +9,27 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// key is one row of the table of what may be configured.
+// key describes a configuration key and the Config field that it sets.
 type key struct {
 	name   string // section.key
-	target any    // into a Config: *string, *bool, *int, *Size, *time.Duration, *[]string
-	doc    string // lines of the comment in the example
+	target any    // pointer to a Config field: *string, *bool, *int, *Size, *time.Duration or *[]string
+	doc    string // comment in the example file
 }
 
-// section returns the part before the dot.
+// section returns the part of the key's name before the dot.
 func (k key) section() string { return k.name[:strings.IndexByte(k.name, '.')] }
 
-// short returns the part after the dot.
-func (k key) short() string { return k.name[strings.IndexByte(k.name, '.')+1:] }
+// shortName returns the key's name without its section.
+func (k key) shortName() string { return k.name[strings.IndexByte(k.name, '.')+1:] }
 
-// env returns the name of the environment variable.
-func (k key) env() string {
+// envName returns the name of the key's environment variable.
+func (k key) envName() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.name, ".", "_"))
 }
 
 const envPrefix = "GRANARY_"
 
-// sections says what each table is about, in the order of the example.
+// sections lists the TOML tables with their comments, in the order of the example file.
 var sections = []struct{ name, doc string }{
 	{"node", "This node, as it presents itself to a cluster."},
 	{"data", "Where data lies."},
@@ -208,7 +208,7 @@ func (c *Config) keys() []key {
 	}, c.Mail.keys()...)
 }
 
-// setText sets a key from the environment or a flag.
+// setText parses the value of an environment variable or flag and assigns it to the key's field.
 func (k key) setText(text string) error {
 	switch t := k.target.(type) {
 	case *string:
@@ -238,7 +238,7 @@ func (k key) setText(text string) error {
 		}
 		*t = d
 	case *[]string:
-		if strings.HasPrefix(text, "[") { // as in the file
+		if strings.HasPrefix(text, "[") { // TOML array syntax
 			var list map[string]any
 			if err := toml.Unmarshal([]byte("list = "+text), &list); err != nil {
 				return fmt.Errorf("%.40q: want a list like a,b or [\"a\", \"b\"]", text)
@@ -255,31 +255,31 @@ func (k key) setText(text string) error {
 	return nil
 }
 
-// setTOML sets a key from a decoded value.
+// setTOML assigns a decoded TOML value to the key's field.
 func (k key) setTOML(value any) error {
 	switch t := k.target.(type) {
 	case *bool:
 		b, ok := value.(bool)
 		if !ok {
-			return fmt.Errorf("%s: want true or false", describe(value))
+			return fmt.Errorf("%s: want true or false", describeValue(value))
 		}
 		*t = b
 	case *int:
 		n, ok := value.(int64)
 		if !ok {
-			return fmt.Errorf("%s: want a whole number", describe(value))
+			return fmt.Errorf("%s: want a whole number", describeValue(value))
 		}
 		*t = int(n)
 	case *[]string:
 		list, ok := value.([]any)
 		if !ok {
-			return fmt.Errorf("%s: want a list of texts", describe(value))
+			return fmt.Errorf("%s: want a list of texts", describeValue(value))
 		}
 		*t = nil
 		for _, item := range list {
 			s, ok := item.(string)
 			if !ok {
-				return fmt.Errorf("%s in a list of texts", describe(item))
+				return fmt.Errorf("%s in a list of texts", describeValue(item))
 			}
 			*t = append(*t, s)
 		}
@@ -297,12 +297,12 @@ func (k key) setTOML(value any) error {
 func (k key) setQuoted(value any, want string) error {
 	s, ok := value.(string)
 	if !ok {
-		return fmt.Errorf("%s: want %s", describe(value), want)
+		return fmt.Errorf("%s: want %s", describeValue(value), want)
 	}
 	return k.setText(s)
 }
 
-func describe(value any) string {
+func describeValue(value any) string {
 	switch v := value.(type) {
 	case string:
 		return fmt.Sprintf("%.40q", v)
@@ -314,19 +314,19 @@ func describe(value any) string {
 	return fmt.Sprintf("%.40s", fmt.Sprint(value))
 }
 
-// text returns the value of a key as TOML.
-func (k key) text() string {
+// formatTOML returns the key's current value in TOML syntax.
+func (k key) formatTOML() string {
 	switch t := k.target.(type) {
 	case *string:
-		return quote(*t)
+		return quoteTOML(*t)
 	case *Size:
-		return quote(t.String())
+		return quoteTOML(t.String())
 	case *time.Duration:
-		return quote(shortDuration(*t))
+		return quoteTOML(shortDuration(*t))
 	case *[]string:
 		items := make([]string, len(*t))
 		for i, item := range *t {
-			items[i] = quote(item)
+			items[i] = quoteTOML(item)
 		}
 		return "[" + strings.Join(items, ", ") + "]"
 	case *bool:
@@ -337,7 +337,7 @@ func (k key) text() string {
 	return ""
 }
 
-// shortDuration returns a time without the zero units at its end: 2m, not 2m0s.
+// shortDuration formats a duration without trailing zero units: 2m instead of 2m0s.
 func shortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -349,8 +349,8 @@ func shortDuration(d time.Duration) string {
 	return s
 }
 
-// quote returns a TOML basic string.
-func quote(s string) string {
+// quoteTOML returns s as a TOML basic string.
+func quoteTOML(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
 	for _, r := range s {

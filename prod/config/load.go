@@ -13,50 +13,50 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// fileMax bounds a configuration file, in bytes.
-const fileMax = 1 << 20
+// fileSizeMax is the maximum size of a configuration file, in bytes.
+const fileSizeMax = 1 << 20
 
-// Setting is one key and its value as text, from a flag.
+// Setting is a configuration key and its unparsed value, given on the command line.
 type Setting struct {
 	Key   string // section.key
 	Value string
-	Flag  string // as the user wrote it, for messages; empty: --set
+	Flag  string // the flag as the user typed it, for error messages; empty: --set
 }
 
-// Sources are what Load reads. The zero value is the defaults alone.
+// Sources are the inputs of Load. The zero value yields the default configuration.
 type Sources struct {
 	// File is the path of the TOML file, empty for none.
 	File string
 	// Env is the environment as os.Environ returns it.
 	Env []string
-	// Flags are the settings on the command line; a later one beats an earlier one.
+	// Flags are the settings on the command line. Later settings override earlier ones.
 	Flags []Setting
 }
 
-// Loaded is a configuration and where each of its values comes from.
+// Loaded is a configuration together with the origin of each value.
 type Loaded struct {
 	Config
 	// File is the path of the file that was read, empty for none.
 	File string
-	// Ignored are the variables of the environment that look like settings, and are none.
-	Ignored Faults
+	// Ignored lists the GRANARY_ environment variables that match no configuration key.
+	Ignored ValidationErrors
 	origin  map[string]string // by key; absent for defaults
 }
 
-// Fault is one thing wrong with a configuration.
-type Fault struct {
-	Where string // file:line, or the name of a variable or flag
-	What  string
+// ValidationError describes one problem in a configuration.
+type ValidationError struct {
+	Origin  string // file:line, or the name of a variable or flag
+	Message string
 }
 
-// Error returns where and what.
-func (f Fault) Error() string { return f.Where + ": " + f.What }
+// Error returns the origin and the message.
+func (f ValidationError) Error() string { return f.Origin + ": " + f.Message }
 
-// Faults are all faults of a configuration, in the order of the sources.
-type Faults []Fault
+// ValidationErrors lists all problems in a configuration, in the order of the sources.
+type ValidationErrors []ValidationError
 
-// Error returns one line per fault.
-func (f Faults) Error() string {
+// Error returns one line per problem.
+func (f ValidationErrors) Error() string {
 	lines := make([]string, len(f))
 	for i := range f {
 		lines[i] = f[i].Error()
@@ -64,16 +64,16 @@ func (f Faults) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// loader collects values and faults.
+// loader accumulates values and validation errors during Load.
 type loader struct {
-	out    *Loaded
-	keys   []key
-	faults Faults
+	out  *Loaded
+	keys []key
+	errs ValidationErrors
 }
 
-// Load reads the sources over the defaults and validates the result.
+// Load applies the sources on top of the defaults and validates the result.
 //
-// Errors: Faults with everything that is wrong; an error of the file system if the file cannot be read.
+// Errors: ValidationErrors with every problem found, or a file system error if the file cannot be read.
 func Load(src Sources) (*Loaded, error) {
 	l := &loader{out: &Loaded{Config: Default(), File: src.File, origin: map[string]string{}}}
 	l.keys = l.out.keys()
@@ -82,27 +82,27 @@ func Load(src Sources) (*Loaded, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the configuration: %w", err)
 		}
-		l.file(src.File, raw)
+		l.loadFile(src.File, raw)
 	}
-	l.environment(src.Env)
+	l.loadEnv(src.Env)
 	for _, s := range src.Flags {
 		where := s.Flag
 		if where == "" {
 			where = "--set " + s.Key
 		}
-		l.text(where, s.Key, s.Value)
+		l.setFromText(where, s.Key, s.Value)
 	}
-	l.validate()
-	l.resolve()
-	if len(l.faults) > 0 {
-		return nil, l.faults
+	l.validateAll()
+	l.resolvePaths()
+	if len(l.errs) > 0 {
+		return nil, l.errs
 	}
 	return l.out, nil
 }
 
-// resolve makes relative paths in a file relative to the folder of that file. Others become absolute, since
-// init and join may save them in a file elsewhere.
-func (l *loader) resolve() {
+// resolvePaths resolves relative paths from the configuration file against that file's directory. Relative
+// paths from other sources become absolute, because init and join may save them to a file elsewhere.
+func (l *loader) resolvePaths() {
 	for _, path := range []struct {
 		key    string
 		target *string
@@ -116,18 +116,19 @@ func (l *loader) resolve() {
 		{"audit.file", &l.out.Audit.File},
 	} {
 		if *path.target != "" && *path.target != ACME && *path.target != Syslog {
-			*path.target = l.resolved(path.key, *path.target)
+			*path.target = l.resolvePath(path.key, *path.target)
 		}
 	}
 	for i, text := range l.out.Data.Disks {
 		if d, err := ParseBlockDisk(text); err == nil {
-			l.out.Data.Disks[i] = l.resolved("data.disks", d.Path) + text[len(d.Path):]
+			l.out.Data.Disks[i] = l.resolvePath("data.disks", d.Path) + text[len(d.Path):]
 		}
 	}
 }
 
-// resolved returns the path that a key has. That of the data folder is not saved, and stays short.
-func (l *loader) resolved(key, path string) string {
+// resolvePath resolves the path value of one key. A relative data directory from a flag or variable stays
+// relative, because it is never saved to a file.
+func (l *loader) resolvePath(key, path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
@@ -139,7 +140,7 @@ func (l *loader) resolved(key, path string) string {
 	}
 	absolute, err := filepath.Abs(path)
 	if err != nil {
-		l.fault(l.where(key), "%s: %v", key, err)
+		l.addError(l.originOf(key), "%s: %v", key, err)
 	}
 	return absolute
 }
@@ -150,19 +151,19 @@ func readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, fileMax+1))
-	if err == nil && len(raw) > fileMax {
-		err = fmt.Errorf("%s is longer than %d bytes", path, fileMax)
+	raw, err := io.ReadAll(io.LimitReader(f, fileSizeMax+1))
+	if err == nil && len(raw) > fileSizeMax {
+		err = fmt.Errorf("%s is longer than %d bytes", path, fileSizeMax)
 	}
 	return raw, err
 }
 
-func (l *loader) fault(where, format string, args ...any) {
-	l.faults = append(l.faults, Fault{Where: where, What: fmt.Sprintf(format, args...)})
+func (l *loader) addError(where, format string, args ...any) {
+	l.errs = append(l.errs, ValidationError{Origin: where, Message: fmt.Sprintf(format, args...)})
 }
 
-// find returns the row of a key.
-func (l *loader) find(name string) (key, bool) {
+// findKey looks up a key by its full name.
+func (l *loader) findKey(name string) (key, bool) {
 	i := slices.IndexFunc(l.keys, func(k key) bool { return k.name == name })
 	if i < 0 {
 		return key{}, false
@@ -170,22 +171,22 @@ func (l *loader) find(name string) (key, bool) {
 	return l.keys[i], true
 }
 
-// text sets a key from the environment or a flag.
-func (l *loader) text(where, name, value string) {
-	k, ok := l.find(name)
+// setFromText sets a key from an environment variable or flag, and records its origin.
+func (l *loader) setFromText(where, name, value string) {
+	k, ok := l.findKey(name)
 	if !ok {
-		l.fault(where, "no such key %.60q%s", name, l.suggest(name))
+		l.addError(where, "no such key %.60q%s", name, l.suggestKey(name))
 		return
 	}
 	if err := k.setText(value); err != nil {
-		l.fault(where, "%s: %v", k.name, err)
+		l.addError(where, "%s: %v", k.name, err)
 		return
 	}
 	l.out.origin[name] = where
 }
 
-// file sets keys from a TOML document.
-func (l *loader) file(path string, raw []byte) {
+// loadFile applies the settings in a TOML document.
+func (l *loader) loadFile(path string, raw []byte) {
 	values := map[string]any{}
 	if err := toml.Unmarshal(raw, &values); err != nil {
 		line := 1
@@ -193,34 +194,34 @@ func (l *loader) file(path string, raw []byte) {
 		if errors.As(err, &at) {
 			line, _ = at.Position()
 		}
-		l.fault(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))
+		l.addError(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))
 		return
 	}
-	for _, entry := range entries(raw) {
+	for _, entry := range listEntries(raw) {
 		where := fmt.Sprintf("%s:%d", path, entry.line)
-		k, ok := l.find(entry.name)
+		k, ok := l.findKey(entry.name)
 		if !ok {
-			l.fault(where, "no such key %.60q%s", entry.name, l.suggest(entry.name))
+			l.addError(where, "no such key %.60q%s", entry.name, l.suggestKey(entry.name))
 			continue
 		}
 		section, _ := values[k.section()].(map[string]any)
-		if err := k.setTOML(section[k.short()]); err != nil {
-			l.fault(where, "%s: %v", k.name, err)
+		if err := k.setTOML(section[k.shortName()]); err != nil {
+			l.addError(where, "%s: %v", k.name, err)
 			continue
 		}
 		l.out.origin[k.name] = where
 	}
 }
 
-// entry is one key of a document and its line.
+// entry is a key in a TOML document and its line number.
 type entry struct {
 	name string
 	line int
 }
 
-// entries lists the keys of a valid document. It lists each key of an inline table, and an unknown table as a
-// key.
-func entries(raw []byte) []entry {
+// listEntries lists the keys of a valid TOML document, including those of inline tables. The header of an
+// unknown table is listed as a key, so that it is reported.
+func listEntries(raw []byte) []entry {
 	var all []entry
 	var p unstable.Parser
 	p.Reset(raw)
@@ -229,7 +230,7 @@ func entries(raw []byte) []entry {
 		e := p.Expression()
 		switch e.Kind {
 		case unstable.Table, unstable.ArrayTable:
-			name, line := keyOf(&p, e.Key())
+			name, line := dottedKey(&p, e.Key())
 			prefix = name + "."
 			known := slices.ContainsFunc(sections,
 				func(s struct{ name, doc string }) bool { return s.name == name })
@@ -244,7 +245,7 @@ func entries(raw []byte) []entry {
 }
 
 func appendEntries(all []entry, p *unstable.Parser, prefix string, e *unstable.Node) []entry {
-	name, line := keyOf(p, e.Key())
+	name, line := dottedKey(p, e.Key())
 	if e.Value().Kind != unstable.InlineTable {
 		return append(all, entry{prefix + name, line})
 	}
@@ -258,8 +259,8 @@ func appendEntries(all []entry, p *unstable.Parser, prefix string, e *unstable.N
 	return all
 }
 
-// keyOf returns a key with its parts joined by dots, and its line.
-func keyOf(p *unstable.Parser, it unstable.Iterator) (name string, line int) {
+// dottedKey joins the parts of a TOML key with dots and returns its line number.
+func dottedKey(p *unstable.Parser, it unstable.Iterator) (name string, line int) {
 	for it.Next() {
 		n := it.Node()
 		if name != "" {
@@ -272,30 +273,31 @@ func keyOf(p *unstable.Parser, it unstable.Iterator) (name string, line int) {
 	return name, line
 }
 
-// reserved are variables that are not keys: the command line reads them.
-var reserved = []string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
+// reservedEnv lists the GRANARY_ variables that the CLI reads and that are not configuration keys.
+var reservedEnv = []string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
 	"GRANARY_PASSPHRASE"}
 
-// environment sets keys from variables. It ignores those that Kubernetes sets for a service named granary.
-func (l *loader) environment(env []string) {
+// loadEnv applies the settings in environment variables. It skips the variables that Kubernetes sets for a
+// service named granary.
+func (l *loader) loadEnv(env []string) {
 	env = slices.Sorted(slices.Values(env))
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
 		rest, ok := strings.CutPrefix(name, envPrefix)
-		if !ok || slices.Contains(reserved, name) || strings.HasPrefix(rest, "SERVICE_") ||
+		if !ok || slices.Contains(reservedEnv, name) || strings.HasPrefix(rest, "SERVICE_") ||
 			rest == "PORT" || strings.HasPrefix(rest, "PORT_") {
 			continue
 		}
-		i := slices.IndexFunc(l.keys, func(k key) bool { return k.env() == name })
+		i := slices.IndexFunc(l.keys, func(k key) bool { return k.envName() == name })
 		if i < 0 {
-			l.out.Ignored = append(l.out.Ignored, Fault{name, "no such variable" + l.suggestEnv(name)})
+			l.out.Ignored = append(l.out.Ignored, ValidationError{name, "no such variable" + l.suggestEnv(name)})
 			continue
 		}
-		l.text(name, l.keys[i].name, value)
+		l.setFromText(name, l.keys[i].name, value)
 	}
 }
 
-func (l *loader) suggest(name string) string {
+func (l *loader) suggestKey(name string) string {
 	names := make([]string, len(l.keys))
 	for i, k := range l.keys {
 		names[i] = k.name
@@ -305,22 +307,23 @@ func (l *loader) suggest(name string) string {
 			names = append(names, s.name)
 		}
 	}
-	return nearest(name, names)
+	return suggestNearest(name, names)
 }
 
 func (l *loader) suggestEnv(name string) string {
-	names := slices.Clone(reserved)
+	names := slices.Clone(reservedEnv)
 	for _, k := range l.keys {
-		names = append(names, k.env())
+		names = append(names, k.envName())
 	}
-	return nearest(name, names)
+	return suggestNearest(name, names)
 }
 
-// nearest returns ", did you mean …?" with the candidate of least edit distance, or "" if none is near.
-func nearest(name string, candidates []string) string {
+// suggestNearest returns ", did you mean …?" for the candidate with the smallest edit distance, or "" if no
+// candidate is close.
+func suggestNearest(name string, candidates []string) string {
 	best, least := "", max(3, len(name)/2+1)
 	for _, c := range candidates {
-		if d := distance(name, c); d < least {
+		if d := editDistance(name, c); d < least {
 			best, least = c, d
 		}
 	}
@@ -330,8 +333,8 @@ func nearest(name string, candidates []string) string {
 	return fmt.Sprintf(", did you mean %s?", best)
 }
 
-// distance returns the edit distance of two strings.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance between two strings.
+func editDistance(a, b string) int {
 	if len(a) > 80 {
 		return len(a)
 	}

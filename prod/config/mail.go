@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The protocols of mail. Those with an S begin with TLS; IMAP and Submission offer STARTTLS.
+// Mail protocols. IMAPS and Submissions use implicit TLS; IMAP and Submission offer STARTTLS.
 const (
 	IMAP        = "imap"
 	IMAPS       = "imaps"
@@ -18,20 +18,20 @@ const (
 	Submissions = "submissions"
 )
 
-// Bounds of the values of Mail.
+// Valid ranges of the mail settings.
 const (
-	messageLow = 64 << 10
-	messageTop = 1 << 30
-	keepLow    = time.Hour
-	keepTop    = 366 * 24 * time.Hour
+	messageSizeMin = 64 << 10
+	messageSizeMax = 1 << 30
+	keepDeletedMin = time.Hour
+	keepDeletedMax = 366 * 24 * time.Hour
 )
 
-// Mail is the mail server. An empty address means no listener.
+// Mail configures the mail server. An empty address disables that listener.
 type Mail struct {
-	Host              string // empty: the name of the machine
+	Host              string // empty: the machine's host name
 	IMAPListen        string
 	IMAPSListen       string
-	LMTPListen        string   // or the absolute path of a socket
+	LMTPListen        string   // TCP address, or absolute path of a Unix socket
 	LMTPFrom          []string // see LMTPClients
 	SubmissionListen  string
 	SubmissionsListen string
@@ -43,32 +43,34 @@ type Mail struct {
 	KeepDeleted       time.Duration
 }
 
-// MailListener is the setting of one listener.
+// MailListener describes the address setting of one mail protocol.
 type MailListener struct {
 	Protocol string
-	Addr     *string // in a Mail
-	DevPort  string  // of a --dev store; empty: it has no such listener
+	Addr     *string // points to a field of Mail
+	DevPort  string  // port in a --dev store; empty: disabled there
 }
 
-// Key returns the name of the setting.
+// Key returns the listener's configuration key.
 func (l MailListener) Key() string { return "mail." + l.Protocol + "_listen" }
 
-// Socket reports whether the address is the path of a Unix socket.
-func (l MailListener) Socket() bool { return l.Protocol == LMTP && strings.HasPrefix(*l.Addr, "/") }
+// IsSocket reports whether the address is the path of a Unix socket.
+func (l MailListener) IsSocket() bool { return l.Protocol == LMTP && strings.HasPrefix(*l.Addr, "/") }
 
-// Listeners returns the settings of all listeners, also the empty ones.
+// Listeners returns the settings of all mail listeners, including disabled ones.
 func (m *Mail) Listeners() []MailListener {
 	return []MailListener{{IMAP, &m.IMAPListen, "1143"}, {IMAPS, &m.IMAPSListen, ""},
 		{LMTP, &m.LMTPListen, "1024"}, {Submission, &m.SubmissionListen, "1587"},
 		{Submissions, &m.SubmissionsListen, ""}}
 }
 
-// LMTPClients returns the networks of LMTPFrom.
+// LMTPClients parses LMTPFrom.
 //
-// Errors: as S3.Proxies.
-func (m *Mail) LMTPClients() ([]netip.Prefix, error) { return networks(m.LMTPFrom, "mail servers") }
+// Errors: the same as S3.Proxies.
+func (m *Mail) LMTPClients() ([]netip.Prefix, error) {
+	return parseNetworks(m.LMTPFrom, "mail servers")
+}
 
-// RelayURL returns the URL of the relay, nil if there is none.
+// RelayURL parses and validates the URL of the SMTP relay. It returns nil if no relay is configured.
 func (m *Mail) RelayURL() (*url.URL, error) {
 	if m.Relay == "" {
 		return nil, nil
@@ -126,45 +128,46 @@ func (m *Mail) keys() []key {
 }
 
 func (l *loader) validateMail(m Mail) {
-	for _, one := range m.Listeners() {
-		if *one.Addr != "" && !one.Socket() {
-			l.check(one.Key(), m.checkListener(one))
+	for _, listener := range m.Listeners() {
+		if *listener.Addr != "" && !listener.IsSocket() {
+			l.recordError(listener.Key(), m.checkListener(listener))
 		}
 	}
 	if m.Host != "" {
 		l.checkDomains("mail.host", []string{m.Host})
 	}
-	l.checkPair("mail", m.TLSCert, m.TLSKey)
+	l.checkTLSPair("mail", m.TLSCert, m.TLSKey)
 	if m.TLSCert == ACME && (m.Host == "" || l.out.S3.TLSCert != ACME &&
 		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == "")) {
-		l.check("mail.tls_cert", errors.New("acme needs mail.host, and a listener that answers the "+
+		l.recordError("mail.tls_cert", errors.New("acme needs mail.host, and a listener that answers the "+
 			"authority: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
 	}
 	_, err := m.LMTPClients()
-	l.check("mail.lmtp_from", err)
+	l.recordError("mail.lmtp_from", err)
 	_, err = m.RelayURL()
-	l.check("mail.relay", err)
-	l.check("mail.message_max", checkRange(m.MessageMax, messageLow, messageTop))
-	if d := m.KeepDeleted; d < keepLow || d > keepTop {
-		l.check("mail.keep_deleted", fmt.Errorf("%s: want %s to %s", shortDuration(d), shortDuration(keepLow),
-			shortDuration(keepTop)))
+	l.recordError("mail.relay", err)
+	l.recordError("mail.message_max", checkRange(m.MessageMax, messageSizeMin, messageSizeMax))
+	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
+		l.recordError("mail.keep_deleted", fmt.Errorf("%s: want %s to %s", shortDuration(d),
+			shortDuration(keepDeletedMin),
+			shortDuration(keepDeletedMax)))
 	}
 }
 
-// checkListener checks a TCP address, and that its clients could be served.
+// checkListener validates a TCP listen address and checks that the protocol can be served securely there.
 func (m *Mail) checkListener(l MailListener) error {
 	if err := checkAddr(*l.Addr, false); err != nil {
 		return err
 	}
-	switch far := !IsLoopback(*l.Addr); {
-	case l.Protocol == LMTP && far && len(m.LMTPFrom) == 0:
+	switch remote := !IsLoopback(*l.Addr); {
+	case l.Protocol == LMTP && remote && len(m.LMTPFrom) == 0:
 		return fmt.Errorf("%s is beyond loopback, and LMTP has no login: name the mail servers that may "+
 			"deliver by mail.lmtp_from", *l.Addr)
 	case l.Protocol == LMTP || m.TLSCert != "":
 		return nil
 	case l.Protocol == IMAPS || l.Protocol == Submissions:
 		return errors.New("needs mail.tls_cert")
-	case far:
+	case remote:
 		return fmt.Errorf("%s is beyond loopback, where passwords need TLS: set mail.tls_cert", *l.Addr)
 	}
 	return nil

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestMail: settings by which passwords or deliveries would be open to the network are refused.
-func TestMail(t *testing.T) {
+// TestInsecureMailSettingsAreRejected checks that settings which expose passwords or delivery to the network
+// are rejected.
+func TestInsecureMailSettingsAreRejected(t *testing.T) {
 	const files = " tls_cert=c tls_key=k"
 	for settings, want := range map[string]string{
 		"imap_listen=127.0.0.1:143 lmtp_listen=/run/granary/lmtp": "",

@@ -24,29 +24,29 @@ func Example() string {
 			for _, line := range strings.Split(k.doc, "\n") {
 				fmt.Fprintf(&b, "# %s\n", line)
 			}
-			fmt.Fprintf(&b, "#%s = %s\n", k.short(), k.text())
+			fmt.Fprintf(&b, "#%s = %s\n", k.shortName(), k.formatTOML())
 		}
 	}
 	return b.String()
 }
 
-// Value is one key of a loaded configuration.
+// Value is the effective value of a configuration key, and its origin.
 type Value struct {
 	Key    string `json:"key"`
-	Value  string `json:"value"` // as TOML
+	Value  string `json:"value"` // in TOML syntax
 	Origin string `json:"origin"`
 }
 
-// Values returns all keys in the order of the example.
+// Values returns the effective values of all keys, in the order of the example file.
 func (l *Loaded) Values() []Value {
 	var values []Value
 	for _, k := range l.keys() {
-		values = append(values, Value{Key: k.name, Value: k.text(), Origin: l.Origin(k.name)})
+		values = append(values, Value{Key: k.name, Value: k.formatTOML(), Origin: l.Origin(k.name)})
 	}
 	return values
 }
 
-// Show returns the configuration as a TOML file that says where each value comes from.
+// Show formats the configuration as a TOML file, with the origin of each non-default value as a comment.
 func (l *Loaded) Show() string {
 	var b strings.Builder
 	section := ""
@@ -68,9 +68,9 @@ func (l *Loaded) Show() string {
 	return b.String()
 }
 
-// Chosen returns a TOML file with all values that are not defaults, except those named in leave. A later
-// start with that file has the same configuration.
-func (l *Loaded) Chosen(leave ...string) string {
+// OverridesTOML returns a TOML file with all explicitly set values, except the keys in omit. Loading that
+// file reproduces the configuration.
+func (l *Loaded) OverridesTOML(omit ...string) string {
 	var b strings.Builder
 	section := ""
 next:
@@ -78,7 +78,7 @@ next:
 		if _, ok := l.origin[k.name]; !ok {
 			continue
 		}
-		for _, name := range leave {
+		for _, name := range omit {
 			if name == k.name {
 				continue next
 			}
@@ -90,12 +90,12 @@ next:
 			section = k.section()
 			fmt.Fprintf(&b, "[%s]\n", section)
 		}
-		fmt.Fprintf(&b, "%s = %s\n", k.short(), k.text())
+		fmt.Fprintf(&b, "%s = %s\n", k.shortName(), k.formatTOML())
 	}
 	return b.String()
 }
 
-// Origin says where a key's value comes from: a line, a variable, a flag, or "default".
+// Origin returns the source of a key's value: file:line, a variable name, a flag, or "default".
 func (l *Loaded) Origin(key string) string {
 	if at, ok := l.origin[key]; ok {
 		return at

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Size is a number of bytes, written as a number with an optional unit: K, M, G, T, P are powers of 1000,
-// as disks are sold; Ki, Mi, Gi, Ti, Pi are powers of 1024. A B at the end is allowed.
+// Size is a number of bytes, written with an optional unit. K, M, G, T and P are powers of 1000, as in disk
+// sizes; Ki, Mi, Gi, Ti and Pi are powers of 1024. A trailing B is allowed.
 type Size int64
 
 var units = []struct {
@@ -18,7 +18,7 @@ var units = []struct {
 	{"P", 1e15}, {"T", 1e12}, {"G", 1e9}, {"M", 1e6}, {"K", 1e3},
 }
 
-// ParseSize reads a size; decimals are allowed in front of a unit, as in "1.5T".
+// ParseSize parses a size. A decimal fraction is allowed before a unit, as in "1.5T".
 func ParseSize(s string) (Size, error) {
 	bad := func(why string) (Size, error) {
 		return 0, fmt.Errorf("size %.40q: %s; write a number of bytes, or one like 500G, 1.5T, 64Mi", s, why)
@@ -70,7 +70,7 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 	return s, false
 }
 
-// String returns the size as ParseSize reads it, in the largest unit that loses nothing.
+// String formats the size for ParseSize, in the largest unit that represents it exactly.
 func (s Size) String() string {
 	for _, u := range units {
 		if s != 0 && int64(s)%u.bytes == 0 {
@@ -80,7 +80,7 @@ func (s Size) String() string {
 	return strconv.FormatInt(int64(s), 10)
 }
 
-// Approx returns the size for a person, to one decimal in powers of 1000.
+// Approx formats the size for display, in powers of 1000 with one decimal.
 func (s Size) Approx() string {
 	for _, u := range units[5:] {
 		if int64(s) >= u.bytes {

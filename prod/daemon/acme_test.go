@@ -76,15 +76,15 @@ func (a *authority) check(t *testing.T, d *Daemon) *x509.CertPool {
 	return trust
 }
 
-// TestACME: the first browser of a site gets a certificate, whichever node it asks and whichever the
-// authority checks. Browsers that ask all nodes at once get the same certificate. A name that is no site gets
-// none. A mail client gets that of the mail server, even if it asks for no name.
+// TestACME checks that the first visitor of a website gets a certificate, whichever nodes the visitor and the
+// authority contact. Concurrent visitors of all nodes get the same certificate, a host name without a website
+// gets none, and a mail client gets the mail server's certificate even without SNI.
 func TestACME(t *testing.T) {
 	a := newAuthority(t)
 	ds := trio(t, func(_ int, c *config.Config) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
-		c.ACME = config.Authority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root,
+		c.ACME = config.CertAuthority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root,
 			TenantNamesMax: 6}
 		c.S3.Domains = []string{"s3.example"}
 		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
@@ -95,7 +95,7 @@ func TestACME(t *testing.T) {
 	for _, name := range []string{"blog", "shop", "private"} {
 		b, err := ds[0].node.Buckets().Create(ctx, name, "me")
 		if err == nil && name != "private" {
-			err = ds[0].node.Buckets().SetSite(ctx, b, &website.Site{Index: "index.html"})
+			err = ds[0].node.Buckets().SetWebsite(ctx, b, &website.Config{Index: "index.html"})
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -17,12 +17,13 @@ import (
 	"granary/core/api/audit"
 )
 
-// TestAudit: the audit has a line for each request, and says whose signature was wrong.
+// TestAudit checks that the audit log has a line for each request, and identifies the client with a wrong
+// signature.
 func TestAudit(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")
 	d := start(t, opts)
-	id := d.Dev().KeyID
+	id := d.DevCredentials().KeyID
 	put := func(c *minio.Client) error {
 		_, err := c.PutObject(t.Context(), DevBucket, "a b", strings.NewReader("12345"), 5,
 			minio.PutObjectOptions{DisableContentSha256: true})

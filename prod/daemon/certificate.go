@@ -10,41 +10,42 @@ import (
 	"granary/prod/telemetry"
 )
 
-// certificate is a TLS certificate and its private key, in PEM files. They are read again when they have
-// changed, so a renewed certificate needs no restart.
-type certificate struct {
+// certificateLoader serves a TLS certificate and private key from PEM files. It reloads the files when they
+// change, so renewing a certificate needs no restart.
+type certificateLoader struct {
 	chain, key string
 	log        *telemetry.Log
 
-	mu      sync.Mutex
-	pair    *tls.Certificate
-	changed [2]time.Time // of the files, when they were read last
+	mu       sync.Mutex
+	pair     *tls.Certificate
+	modTimes [2]time.Time // modification times of the files at the last load
 }
 
-// newCertificate reads the files.
+// newCertificateLoader loads a certificate chain and its private key.
 //
-// Errors: of the file system; files that are no pair; a private key that every user of the machine can read.
-func newCertificate(chain, key string, log *telemetry.Log) (*certificate, error) {
-	c := &certificate{chain: chain, key: key, log: log}
-	return c, c.read()
+// Errors: file system errors, a key that does not match the certificate, or a world-readable key.
+func newCertificateLoader(chain, key string, log *telemetry.Log) (*certificateLoader, error) {
+	c := &certificateLoader{chain: chain, key: key, log: log}
+	return c, c.reload()
 }
 
-// get is a tls.Config.GetCertificate. New files that cannot be used are logged, and the old pair stays.
-func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// get implements tls.Config.GetCertificate. If changed files cannot be loaded, it logs the error and keeps
+// serving the previous certificate.
+func (c *certificateLoader) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := c.changed
-	if err := c.read(); err != nil {
+	before := c.modTimes
+	if err := c.reload(); err != nil {
 		c.log.Warn("certificate not renewed: the old one stays in use", "err", err)
-	} else if c.changed != before {
+	} else if c.modTimes != before {
 		c.log.Info("certificate read again", "file", c.chain)
 	}
 	return c.pair, nil
 }
 
-// read reads the files, unless they are as they were.
-func (c *certificate) read() error {
-	var changed [2]time.Time
+// reload loads the certificate and key if either file's modification time has changed.
+func (c *certificateLoader) reload() error {
+	var modTimes [2]time.Time
 	for i, path := range []string{c.chain, c.key} {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -54,15 +55,15 @@ func (c *certificate) read() error {
 			return fmt.Errorf("every user of this machine can read the private key %s: chmod o-r it, and "+
 				"replace it if somebody may have", path)
 		}
-		changed[i] = info.ModTime()
+		modTimes[i] = info.ModTime()
 	}
-	if changed == c.changed {
+	if modTimes == c.modTimes {
 		return nil
 	}
 	pair, err := tls.LoadX509KeyPair(c.chain, c.key)
 	if err != nil {
 		return err
 	}
-	c.pair, c.changed = &pair, changed
+	c.pair, c.modTimes = &pair, modTimes
 	return nil
 }

@@ -15,81 +15,82 @@ import (
 	"granary/prod/tcp"
 )
 
-// Checked is what Check found in a data folder.
-type Checked struct {
+// CheckResult is the result of checking a data directory.
+type CheckResult struct {
 	node.Report
 	Metadata bolt.Report
-	// NoDisk says that no block disk could be read. Absent counts those of several that could not. Each is a
-	// fault.
-	NoDisk bool
-	Absent int
+	// NoDisk is set if no block disk could be read. MissingDisks counts the unreadable disks of a node with
+	// several. Each is also reported as a fault.
+	NoDisk       bool
+	MissingDisks int
 }
 
-// Depth says what Check looks at beside the metadata. Both fields are as in node.Stopped.
-type Depth struct{ Content, Leaks bool }
+// CheckOptions selects the checks that Check performs in addition to the metadata. See the fields of the same
+// names in node.OfflineChecker.
+type CheckOptions struct{ Content, Leaks bool }
 
-// Check verifies the data folder of a stopped node: its files, the page tree of the metadata store, and all
-// that node.Stopped.Check verifies. It changes nothing but the lock file. Faults of the folder are in
-// Checked.
+// Check verifies the data directory of a stopped node: its files, the page tree of the metadata store, and
+// everything that node.OfflineChecker.Check covers. It modifies only the lock file. Corruption is reported in
+// the CheckResult, not as an error.
 //
-// Errors: why it could not verify: ErrInUse, ErrFormat, ErrForeign; of ctx and the file system.
-func Check(ctx context.Context, c config.Config, depth Depth) (*Checked, error) {
-	f, err := holdFolder(c)
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, or a context or file system error if the check could not run.
+func Check(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResult, error) {
+	f, err := lockDataDir(c)
 	if err != nil {
 		return nil, err
 	}
 	defer f.close()
-	return f.check(ctx, c.Data, depth)
+	return f.checkIntegrity(ctx, c.Data, opts)
 }
 
-func (f *folder) check(ctx context.Context, c config.Data, depth Depth) (*Checked, error) {
-	found := &Checked{}
-	if _, err := tcp.LoadKey(f.file(keyName), f.key); err != nil {
-		found.Fault("%w", err)
+func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions) (*CheckResult, error) {
+	result := &CheckResult{}
+	if _, err := tcp.LoadKey(f.filePath(keyName), f.key); err != nil {
+		result.AddFault("%w", err)
 	}
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
-	stopped := node.Stopped{Env: env, Content: depth.Content, Leaks: depth.Leaks}
+	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
 	disk, err := f.openReadOnly(env, c)
 	switch {
 	case errors.Is(err, diskfs.ErrInUse):
 		return nil, err
 	case err != nil:
-		found.NoDisk = true
-		found.Fault("%w", err)
+		result.NoDisk = true
+		result.AddFault("%w", err)
 	default:
 		defer disk.Close()
 		stopped.Disk = disk
-		for _, why := range block.Absent(disk.Parts()) {
-			found.Absent++
-			found.Fault("%w", why)
+		for _, cause := range block.OfflineDisks(disk.Parts()) {
+			result.MissingDisks++
+			result.AddFault("%w", cause)
 		}
 	}
-	var failed error // of the check itself
+	var checkErr error // set if the check could not complete
 	opts := bolt.Options{Encryption: f.key}
-	found.Metadata, err = bolt.Check(f.file(metadataName), opts, func(r kv.Reader) error {
+	result.Metadata, err = bolt.Check(f.filePath(metadataName), opts, func(r kv.Reader) error {
 		stopped.KV = r
 		report, err := stopped.Check(ctx)
-		failed = err
-		for _, fault := range found.Faults {
-			report.Fault("%s", fault)
+		checkErr = err
+		for _, fault := range result.Faults {
+			report.AddFault("%s", fault)
 		}
-		found.Report = *report
+		result.Report = *report
 		return nil
 	})
 	switch {
-	case failed != nil:
-		return nil, failed
+	case checkErr != nil:
+		return nil, checkErr
 	case errors.Is(err, fs.ErrNotExist):
-		found.Fault("the metadata store %s is missing: restore a snapshot by granary restore",
-			f.file(metadataName))
+		result.AddFault("the metadata store %s is missing: restore a snapshot by granary restore",
+			f.filePath(metadataName))
 	case err != nil:
-		found.Fault("%w", err)
+		result.AddFault("%w", err)
 	}
-	return found, nil
+	return result, nil
 }
 
-// openReadOnly opens the block disks to read them.
-func (f *folder) openReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
+// openReadOnly opens the block disks without modifying them.
+func (f *dataDir) openReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
 	return f.openDisks(env, c, func(error) {}, true)
 }

@@ -10,23 +10,24 @@ import (
 	"granary/core/api/console"
 )
 
-// console returns where browsers reach this node. Its URL is empty without an admin listener.
-func (d *Daemon) console() admin.Console {
+// consoleURLs returns the origins at which browsers reach the console and S3. The console URL is empty if
+// there is no TCP admin listener.
+func (d *Daemon) consoleURLs() admin.Console {
 	c := d.opts.Config.Admin
-	at := admin.Console{S3: origin(cmp.Or(c.S3URL, d.S3URL()))}
+	at := admin.Console{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
 	if d.listeners.admin != nil {
 		scheme := "http://"
 		if c.TLS() {
 			scheme = "https://"
 		}
-		at.URL = origin(cmp.Or(c.URL, scheme+reachable(d.listeners.admin.Addr())))
+		at.URL = normalizeOrigin(cmp.Or(c.URL, scheme+dialAddress(d.listeners.admin.Addr())))
 	}
 	return at
 }
 
-// origin returns a URL as browsers write it: without the usual port. The address ::1 gets its name, since a
-// content security policy cannot have it.
-func origin(url string) string {
+// normalizeOrigin formats a URL as browsers do, without the default port. It replaces [::1] with localhost,
+// because a content security policy cannot contain an IPv6 literal.
+func normalizeOrigin(url string) string {
 	url = strings.Replace(url, "//[::1]", "//localhost", 1)
 	if strings.HasPrefix(url, "https:") {
 		return strings.TrimSuffix(url, ":443")
@@ -34,16 +35,16 @@ func origin(url string) string {
 	return strings.TrimSuffix(url, ":80")
 }
 
-// s3 returns the S3 endpoint, which the console may use if there is one.
-func (d *Daemon) s3() http.Handler {
+// s3Handler returns the S3 handler. If the console is enabled, the handler accepts its cross-origin requests.
+func (d *Daemon) s3Handler() http.Handler {
 	if d.listeners.admin == nil {
 		return d.node.S3()
 	}
-	return console.CrossOrigin(d.console().URL, d.node.S3())
+	return console.AllowOrigin(d.consoleURLs().URL, d.node.S3())
 }
 
-// noted is the audit.Sink of all endpoints.
-func (d *Daemon) noted(e audit.Entry) {
+// recordAudit is the audit.Sink of all endpoints.
+func (d *Daemon) recordAudit(e audit.Entry) {
 	d.recent.Add(e)
 	if d.audit != nil {
 		d.audit.Write(e)

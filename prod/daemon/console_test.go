@@ -41,13 +41,14 @@ func fromPage(t *testing.T, c *http.Client, origin, method, url string) (*http.R
 	return resp, string(body)
 }
 
-// TestConsoleFiles: the first page and its files need no token, and come with the policy.
+// TestConsoleFiles checks that the console's page and assets need no token and carry the content security
+// policy.
 func TestConsoleFiles(t *testing.T) {
 	d, _ := startConsole(t)
-	_, page := fromPage(t, http.DefaultClient, "", "GET", d.console().URL)
+	_, page := fromPage(t, http.DefaultClient, "", "GET", d.consoleURLs().URL)
 	paths := regexp.MustCompile(`/console/[^"]+`).FindAllString(page, -1)
 	for _, path := range append(paths, "/") {
-		resp, _ := fromPage(t, http.DefaultClient, "", "GET", d.console().URL+path)
+		resp, _ := fromPage(t, http.DefaultClient, "", "GET", d.consoleURLs().URL+path)
 		if len(paths) == 0 || resp.StatusCode != 200 || !strings.HasPrefix(
 			resp.Header.Get("Content-Security-Policy"), "default-src 'none'; script-src 'self';") {
 			t.Errorf("%s of %q: %s %v", path, paths, resp.Status, resp.Header)
@@ -55,8 +56,8 @@ func TestConsoleFiles(t *testing.T) {
 	}
 }
 
-// TestConsoleObjects: only the console gets past a bucket's CORS rules, and only with presigned URLs. These
-// may do what their key may. The console's listener serves no objects.
+// TestConsoleObjects checks that only the console bypasses a bucket's CORS rules, and only with presigned
+// URLs, which have the permissions of their access key. The console's listener serves no objects.
 func TestConsoleObjects(t *testing.T) {
 	d, get := startConsole(t)
 	stranger, err := d.node.Buckets().CreateKey(t.Context(), "stranger", false)
@@ -64,9 +65,9 @@ func TestConsoleObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	var own, other admin.Link
-	get("buckets/demo/presign?op=put&object=a%2B%20%3Fb&key="+d.Dev().KeyID, &own)
+	get("buckets/demo/presign?op=put&object=a%2B%20%3Fb&key="+d.DevCredentials().KeyID, &own)
 	get("buckets/demo/presign?op=put&object=a&key="+string(stranger.ID), &other)
-	at := d.console()
+	at := d.consoleURLs()
 	for _, c := range []struct {
 		origin, method, url string
 		status              int
@@ -86,13 +87,13 @@ func TestConsoleObjects(t *testing.T) {
 			t.Errorf("%+v: %s %v %s", c, resp.Status, resp.Header, body)
 		}
 	}
-	var refused []audit.Refusal
+	var refused []audit.DeniedRequest
 	if get("refusals", &refused); len(refused) != 5 || refused[0].Error != "AccessDenied" {
 		t.Errorf("refusals: %+v", refused)
 	}
 }
 
-// TestBucketSearch: pages follow each other, and have the buckets of a text or a key.
+// TestBucketSearch checks the pagination of the bucket list and its filters by text and by access key.
 func TestBucketSearch(t *testing.T) {
 	d, get := startConsole(t)
 	key, err := d.node.Buckets().CreateKey(t.Context(), "owner", false)
@@ -103,7 +104,7 @@ func TestBucketSearch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for query, want := range map[string]string{"": "25 b00 b25", "from=b25": "3 b25 ", "text=6": "3 b06 ",
-		"key=" + d.Dev().KeyID: "1 demo ", "from=b02&key=" + string(key.ID): "25 b02 "} {
+		"key=" + d.DevCredentials().KeyID: "1 demo ", "from=b02&key=" + string(key.ID): "25 b02 "} {
 		var p admin.BucketPage
 		get("bucket-search?"+query, &p)
 		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {

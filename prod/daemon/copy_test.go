@@ -14,8 +14,8 @@ import (
 	"granary/core/service/replication"
 )
 
-// TestCopyToAnotherStore copies a bucket from one store to another one, over loopback.
-func TestCopyToAnotherStore(t *testing.T) {
+// TestReplicationToAnotherStore replicates a bucket between two stores over loopback.
+func TestReplicationToAnotherStore(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
 	defer cancel()
 	here, there := start(t, options(t.TempDir())), start(t, options(t.TempDir()))
@@ -34,9 +34,9 @@ func TestCopyToAnotherStore(t *testing.T) {
 	}
 	// The command line is tested elsewhere; this is its request.
 	body := fmt.Sprintf(`{"endpoint":%q,"bucket":%q,"key":%q,"secret":%q}`, there.S3URL(), DevBucket,
-		there.Dev().KeyID, there.Dev().Secret)
+		there.DevCredentials().KeyID, there.DevCredentials().Secret)
 	if code, text := ask(t, here, "PUT", "/v1/buckets/"+DevBucket+"/copy", body); code != 200 ||
-		strings.Contains(text, there.Dev().Secret) {
+		strings.Contains(text, there.DevCredentials().Secret) {
 		t.Fatal(code, text)
 	}
 	for key, etag := range want {
@@ -52,7 +52,7 @@ func TestCopyToAnotherStore(t *testing.T) {
 	if job := here.node.Jobs().Find(replication.Job).State(); job.Error != "" {
 		t.Errorf("%+v", job)
 	}
-	if text := fmt.Sprint(here.opts.Log); strings.Contains(text, there.Dev().Secret) {
+	if text := fmt.Sprint(here.opts.Log); strings.Contains(text, there.DevCredentials().Secret) {
 		t.Errorf("the log holds the secret:\n%s", text)
 	}
 }

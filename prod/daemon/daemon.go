@@ -38,62 +38,62 @@ import (
 	"granary/prod/telemetry"
 )
 
-// ExitBroken is the exit code after a broken invariant or a failed sync.
-const ExitBroken = 3
+// ExitFatal is the exit code after an invariant violation or a failed sync.
+const ExitFatal = 3
 
-// StopTimeout is how long requests and background writes may take to finish when the node is stopped.
+// StopTimeout is how long a stopping node waits for requests and background writes to finish.
 const StopTimeout = 30 * time.Second
 
-// Options say what to run. Config must be valid.
+// Options configures Start. Config must be valid.
 type Options struct {
 	Config config.Config
-	// Dev runs a store to try things out: one node, for this machine only, with a key and a bucket.
+	// Dev runs a single-node store for local experiments, with a ready-made access key and bucket.
 	Dev bool
-	// FromDev runs the --dev store in the data folder as a node of a cluster. LeaveDev makes that last.
+	// FromDev runs an existing --dev store as a cluster node. LeaveDev makes the conversion permanent.
 	FromDev bool
-	// Version is what status shows.
+	// Version is the program version shown in the status.
 	Version string
-	// Log is where log lines go. nil: standard error.
+	// Log receives the log. If nil, standard error is used.
 	Log io.Writer
-	// Exit ends the process. nil: os.Exit.
+	// Exit terminates the process. If nil, os.Exit is used.
 	Exit func(code int)
-	// Joined, if not nil, keeps the settings when the node has become a member of a cluster.
+	// Joined, if not nil, is called to save the settings once the node has joined a cluster.
 	Joined func() error
-	// Signals has the signals that came before Run, and room for two. nil: none came.
+	// Signals, if not nil, holds the signals received before Run. Its capacity must be two.
 	Signals chan os.Signal
 }
 
-// Daemon is a running node. Start makes it; Stop ends it.
+// Daemon is a running node, created by Start and shut down by Stop.
 type Daemon struct {
-	opts  Options
-	began time.Time
-	dev   Credentials
+	opts      Options
+	startTime time.Time
+	dev       Credentials
 
 	log       *telemetry.Log
 	meter     *telemetry.Meter
-	folder    *folder
+	dir       *dataDir
 	listeners *listeners
-	acme      *acme.Certificates // nil: no listener needs them
+	acme      *acme.Certificates // nil if no listener uses ACME
 	env       *sched.Env
 	transport *tcp.Transport
 	kv        *bolt.Store
-	room      room
+	space     spaceChecker
 	disk      *blockDisks
 	node      *node.Node
 	servers   []*http.Server
 	mail      *mailService
 
-	audit    *telemetry.Audit // nil: none
-	recent   *audit.Recent
-	stopping atomic.Bool
-	faults   atomic.Int64 // found by the last check of the metadata store
-	failed   chan error
-	stop     sync.Once
+	audit          *telemetry.AuditLog // nil if disabled
+	recent         *audit.Recent
+	stopping       atomic.Bool
+	metadataFaults atomic.Int64 // faults found by the last check of the metadata store
+	failed         chan error
+	stopOnce       sync.Once
 }
 
-// Start opens the data folder and serves. On an error nothing is left open.
+// Start opens the data directory and starts serving. On error, it releases everything that it opened.
 //
-// Errors: those of the data folder; addresses in use; damaged stores.
+// Errors: data directory errors such as ErrInUse, an address in use, or a corrupt store.
 func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if opts.Exit == nil {
 		opts.Exit = os.Exit
@@ -101,7 +101,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if opts.Log == nil {
 		opts.Log = os.Stderr
 	}
-	d = &Daemon{opts: opts, began: time.Now(), failed: make(chan error, 4)}
+	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4)}
 	d.log, err = telemetry.NewLog(telemetry.LogOptions{Out: opts.Log, Level: opts.Config.Log.Level,
 		JSON: opts.Config.Log.Format == "json"})
 	if err != nil {
@@ -117,9 +117,9 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 		d.close()
 		return nil, err
 	}
-	d.serve()
+	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Folder,
-		"node", d.env.Self().Short(), "took", time.Since(d.began).Round(time.Millisecond))
+		"node", d.env.Self().Short(), "took", time.Since(d.startTime).Round(time.Millisecond))
 	return d, nil
 }
 
@@ -131,26 +131,26 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
-	if d.folder, err = openFolder(c.Data.Folder, kind); err != nil {
+	if d.dir, err = openDataDir(c.Data.Folder, kind); err != nil {
 		return err
 	}
-	if renewed, err := d.folder.openKey(c.Encryption); err != nil {
+	if rotated, err := d.dir.openKey(c.Encryption); err != nil {
 		return err
-	} else if renewed {
+	} else if rotated {
 		d.log.Info("the newest encryption key is in use: the older ones may be removed", "file",
 			c.Encryption.KeyFile)
 	}
 	if err := d.openAudit(); err != nil {
 		return err
 	}
-	if d.listeners, err = listen(d.folder, c, d.log, d.meter); err != nil {
+	if d.listeners, err = openListeners(d.dir, c, d.log, d.meter); err != nil {
 		return err
 	}
-	identity, err := tcp.LoadOrCreateKey(d.folder.file(keyName), d.folder.key)
+	identity, err := tcp.LoadOrCreateKey(d.dir.filePath(keyName), d.dir.key)
 	if err != nil {
 		return err
 	}
-	d.env = sched.New(tcp.IDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.broken})
+	d.env = sched.New(tcp.IDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
 	d.recent = audit.NewRecent(d.env)
 	peers := tcp.Config{Identity: identity, Advertise: "none", Log: d.log, Meter: d.meter}
 	if !d.opts.Dev {
@@ -169,17 +169,17 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("s3.signature_v2: %w", err)
 	}
-	gc := table.GCAfter(c.Reclaim.RequestMax)
+	gc := table.GCForRequestMax(c.Reclaim.RequestMax)
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk.Array,
-		Spool: d.disk.Spool, Identity: identity, Name: d.name(), Addr: d.transport.Addr(),
-		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, Sites: c.Web.Domains,
-		Reserved: reservedHosts(c), SiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
-		Room: d.room.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Every),
-		Audit: d.noted, Encrypted: d.folder.key != nil,
-		Rates:      limit.NewRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.program(), Restart: d.restarter(),
+		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(),
+		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
+		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
+		CheckFreeSpace: d.space.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
+		Audit: d.recordAudit, Encrypted: d.dir.key != nil,
+		Rates:      limit.NewClientRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
+		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.programInfo(), Restart: d.restartFunc(),
 		LifecycleDay: lifecycle.Day(c.Dev.LifecycleDay),
-		RolledBack:   func(err error) { d.failed <- err }})
+		OnRollback:   func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
 	}
@@ -199,33 +199,33 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.reportDisks)
 		return nil
 	}
-	if d.dev, err = loadOrCreateDev(d.folder); err != nil {
+	if d.dev, err = loadOrCreateDev(d.dir); err != nil {
 		return err
 	}
-	return prepareDev(ctx, d.node, d.dev, d.facts(ctx).Capacity)
+	return prepareDev(ctx, d.node, d.dev, d.collectFacts(ctx).Capacity)
 }
 
-// disksEvery is how often the other nodes learn about faults of the disks.
-const disksEvery = 5 * time.Second
+// diskReportInterval is how often a node publishes the health of its disks.
+const diskReportInterval = 5 * time.Second
 
-// reportDisks tells the other nodes about faults of this node's disks.
+// reportDisks periodically publishes the health of this node's disks to the cluster.
 func (d *Daemon) reportDisks(ctx context.Context) error {
 	for {
-		d.node.Cluster().NoteDisks(d.env.Self(), d.facts(ctx).DiskState())
-		if d.env.Sleep(ctx, disksEvery) != nil {
+		d.node.Cluster().NoteDisks(d.env.Self(), d.collectFacts(ctx).DiskState())
+		if d.env.Sleep(ctx, diskReportInterval) != nil {
 			return nil
 		}
 	}
 }
 
-// startSnapshots starts the snapshots of the metadata store, if they are configured.
+// startSnapshots starts the periodic metadata snapshots, if they are enabled.
 func (d *Daemon) startSnapshots() {
 	c := d.opts.Config
 	if c.Metadata.Snapshots == 0 || c.Metadata.SnapshotEvery == 0 {
 		return
 	}
-	s := d.snapshots(d.node.Jobs())
-	s.job.StartEvery(rt.NewGroup(d.env, d.env.Background()), s.due, s.take)
+	s := d.newSnapshotter(d.node.Jobs())
+	s.job.StartEvery(rt.NewGroup(d.env, d.env.Background()), s.nextDelay, s.takeSnapshot)
 }
 
 // openStores opens the metadata store and the disks concurrently, because either may take long.
@@ -235,34 +235,34 @@ func (d *Daemon) openStores() error {
 	var wg sync.WaitGroup
 	wg.Go(func() { disk = d.openDisk() })
 	opts := bolt.DefaultOptions()
-	opts.Encryption = d.folder.key
-	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.storeFailed
-	kv, err := bolt.Open(d.env, d.folder.file(metadataName), opts)
+	opts.Encryption = d.dir.key
+	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
+	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
 		d.kv = kv
-		d.room = room{path: d.folder.path, reserve: int64(c.Data.Reserve), stats: kv.Stats}
+		d.space = spaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats}
 	}
 	wg.Wait()
 	return errors.Join(err, disk)
 }
 
-// openDisk opens the block disks, which must be those of the last start.
+// openDisk opens the block disks and verifies that they are the ones used at the last start.
 func (d *Daemon) openDisk() (err error) {
-	disk, err := d.folder.openDisks(d.env, d.opts.Config.Data, d.storeFailed, false)
+	disk, err := d.dir.openDisks(d.env, d.opts.Config.Data, d.onStoreFailure, false)
 	if err == nil {
 		d.disk = disk
 	}
 	return err
 }
 
-// diskOptions returns the options of a single block disk. Their ID is that of the last start, zero before the
-// first.
-func (f *folder) diskOptions(c config.Data) (diskfs.Options, error) {
+// diskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
+// start, or zero on the first start.
+func (f *dataDir) diskOptions(c config.Data) (diskfs.Options, error) {
 	opts := diskfs.Options{Root: c.Blocks, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
 	if opts.Root == "" {
-		opts.Root = f.file(blocksName)
+		opts.Root = f.filePath(blocksName)
 	}
-	raw, err := os.ReadFile(f.file(diskName))
+	raw, err := os.ReadFile(f.filePath(diskName))
 	if errors.Is(err, os.ErrNotExist) {
 		return opts, nil
 	}
@@ -270,12 +270,12 @@ func (f *folder) diskOptions(c config.Data) (diskfs.Options, error) {
 		opts.ID, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
 	}
 	if err != nil {
-		return opts, fmt.Errorf("file %s: %w", f.file(diskName), err)
+		return opts, fmt.Errorf("file %s: %w", f.filePath(diskName), err)
 	}
 	return opts, nil
 }
 
-func (d *Daemon) name() string {
+func (d *Daemon) nodeName() string {
 	if n := d.opts.Config.Node.Name; n != "" {
 		return n
 	}
@@ -283,24 +283,24 @@ func (d *Daemon) name() string {
 	return host
 }
 
-// serve starts an HTTP server for each listener.
-func (d *Daemon) serve() {
-	h := d.node.Admin(admin.Config{Facts: d.facts, Ready: d.ready, Joined: d.opts.Joined,
-		Metrics: d.meter.Handler(), Audit: d.noted, Recent: d.recent, Console: d.console(), Mail: d.mail,
+// startServers starts a server for each listener.
+func (d *Daemon) startServers() {
+	h := d.node.Admin(admin.Config{ProcessInfo: d.collectFacts, Ready: d.checkReady, OnJoin: d.opts.Joined,
+		Metrics: d.meter.Handler(), Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay})
-	d.gauges()
-	d.healthGauges()
+	d.registerGauges()
+	d.registerHealthGauges()
 	limits := d.opts.Config.S3
-	d.serveAt(d.listeners.s3, d.server("S3", d.s3(), limits))
+	d.serveAt(d.listeners.s3, d.newHTTPServer("S3", d.s3Handler(), limits))
 	if d.listeners.k2v != nil {
-		d.serveAt(d.listeners.k2v, d.server("K2V", d.node.K2V(), limits))
+		d.serveAt(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
 	}
 	d.serveWeb()
 	d.serveMail()
 	limits.HeaderMax = 64 << 10
-	d.serveAt(d.listeners.socket, d.server("admin", h.Trusted(), limits))
+	d.serveAt(d.listeners.socket, d.newHTTPServer("admin", h.Trusted(), limits))
 	if d.listeners.admin != nil {
-		d.serveAt(d.listeners.admin, d.server("admin", console.Pages(h.Console.S3, h.Guarded()), limits))
+		d.serveAt(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3, h.Guarded()), limits))
 	}
 }
 
@@ -321,42 +321,42 @@ func (d *Daemon) openAudit() (err error) {
 	return err
 }
 
-func (d *Daemon) ready() error {
+func (d *Daemon) checkReady() error {
 	if d.stopping.Load() {
 		return errors.New("the node is stopping")
 	}
 	err := d.node.Serving()
 	switch {
-	case !errors.Is(err, quorum.ErrUnavailable): // which names nodes, and anybody may ask
+	case !errors.Is(err, quorum.ErrUnavailable): // that error contains node names, and /readyz is unauthenticated
 		return err
-	case time.Since(d.began) < admin.ConnectTime:
+	case time.Since(d.startTime) < admin.ConnectGracePeriod:
 		return errors.New("still connecting with the other nodes")
 	}
 	return errors.New("too few of the other storage nodes answer: see granary status")
 }
 
-// gauges registers the metrics that are computed at each read.
-func (d *Daemon) gauges() {
+// registerGauges registers the metrics that are computed on each scrape.
+func (d *Daemon) registerGauges() {
 	g := d.meter.Func
 	g("ready", "1 when S3 requests are served.", func() float64 {
-		if d.ready() != nil {
+		if d.checkReady() != nil {
 			return 0
 		}
 		return 1
 	})
 	g("encrypted", "1 when the node encrypts what it stores.", func() float64 {
-		if d.folder.key == nil {
+		if d.dir.key == nil {
 			return 0
 		}
 		return 1
 	})
-	g("k2v_polls", "K2V polls that wait.", func() float64 { return float64(d.node.Items().Waiting()) })
+	g("k2v_polls", "K2V polls that wait.", func() float64 { return float64(d.node.Items().WaitingPolls()) })
 	g("block_buffers", "Buffers of blocks in use.",
 		func() float64 { return float64(d.node.Blocks().BuffersUsed()) })
 	g("metadata_bytes", "Size of the metadata store.",
 		func() float64 { return float64(d.kv.Stats().SizeBytes) })
 	g("metadata_snapshot_bytes", "Size of all snapshots of the metadata store.",
-		func() float64 { return float64(snapshotBytes(d.folder.path)) })
+		func() float64 { return float64(snapshotBytes(d.dir.path)) })
 	g("metadata_free_bytes", "Reusable space in the metadata store.",
 		func() float64 { return float64(d.kv.Stats().FreeBytes) })
 	g("metadata_queued", "Metadata updates that wait for the next commit.",
@@ -366,13 +366,13 @@ func (d *Daemon) gauges() {
 	g("metadata_updates", "Metadata updates since the start.",
 		func() float64 { return float64(d.kv.Stats().Updates) })
 	g("disk_total_bytes", "Size of the block disk.",
-		func() float64 { return float64(d.facts(d.env.Background()).DiskTotal) })
+		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskTotal) })
 	g("disk_free_bytes", "Space of the block disk that blocks may still take.",
-		func() float64 { return float64(d.facts(d.env.Background()).DiskFree) })
+		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskFree) })
 	d.meter.Table("bucket", bucketColumns, d.bucketUsage)
 }
 
-// bucketColumns are the metrics by bucket, in the order of bucketUsage.
+// bucketColumns lists the per-bucket metrics, in the order in which bucketUsage yields their values.
 var bucketColumns = []telemetry.Column{
 	{Name: "bucket_objects", Help: "Objects in a bucket that this node has."},
 	{Name: "bucket_versions", Help: "Versions and delete markers in a bucket that this node has."},
@@ -381,7 +381,7 @@ var bucketColumns = []telemetry.Column{
 	{Name: "bucket_upload_bytes", Help: "Size of the parts of these uploads."},
 }
 
-// bucketUsage yields the names of the buckets that this node has, and how full they are.
+// bucketUsage yields the name and usage of each bucket stored on this node.
 func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
 	all, err := d.node.Buckets().All()
 	for _, b := range all {
@@ -390,7 +390,7 @@ func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
 		}
 		var u object.Usage
 		var here bool
-		u, here, err = d.node.Objects().UsageHere(b.ID)
+		u, here, err = d.node.Objects().LocalUsage(b.ID)
 		if here && err == nil && !yield(b.Name, []float64{float64(u.Objects), float64(u.Versions),
 			float64(u.Bytes), float64(u.Uploads), float64(u.UploadBytes)}) {
 			return
@@ -401,30 +401,30 @@ func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
 	}
 }
 
-// facts returns what the status shows of this process.
-func (d *Daemon) facts(ctx context.Context) admin.Facts {
+// collectFacts returns the process-level details shown in the node's status.
+func (d *Daemon) collectFacts(ctx context.Context) admin.ProcessInfo {
 	c := d.opts.Config
-	f := admin.Facts{
-		Version: d.opts.Version, Dev: d.opts.Dev, Name: d.name(), Uptime: time.Since(d.began),
-		S3Listen: reachable(d.listeners.s3.Addr()), S3TLS: c.S3.TLS(),
-		S3Plain:  d.plain(d.listeners.s3),
+	f := admin.ProcessInfo{
+		Version: d.opts.Version, Dev: d.opts.Dev, Name: d.nodeName(), Uptime: time.Since(d.startTime),
+		S3Listen: dialAddress(d.listeners.s3.Addr()), S3TLS: c.S3.TLS(),
+		S3Plain:  d.allowsPlainHTTP(d.listeners.s3),
 		S3Region: c.S3.Region, S3Domains: c.S3.Domains,
 		PeersAdvertise: d.transport.Addr(), MetadataFsync: c.Metadata.Fsync, BlocksFsync: c.Data.Fsync,
-		Encrypted: d.folder.key != nil, MetadataBytes: d.kv.Stats().SizeBytes,
-		SnapshotBytes: snapshotBytes(d.folder.path),
+		Encrypted: d.dir.key != nil, MetadataBytes: d.kv.Stats().SizeBytes,
+		SnapshotBytes: snapshotBytes(d.dir.path),
 		Zone:          c.Node.Zone, Capacity: uint64(c.Node.Capacity),
 	}
 	if d.listeners.k2v != nil {
-		f.K2VListen, f.K2VPlain = reachable(d.listeners.k2v.Addr()), d.plain(d.listeners.k2v)
+		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
-	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.Mail(), d.faults.Load()
+	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.Mail(), d.metadataFaults.Load()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListen()
 	}
-	if err := d.room.check(); err != nil {
-		f.Full = err.Error()
+	if err := d.space.check(); err != nil {
+		f.MetadataFull = err.Error()
 	}
-	f.Disks = d.disk.facts(ctx)
+	f.Disks = d.disk.diskStatuses(ctx)
 	usage, err := d.disk.Usage(ctx)
 	if err != nil {
 		f.DiskError = err.Error()
@@ -441,8 +441,9 @@ func (d *Daemon) facts(ctx context.Context) admin.Facts {
 	return f
 }
 
-// reachable returns the address at which this machine can dial a listener.
-func reachable(a net.Addr) string {
+// dialAddress returns an address at which this machine can connect to a listener. A wildcard address becomes
+// 127.0.0.1.
+func dialAddress(a net.Addr) string {
 	ap, err := netip.ParseAddrPort(a.String())
 	if err != nil || !ap.Addr().IsUnspecified() {
 		return a.String()
@@ -450,58 +451,59 @@ func reachable(a net.Addr) string {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ap.Port()).String()
 }
 
-// plain reports whether clients on other machines may connect to S3 or K2V without TLS.
-func (d *Daemon) plain(l net.Listener) bool {
+// allowsPlainHTTP reports whether remote clients may use an S3 or K2V listener without TLS.
+func (d *Daemon) allowsPlainHTTP(l net.Listener) bool {
 	c := d.opts.Config.S3
 	return c.PlainHTTP && !c.TLS() && !config.IsLoopback(l.Addr().String())
 }
 
-// broken ends the process after a broken invariant.
-func (d *Daemon) broken(b rt.Broken) {
+// onBrokenInvariant logs an invariant violation and terminates the process.
+func (d *Daemon) onBrokenInvariant(b rt.Broken) {
 	d.log.Error("an invariant is broken; the node stops at once so that it does no harm", "what", b.What)
-	d.end("granary stopped at once: " + b.Error() +
+	d.exitFatal("granary stopped at once: " + b.Error() +
 		"\nThis is a defect of granary; please report it with the log." +
 		" All acknowledged data is on the disk.")
 }
 
-// storeFailed ends the process after a failed sync.
-func (d *Daemon) storeFailed(err error) {
+// onStoreFailure terminates the process after a failed sync or a corrupt metadata key.
+func (d *Daemon) onStoreFailure(err error) {
 	d.log.Error("a store failed; the node stops at once so that nothing unsafe is acknowledged", "err", err)
-	if errors.Is(err, keysum.ErrDamaged) { // not ExitBroken, so that the supervisor starts the repair
+	// not ExitFatal, so that the supervisor restarts the node, which repairs the key
+	if errors.Is(err, keysum.ErrDamaged) {
 		d.log.Flush()
 		d.opts.Exit(1)
 		return
 	}
-	d.end("granary stopped at once: " + err.Error() +
+	d.exitFatal("granary stopped at once: " + err.Error() +
 		"\nThe disk did not store the data that it was given, and what it returns" +
 		" later cannot be trusted. Check the disk before the next start.")
 }
 
-func (d *Daemon) end(text string) {
+func (d *Daemon) exitFatal(text string) {
 	d.log.Flush()
 	fmt.Fprintln(d.opts.Log, text)
-	d.opts.Exit(ExitBroken)
+	d.opts.Exit(ExitFatal)
 }
 
 // S3URL returns the URL of the S3 endpoint.
-func (d *Daemon) S3URL() string { return d.scheme() + reachable(d.listeners.s3.Addr()) }
+func (d *Daemon) S3URL() string { return d.s3Scheme() + dialAddress(d.listeners.s3.Addr()) }
 
 // K2VURL returns the URL of the K2V endpoint, empty if there is none.
 func (d *Daemon) K2VURL() string {
 	if d.listeners.k2v == nil {
 		return ""
 	}
-	return d.scheme() + reachable(d.listeners.k2v.Addr())
+	return d.s3Scheme() + dialAddress(d.listeners.k2v.Addr())
 }
 
-func (d *Daemon) scheme() string {
+func (d *Daemon) s3Scheme() string {
 	if d.opts.Config.S3.TLS() {
 		return "https://"
 	}
 	return "http://"
 }
 
-// AdminAddr returns the address of the admin API over TCP, empty if there is none.
+// AdminAddr returns the TCP address of the admin API, or "" if it has no TCP listener.
 func (d *Daemon) AdminAddr() string {
 	if d.listeners.admin == nil {
 		return ""
@@ -509,8 +511,8 @@ func (d *Daemon) AdminAddr() string {
 	return d.listeners.admin.Addr().String()
 }
 
-// Data returns the absolute path of the data folder.
-func (d *Daemon) Data() string {
+// DataDir returns the absolute path of the data directory.
+func (d *Daemon) DataDir() string {
 	path, err := filepath.Abs(d.opts.Config.Data.Folder)
 	if err != nil {
 		return d.opts.Config.Data.Folder
@@ -518,17 +520,18 @@ func (d *Daemon) Data() string {
 	return path
 }
 
-// Dev returns the access key of a --dev store.
-func (d *Daemon) Dev() Credentials { return d.dev }
+// DevCredentials returns the access key of a --dev store.
+func (d *Daemon) DevCredentials() Credentials { return d.dev }
 
-// Stop ends the node. The node reports that it is not ready, and accepts nothing more. Requests and
-// background writes may finish until ctx ends; then they are cut. Stop reports an error if something was cut.
+// Stop shuts the node down gracefully. The node reports that it is not ready and stops accepting requests.
+// Requests and background writes in progress may finish until ctx is done; then they are aborted, and Stop
+// returns an error.
 func (d *Daemon) Stop(ctx context.Context) (err error) {
-	d.stop.Do(func() {
+	d.stopOnce.Do(func() {
 		d.stopping.Store(true)
 		d.log.Info("stopping: finishing requests and background writes")
 		err = d.mail.stop(ctx)
-		for _, s := range d.servers { // S3 first: the admin API still shows the status
+		for _, s := range d.servers { // S3 stops first, so that the admin API can still report the status
 			if e := s.Shutdown(ctx); e != nil {
 				err = fmt.Errorf("some requests took too long and were cut: %w", e)
 				s.Close()
@@ -546,10 +549,10 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 	return err
 }
 
-// taskTimeout bounds the time that cancelled tasks take to end.
+// taskTimeout is how long to wait for canceled tasks to exit.
 const taskTimeout = 5 * time.Second
 
-// close closes everything that is open, listeners first.
+// close releases all open resources, listeners first.
 func (d *Daemon) close() error {
 	var errs []error
 	if d.listeners != nil {
@@ -570,8 +573,8 @@ func (d *Daemon) close() error {
 	if d.disk != nil {
 		errs = append(errs, d.disk.Close())
 	}
-	if d.folder != nil {
-		errs = append(errs, d.folder.close())
+	if d.dir != nil {
+		errs = append(errs, d.dir.close())
 	}
 	if d.audit != nil {
 		errs = append(errs, d.audit.Close())

@@ -69,7 +69,7 @@ func start(t testing.TB, opts Options) *Daemon {
 func s3Client(t testing.TB, d *Daemon) *minio.Client {
 	t.Helper()
 	c, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(d.Dev().KeyID, d.Dev().Secret, ""), Region: "us-east-1"})
+		Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, ""), Region: "us-east-1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func s3Client(t testing.TB, d *Daemon) *minio.Client {
 func overSocket(d *Daemon) *http.Client {
 	return &http.Client{Timeout: waitMax, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return DialAdmin(ctx, d.Data())
+			return DialAdmin(ctx, d.DataDir())
 		}}}
 }
 
@@ -104,7 +104,7 @@ func TestDev(t *testing.T) {
 	opts := options(folder)
 	opts.Config.Data.Fsync, opts.Config.Metadata.Fsync = true, true
 	d := start(t, opts)
-	first := d.Dev()
+	first := d.DevCredentials()
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	small, large := []byte("hello"), bytes.Repeat([]byte("0123456789abcdef"), 200_000)
@@ -131,7 +131,7 @@ func TestDev(t *testing.T) {
 		t.Fatalf("stop: %v", err)
 	}
 	d = start(t, options(folder))
-	if d.Dev() != first {
+	if d.DevCredentials() != first {
 		t.Errorf("the credentials changed from one start to the next")
 	}
 	for key, want := range map[string][]byte{"small": small, "a/large": large} {
@@ -152,9 +152,9 @@ func TestDev(t *testing.T) {
 	}
 }
 
-// TestPrivate shows that the data folder, the socket and the files with secrets are for their owner only,
-// even if the folder existed before.
-func TestPrivate(t *testing.T) {
+// TestDataDirIsPrivate checks that only the owner can access the data directory, the socket and the files
+// with secrets, even if the directory already existed.
+func TestDataDirIsPrivate(t *testing.T) {
 	folder := t.TempDir()
 	if err := os.Chmod(folder, 0o755); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestPrivate(t *testing.T) {
 	for name, want := range map[string]os.FileMode{".": 0o700, socketName: 0o600, keyName: 0o600,
 		devName:  0o600,
 		lockName: 0o600, formatName: 0o600, metadataName: 0o600} {
-		info, err := os.Stat(filepath.Join(d.Data(), name))
+		info, err := os.Stat(filepath.Join(d.DataDir(), name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -173,8 +173,8 @@ func TestPrivate(t *testing.T) {
 	}
 }
 
-// TestLongPath shows that the socket works where its path is longer than the kernel allows.
-func TestLongPath(t *testing.T) {
+// TestLongSocketPath checks that the admin socket works when its path exceeds the kernel's limit.
+func TestLongSocketPath(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), strings.Repeat("long/", 30))
 	d := start(t, options(folder))
 	if code, _ := get(t, overSocket(d), "http://x/livez"); code != 200 {
@@ -183,13 +183,13 @@ func TestLongPath(t *testing.T) {
 	if err := d.StopNow(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(d.folder.file(socketName)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(d.dir.filePath(socketName)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the socket is still there: %v", err)
 	}
 }
 
-// TestAdminOverTCP: over TCP, requests without the token may only probe the node, and read metrics from
-// loopback.
+// TestAdminOverTCP checks that TCP requests without a token may only use the health probes and, from
+// loopback, read the metrics.
 func TestAdminOverTCP(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0"}
@@ -219,7 +219,8 @@ func TestAdminOverTCP(t *testing.T) {
 	}{
 		{"/livez", "", 200}, {"/readyz", "", 200}, {"/metrics", "", 200}, {"/v1/status", "", 401},
 		{"/v1/status", "x" + token, 401}, {"/v1/status", token, 200}, {"/v1/keys", "", 401},
-		{"/v1/keys/" + d.Dev().KeyID, token, 200}, {"/v1/keys/" + d.Dev().KeyID + "/secret", token, 403},
+		{"/v1/keys/" + d.DevCredentials().KeyID, token, 200}, {"/v1/keys/" + d.DevCredentials().KeyID + "/secret",
+			token, 403},
 	} {
 		if got := ask(c.path, c.bearer); got != c.want {
 			t.Errorf("GET %s: %d, want %d", c.path, got, c.want)
@@ -230,8 +231,9 @@ func TestAdminOverTCP(t *testing.T) {
 	}
 }
 
-// TestStalled shows that a client that stops in the middle of a body is disconnected, and a slow one is not.
-func TestStalled(t *testing.T) {
+// TestStalledClientIsDisconnected checks that a client that stops in the middle of a body is disconnected,
+// but a slow client is not.
+func TestStalledClientIsDisconnected(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.S3.StallTimeout, opts.Config.S3.HeaderTimeout = 200*time.Millisecond, 200*time.Millisecond
 	d := start(t, opts)
@@ -251,9 +253,9 @@ func TestStalled(t *testing.T) {
 	}
 }
 
-// TestExpect: a client that waits for a 100 gets one before an empty body, too. A refused request is answered
-// without its body. A client that sends the body anyway can read the answer.
-func TestExpect(t *testing.T) {
+// TestExpectContinue checks that 100 Continue is sent even for an empty body, that a rejected request is
+// answered without waiting for its body, and that a client that sends the body anyway can read the response.
+func TestExpectContinue(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.S3.StallTimeout = time.Hour
 	d := start(t, opts)
@@ -324,9 +326,9 @@ func beginPut(t *testing.T, d *Daemon, key string, size int) (net.Conn, *bufio.R
 	return c, answer
 }
 
-// TestStopFinishes shows that a stopping node finishes the request under way, accepts nothing new, and says
-// so at /readyz.
-func TestStopFinishes(t *testing.T) {
+// TestStopFinishesRequests checks that a stopping node finishes the request in progress, accepts no new ones,
+// and reports its state at /readyz.
+func TestStopFinishesRequests(t *testing.T) {
 	d := start(t, options(t.TempDir()))
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
@@ -364,8 +366,9 @@ func TestStopFinishes(t *testing.T) {
 	}
 }
 
-// TestStopCuts shows that a request is cut when the time is over, and that the store is closed in order.
-func TestStopCuts(t *testing.T) {
+// TestStopAbortsRequestsAtDeadline checks that Stop aborts a request at its deadline and still closes the
+// store cleanly.
+func TestStopAbortsRequestsAtDeadline(t *testing.T) {
 	folder := t.TempDir()
 	d := start(t, options(folder))
 	c, _ := beginPut(t, d, "never", 100)
@@ -381,24 +384,25 @@ func TestStopCuts(t *testing.T) {
 	start(t, options(folder))
 }
 
-// TestFatal shows that a broken invariant, in a task or in a request, and a failed sync end the process.
-func TestFatal(t *testing.T) {
+// TestFatalErrorsEndProcess checks that a failed sync, or an invariant violation in a task or request,
+// terminates the process.
+func TestFatalErrorsEndProcess(t *testing.T) {
 	codes := make(chan int, 10)
 	opts := options(t.TempDir())
 	opts.Exit = func(code int) { codes <- code }
 	d := start(t, opts)
-	h := &edge{env: d.env, stall: time.Second,
+	h := &edgeHandler{env: d.env, stallTimeout: time.Second,
 		next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) })}
 	func() {
 		defer func() { recover() }()
 		h.ServeHTTP(discardWriter{}, &http.Request{Body: http.NoBody})
 	}()
-	d.storeFailed(errors.New("fsync: EIO"))
+	d.onStoreFailure(errors.New("fsync: EIO"))
 	for range 2 {
 		select {
 		case code := <-codes:
-			if code != ExitBroken {
-				t.Errorf("exit code %d, want %d", code, ExitBroken)
+			if code != ExitFatal {
+				t.Errorf("exit code %d, want %d", code, ExitFatal)
 			}
 		case <-time.After(waitMax):
 			t.Fatal("the process was not ended")
@@ -417,7 +421,7 @@ func (discardWriter) Header() http.Header         { return http.Header{} }
 func (discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 func (discardWriter) WriteHeader(int)             {}
 
-// TestStartFails shows that a start which fails says why and leaves nothing open.
+// TestStartFails checks that a failed start reports the cause and releases all resources.
 func TestStartFails(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -449,7 +453,7 @@ func TestStartFails(t *testing.T) {
 	start(t, options(folder)) // nothing holds the folder
 }
 
-// TestLostDisk shows that an empty folder in place of the block disk is refused.
+// TestLostDisk checks that an empty directory in place of the block disk is rejected.
 func TestLostDisk(t *testing.T) {
 	folder := t.TempDir()
 	if err := start(t, options(folder)).StopNow(); err != nil {

@@ -17,10 +17,10 @@ import (
 	"granary/core/store/bucket"
 )
 
-// DevBucket is the bucket that a --dev store begins with.
+// DevBucket is the bucket created in a new --dev store.
 const DevBucket = "demo"
 
-// DevAddress is the mail user of a --dev store.
+// DevAddress is the address of the mail user of a --dev store.
 const DevAddress = "demo@localhost"
 
 // Credentials are the access key of a --dev store.
@@ -29,24 +29,25 @@ type Credentials struct {
 	Secret string `json:"secret"`
 }
 
-// MailPassword returns the password of DevAddress. It follows from the secret, and does not reveal it.
+// MailPassword returns the password of DevAddress. It is a one-way hash of the secret key.
 func (c Credentials) MailPassword() string {
 	sum := sha256.Sum256([]byte("mail password " + c.Secret))
 	return hex.EncodeToString(sum[:8])
 }
 
-// IsDev reports whether a data folder holds a --dev store.
+// IsDev reports whether a data directory holds a --dev store.
 func IsDev(data string) bool {
 	kind, err := readFormat(data)
 	return err == nil && kind == kindDev
 }
 
-// LeaveDev marks the folder of a store that runs with Options.FromDev as that of a node, for good.
-func LeaveDev(data string) error { return (&folder{path: data}).writeFormat(kindNode) }
+// LeaveDev permanently converts the data directory of a store started with Options.FromDev into a cluster
+// node's.
+func LeaveDev(data string) error { return (&dataDir{path: data}).writeFormat(kindNode) }
 
-// LoadDev reads the credentials of the --dev store in a data folder.
+// LoadDev reads the credentials of the --dev store in a data directory.
 //
-// Errors: fs.ErrNotExist if there is no such store.
+// Errors: fs.ErrNotExist if the directory has no such credentials.
 func LoadDev(data string) (Credentials, error) {
 	var c Credentials
 	raw, err := os.ReadFile(filepath.Join(data, devName))
@@ -61,7 +62,7 @@ func LoadDev(data string) (Credentials, error) {
 }
 
 // loadOrCreateDev returns the credentials of a --dev store. The first start creates them.
-func loadOrCreateDev(f *folder) (Credentials, error) {
+func loadOrCreateDev(f *dataDir) (Credentials, error) {
 	c, err := LoadDev(f.path)
 	if !errors.Is(err, os.ErrNotExist) {
 		return c, err
@@ -74,15 +75,15 @@ func loadOrCreateDev(f *folder) (Credentials, error) {
 	if err != nil {
 		return c, err
 	}
-	return c, writeDurable(f.file(devName), string(text)+"\n")
+	return c, writeDurable(f.filePath(devName), string(text)+"\n")
 }
 
-// prepareDev makes a cluster of this node alone, with a key and a bucket, as far as they do not exist.
+// prepareDev creates a single-node cluster, an access key and a bucket, unless they already exist.
 func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint64) error {
 	if n.Ready() != nil {
 		if len(n.Cluster().Status().ID) == 0 {
 			params := layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}
-			if err := n.Cluster().Found(ctx, params,
+			if err := n.Cluster().Bootstrap(ctx, params,
 				layout.Role{Zone: "dev", Capacity: max(capacity, 1<<30)}); err != nil {
 				return fmt.Errorf("make a cluster of one node: %w", err)
 			}
@@ -102,10 +103,10 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)
 		}
-		if errors.Is(err, bucket.ErrBucketExists) { // of an earlier key: allow the new one
+		if errors.Is(err, bucket.ErrBucketExists) { // an earlier key owns the bucket: grant access to the new key
 			var b bucket.Bucket
 			if b, err = n.Buckets().ByName(ctx, DevBucket); err == nil {
-				_, err = n.Buckets().Change(ctx, b.Name, id,
+				_, err = n.Buckets().ChangeGrant(ctx, b.Name, id,
 					func(g *bucket.Grant) { g.Read, g.Write, g.Owner = true, true, true })
 			}
 		}

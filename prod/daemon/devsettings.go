@@ -6,7 +6,7 @@ import (
 	"granary/prod/config"
 )
 
-// checkDevSettings refuses a shortened lifecycle day outside a --dev store, where it would delete real data
+// checkDevSettings rejects a shortened lifecycle day outside a --dev store, where it would delete real data
 // early.
 func checkDevSettings(o Options) error {
 	if o.Dev || o.Config.Dev == config.Default().Dev {

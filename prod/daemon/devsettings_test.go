@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestShortDayNeedsDev(t *testing.T) {
+func TestShortLifecycleDayRequiresDev(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Dev, opts.Config.Peers.Listen, opts.Config.Dev.LifecycleDay = false, "127.0.0.1:0", time.Second
 	_, err := Start(t.Context(), opts)

@@ -17,16 +17,16 @@ import (
 	"granary/prod/sched"
 )
 
-// disksName is the file that says which disks a node with several of them uses: a line "id path" for each.
+// disksName is the file that records the block disks of a node with several, one "id path" line per disk.
 const disksName = "DISKS"
 
-// blockDisks are the open block disks, combined into one.
+// blockDisks combines the open block disks into one array.
 type blockDisks struct {
 	*array.Array
 	open []*diskfs.Disk
 }
 
-// Close closes all of them.
+// Close closes all block disks.
 func (b *blockDisks) Close() error {
 	var errs []error
 	for _, d := range b.open {
@@ -35,7 +35,7 @@ func (b *blockDisks) Close() error {
 	return errors.Join(errs...)
 }
 
-// Spool implements block.Spool on the first disk that has room.
+// Spool implements block.Spool on the first disk with enough free space.
 func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
 	for _, d := range b.open {
 		if f, err = d.Spool(); err == nil {
@@ -45,21 +45,21 @@ func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
 	return nil, err
 }
 
-// openDisks opens the block disks, which must be those of the last start. With several disks, the node starts
-// without those that are missing or wrong, as long as one is left. failed is called when no disk can be
-// written any more. readOnly changes nothing on any disk.
-func (f *folder) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks,
+// openDisks opens the block disks and verifies that they are the ones used at the last start. A node with
+// several disks starts without the missing or mismatched ones, as long as one remains. failed is called when
+// no writable disk is left. If readOnly is set, no disk is modified.
+func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks,
 	error) {
 	known, err := f.knownDisks()
 	if err != nil {
 		return nil, err
 	}
 	if len(c.Disks) > 0 {
-		return f.openSeveral(env, c, known, failed, readOnly)
+		return f.openDiskArray(env, c, known, failed, readOnly)
 	}
 	if len(known) > 0 {
 		return nil, fmt.Errorf("data.disks is empty, but the blocks of this node lie on %d disks: list "+
-			"them, the ones to be emptied as PATH=0 (file %s)", len(known), f.file(disksName))
+			"them, the ones to be emptied as PATH=0 (file %s)", len(known), f.filePath(disksName))
 	}
 	opts, err := f.diskOptions(c)
 	if err != nil {
@@ -77,20 +77,20 @@ func (f *folder) openDisks(env *sched.Env, c config.Data, failed func(error), re
 		return nil, errors.Join(err, b.Close())
 	}
 	if opts.ID == (diskfs.ID{}) && !readOnly {
-		err = writeDurable(f.file(diskName), disk.ID().String()+"\n")
+		err = writeDurable(f.filePath(diskName), disk.ID().String()+"\n")
 	}
 	return b, err
 }
 
-// knownDisk is a disk of the last start.
+// knownDisk is a block disk recorded at an earlier start.
 type knownDisk struct {
 	id   diskfs.ID
 	path string
 }
 
-// knownDisks reads which disks the node has used, if it has several.
-func (f *folder) knownDisks() (known []knownDisk, err error) {
-	raw, err := os.ReadFile(f.file(disksName))
+// knownDisks reads the DISKS file. It returns nil if the node has never used data.disks.
+func (f *dataDir) knownDisks() (known []knownDisk, err error) {
+	raw, err := os.ReadFile(f.filePath(disksName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -101,7 +101,7 @@ func (f *folder) knownDisks() (known []knownDisk, err error) {
 		text, path, ok := strings.Cut(line, " ")
 		id, err := diskfs.ParseID(text)
 		if err != nil || !ok {
-			return nil, fmt.Errorf("file %s: line %.80q: want a disk's id and its folder", f.file(disksName),
+			return nil, fmt.Errorf("file %s: line %.80q: want a disk's id and its folder", f.filePath(disksName),
 				line)
 		}
 		known = append(known, knownDisk{id, path})
@@ -109,24 +109,24 @@ func (f *folder) knownDisks() (known []knownDisk, err error) {
 	return known, nil
 }
 
-// openSeveral opens the disks that the configuration lists.
-func (f *folder) openSeveral(env *sched.Env, c config.Data, known []knownDisk, failed func(error),
+// openDiskArray opens the disks listed in data.disks.
+func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk, failed func(error),
 	readOnly bool) (*blockDisks, error) {
 	if single, err := f.diskOptions(c); err != nil {
 		return nil, err
-	} else if len(known) == 0 && single.ID != (diskfs.ID{}) { // until now it was the only disk
+	} else if len(known) == 0 && single.ID != (diskfs.ID{}) { // the node had a single disk until now
 		known = append(known, knownDisk{single.ID, single.Root})
 	}
 	list, err := c.BlockDisks()
 	if err != nil {
 		return nil, err
 	}
-	s := &several{env: env, data: c, key: f.key, known: known, failed: failed, readOnly: readOnly,
+	s := &diskOpener{env: env, data: c, key: f.key, known: known, failed: failed, readOnly: readOnly,
 		parts: make([]block.Part, len(list)), disks: make([]*diskfs.Disk, len(list))}
 	errs := make([]error, len(list))
 	var wg sync.WaitGroup
 	for i, d := range list {
-		wg.Go(func() { errs[i] = s.open(i, d) })
+		wg.Go(func() { errs[i] = s.openDisk(i, d) })
 	}
 	wg.Wait()
 	b := &blockDisks{}
@@ -138,7 +138,7 @@ func (f *folder) openSeveral(env *sched.Env, c config.Data, known []knownDisk, f
 	err = errors.Join(errs...)
 	if err == nil {
 		if b.Array, err = array.New(env, s.parts); err == nil {
-			s.opened(b.Array)
+			s.setArray(b.Array)
 		}
 	}
 	if err == nil && !readOnly {
@@ -150,8 +150,8 @@ func (f *folder) openSeveral(env *sched.Env, c config.Data, known []knownDisk, f
 	return b, nil
 }
 
-// several opens several disks.
-type several struct {
+// diskOpener holds the shared state for opening the disks of data.disks concurrently.
+type diskOpener struct {
 	env      *sched.Env
 	data     config.Data
 	key      *encryption.Key
@@ -165,27 +165,27 @@ type several struct {
 	array *array.Array
 }
 
-// open opens one disk. A disk that the node has used may be missing or wrong: that is recorded in its part. A
-// new folder that cannot be opened is an error.
-func (s *several) open(i int, d config.BlockDisk) error {
+// openDisk opens the i-th disk. If a previously used disk is missing or mismatched, the failure is recorded
+// in its block.Part. Failing to open a new directory is an error.
+func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	opts := diskfs.Options{Root: d.Path, Reserve: int64(s.data.Reserve), NoSync: !s.data.Fsync,
 		ReadOnly: s.readOnly, Encryption: s.key}
-	here, err := diskfs.Identify(d.Path)
+	found, err := diskfs.Identify(d.Path)
 	used := false
 	for _, k := range s.known {
-		if k.id == here && err == nil {
-			opts.ID = k.id // wherever it is mounted now
+		if k.id == found && err == nil {
+			opts.ID = k.id // the disk may have moved to another mount point
 		} else if k.path == d.Path && opts.ID == (diskfs.ID{}) {
 			opts.ID = k.id
 		}
-		used = used || k.path == d.Path || k.id == here && err == nil
+		used = used || k.path == d.Path || k.id == found && err == nil
 	}
-	if !used && err == nil && here != (diskfs.ID{}) {
+	if !used && err == nil && found != (diskfs.ID{}) {
 		return fmt.Errorf("data.disks: %s: %w: disk %s was never one of this node: if nothing on it is "+
-			"needed, empty the folder", d.Path, diskfs.ErrWrongDisk, here)
+			"needed, empty the folder", d.Path, diskfs.ErrWrongDisk, found)
 	}
 	var disk *diskfs.Disk
-	opts.Failed = func(err error) { s.fail(disk.ID().String(), err) }
+	opts.Failed = func(err error) { s.failDisk(disk.ID().String(), err) }
 	disk, err = diskfs.Open(s.env, opts)
 	if err == nil {
 		s.disks[i] = disk
@@ -207,15 +207,15 @@ func (s *several) open(i int, d config.BlockDisk) error {
 	return nil
 }
 
-// opened sets the array from which fail removes disks.
-func (s *several) opened(a *array.Array) {
+// setArray sets the array from which failDisk removes disks.
+func (s *diskOpener) setArray(a *array.Array) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	s.array = a
 }
 
-// fail takes a disk out of use after a failed sync. Without any disk left, the node ends.
-func (s *several) fail(id string, cause error) {
+// failDisk takes a disk out of service after a failed sync. If no disk remains, the node stops.
+func (s *diskOpener) failDisk(id string, cause error) {
 	s.lock.Lock()
 	a := s.array
 	s.lock.Unlock()
@@ -224,8 +224,8 @@ func (s *several) fail(id string, cause error) {
 	}
 }
 
-// recordDisks stores which disks the node uses, and has used before.
-func (f *folder) recordDisks(known []knownDisk, disks []*diskfs.Disk, list []config.BlockDisk) error {
+// recordDisks writes the current and the previously used disks to the DISKS file.
+func (f *dataDir) recordDisks(known []knownDisk, disks []*diskfs.Disk, list []config.BlockDisk) error {
 	var now []knownDisk
 	for i, d := range disks {
 		if d != nil {
@@ -238,24 +238,24 @@ func (f *folder) recordDisks(known []knownDisk, disks []*diskfs.Disk, list []con
 			text += k.id.String() + " " + k.path + "\n"
 		}
 	}
-	if raw, err := os.ReadFile(f.file(disksName)); err == nil && string(raw) == text {
+	if raw, err := os.ReadFile(f.filePath(disksName)); err == nil && string(raw) == text {
 		return nil
 	}
-	return writeDurable(f.file(disksName), text)
+	return writeDurable(f.filePath(disksName), text)
 }
 
-// facts returns the state of each disk, nil for a single one.
-func (b *blockDisks) facts(ctx context.Context) (list []admin.Disk) {
+// diskStatuses returns the status of each block disk, or nil if there is only one.
+func (b *blockDisks) diskStatuses(ctx context.Context) (list []admin.Disk) {
 	parts := b.Parts()
 	if len(parts) == 1 {
-		return nil // the totals are its state
+		return nil // the node's totals already describe a single disk
 	}
 	for _, p := range parts {
 		d := admin.Disk{ID: p.ID, Path: p.Name, Share: p.Weight}
 		err := p.Failed
 		if p.Disk != nil {
-			u, trouble := p.Disk.Usage(ctx)
-			d.Total, d.Free, err = u.Total, u.Free, errors.Join(err, trouble)
+			u, usageErr := p.Disk.Usage(ctx)
+			d.Total, d.Free, err = u.Total, u.Free, errors.Join(err, usageErr)
 		}
 		if err != nil {
 			d.Error = err.Error()

@@ -64,10 +64,10 @@ func (s *stock) want(ctx context.Context, d *Daemon, c *minio.Client) {
 }
 
 // settle waits until the node has compared the names on its disks after a change.
-func (s *stock) settle(ctx context.Context, d *Daemon) admin.Scrubs {
+func (s *stock) settle(ctx context.Context, d *Daemon) admin.ScrubStatus {
 	s.t.Helper()
 	for {
-		var scrubs admin.Scrubs
+		var scrubs admin.ScrubStatus
 		if code, text := get(s.t, overSocket(d), "http://x/v1/scrub"); code != 200 {
 			s.t.Fatal(code, text)
 		} else if err := json.Unmarshal([]byte(text), &scrubs); err != nil {
@@ -93,7 +93,7 @@ func files(t *testing.T, disk string) int {
 	return len(list)
 }
 
-// A node goes from one disk to three, loses one and gets it back, and empties another. It never writes to a
+// A node grows from one disk to three, loses one and gets it back, and drains another. It never writes to the
 // wrong disk.
 func TestSeveralDisks(t *testing.T) {
 	base := t.TempDir()
@@ -171,8 +171,8 @@ func TestSeveralDisks(t *testing.T) {
 	}
 }
 
-// TestFullDiskIsTold: the other nodes show that the disk of a node is full.
-func TestFullDiskIsTold(t *testing.T) {
+// TestFullDiskIsReportedToPeers checks that a node's full disk appears in the status of the other nodes.
+func TestFullDiskIsReportedToPeers(t *testing.T) {
 	ds := trio(t, func(node int, c *config.Config) {
 		if node == 2 {
 			c.Data.Reserve = 1 << 60
@@ -192,8 +192,7 @@ func TestFullDiskIsTold(t *testing.T) {
 	}
 }
 
-// TestAbsentDisks: if several disks are missing, a check names each, and reports no block as lost. A restore
-// refuses.
+// TestAbsentDisks checks that Check reports each missing disk but no lost blocks, and that Restore fails.
 func TestAbsentDisks(t *testing.T) {
 	base, ctx := t.TempDir(), context.Background()
 	s := &stock{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
@@ -207,7 +206,7 @@ func TestAbsentDisks(t *testing.T) {
 	}
 	s.run(func(ctx context.Context, d *Daemon, c *minio.Client) {
 		s.put(ctx, d, c)
-		if err := taker(d).take(ctx); err != nil {
+		if err := taker(d).takeSnapshot(ctx); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -218,8 +217,8 @@ func TestAbsentDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := Check(ctx, s.opts.Config, Depth{Content: true})
-	if err != nil || found.NoDisk || found.Absent != 2 || found.Faulty != 2 || away == 0 ||
+	found, err := Check(ctx, s.opts.Config, CheckOptions{Content: true})
+	if err != nil || found.NoDisk || found.MissingDisks != 2 || found.Faulty != 2 || away == 0 ||
 		found.Blocks.Away != int64(away) {
 		t.Fatalf("%+v, %v, %d away", found, err, away)
 	}
@@ -230,14 +229,14 @@ func TestAbsentDisks(t *testing.T) {
 	}
 	name := names(t, s.opts.Config.Data.Folder)[0]
 	_, err = Restore(ctx, s.opts.Config, name)
-	if !errors.Is(err, ErrAbsent) || !strings.Contains(err.Error(), disks[1]) ||
+	if !errors.Is(err, ErrDisksMissing) || !strings.Contains(err.Error(), disks[1]) ||
 		!strings.Contains(err.Error(), disks[2]) {
 		t.Errorf("restore: %v", err)
 	}
 	if err := os.Rename(disks[0], disks[0]+" aside"); err != nil {
 		t.Fatal(err)
 	}
-	found, err = Check(ctx, s.opts.Config, Depth{Content: true})
+	found, err = Check(ctx, s.opts.Config, CheckOptions{Content: true})
 	if err != nil || !found.NoDisk || found.Faulty != 1 {
 		t.Fatalf("%+v, %v", found, err)
 	}
@@ -249,7 +248,7 @@ func TestAbsentDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if done, err := Restore(ctx, s.opts.Config, name); err != nil || done.Gone != 0 {
+	if done, err := Restore(ctx, s.opts.Config, name); err != nil || done.MissingBlocks != 0 {
 		t.Errorf("restore with all of them: %+v, %v", done, err)
 	}
 	s.run(func(ctx context.Context, d *Daemon, c *minio.Client) { s.want(ctx, d, c) })

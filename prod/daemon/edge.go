@@ -9,46 +9,48 @@ import (
 	"granary/prod/sched"
 )
 
-// edge stands between net/http and a handler: it cuts clients that stall, and lets a broken invariant end
-// the process instead of one request.
-type edge struct {
-	env   *sched.Env
-	next  http.Handler
-	stall time.Duration
-	// proxies are believed when they say whom a request is from.
+// edgeHandler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
+// terminate the process instead of only the request.
+type edgeHandler struct {
+	env          *sched.Env
+	next         http.Handler
+	stallTimeout time.Duration
+	// proxies are trusted to report the client's address.
 	proxies inbound.Proxies
-	// plain lets clients on other machines do without TLS. Trusted proxies always may.
-	plain bool
+	// allowPlainHTTP lets remote clients connect without TLS. Trusted proxies always may.
+	allowPlainHTTP bool
 }
 
 const (
-	// writeMax is how much a client must take within the stall time, in bytes.
-	writeMax = 256 << 10
-	// lingerMax is how long a client may go on sending a body that the handler did not read.
-	lingerMax = 5 * time.Second
+	// writeChunkSize is the number of bytes that a client must receive within each stall timeout.
+	writeChunkSize = 256 << 10
+	// lingerTimeout is how long a client may keep sending a body that the handler did not read.
+	lingerTimeout = 5 * time.Second
 )
 
 // ServeHTTP implements http.Handler.
-func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *edgeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer e.env.Watch()
-	s := &stalling{ResponseWriter: w, control: http.NewResponseController(w), stall: e.stall}
-	s.allowWrite() // the deadline of the previous request may have passed
+	s := &deadlineWriter{ResponseWriter: w, control: http.NewResponseController(w), stallTimeout: e.stallTimeout}
+	s.extendWriteDeadline() // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
-			w.WriteHeader(http.StatusContinue) // net/http sends none for an empty body; botocore waits for it
+			// net/http omits the 100 Continue for an empty body, but botocore waits for it
+			w.WriteHeader(http.StatusContinue)
 		}
-		e.serve(s, r)
+		e.admitRequest(s, r)
 	} else {
 		e.serveBody(s, r)
 	}
-	// net/http writes the rest of the answer.
-	s.control.SetWriteDeadline(time.Now().Add(2 * e.stall))
+	// Leave time for net/http to flush the rest of the response.
+	s.control.SetWriteDeadline(time.Now().Add(2 * e.stallTimeout))
 }
 
-// serve refuses a request, or passes it on. The deadlines are set.
-func (e *edge) serve(w http.ResponseWriter, r *http.Request) {
+// admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
+// handler. The caller has set the deadlines.
+func (e *edgeHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case r.TLS == nil && !e.plain && !e.proxies.Near(r):
+	case r.TLS == nil && !e.allowPlainHTTP && !e.proxies.IsLocalOrTrusted(r):
 		http.Error(w, "This port takes plain HTTP only from trusted proxies: connect by one of them. "+
 			"Operators: see s3.trusted_proxies and s3.plain_http.", http.StatusForbidden)
 	case len(r.Header) > inbound.FieldsMax:
@@ -60,64 +62,66 @@ func (e *edge) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveBody serves a request with a body. The handler gets a copy of the request, whose body moves the
-// deadline. The original keeps its body: from its type net/http knows that the client waits for a 100. If the
-// handler did not read the body, net/http then answers at once.
-func (e *edge) serveBody(s *stalling, r *http.Request) {
-	s.allowRead()
-	body := &stallingBody{body: r.Body, s: s}
+// serveBody serves a request that has a body. The handler gets a copy of the request in which reading the
+// body extends the deadline. The original request keeps its body, because net/http uses the body's type to
+// detect that the client is waiting for 100 Continue; it can then respond immediately if the handler never
+// reads the body.
+func (e *edgeHandler) serveBody(s *deadlineWriter, r *http.Request) {
+	s.extendReadDeadline()
+	body := &deadlineBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body = body
-	e.serve(s, inner)
+	e.admitRequest(s, inner)
 	if body.ended {
 		return
 	}
-	// A connection that is closed while the client still sends is reset, and the answer may be lost.
-	s.control.SetReadDeadline(time.Now().Add(lingerMax))
+	// Drain the body: closing a connection while the client is still sending resets it, and the response may
+	// be lost.
+	s.control.SetReadDeadline(time.Now().Add(lingerTimeout))
 	if s.control.Flush() == nil {
 		io.Copy(io.Discard, r.Body)
 	}
 }
 
-// stalling moves the deadlines of a connection while it makes progress.
-type stalling struct {
+// deadlineWriter is a ResponseWriter that extends the connection's deadlines as long as data flows.
+type deadlineWriter struct {
 	http.ResponseWriter
-	control *http.ResponseController
-	stall   time.Duration
-	read    time.Time // when the deadline was last moved
-	written time.Time
+	control       *http.ResponseController
+	stallTimeout  time.Duration
+	readExtended  time.Time // when the read deadline was last extended
+	writeExtended time.Time
 }
 
-// Unwrap serves http.ResponseController.
-func (s *stalling) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+// Unwrap returns the underlying writer for http.ResponseController.
+func (s *deadlineWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// due reports whether a deadline should be moved: not at each of many small steps.
-func (s *stalling) due(last *time.Time) bool {
+// shouldExtend limits deadline updates to eight per stall timeout, so that small reads and writes stay cheap.
+func (s *deadlineWriter) shouldExtend(last *time.Time) bool {
 	now := time.Now()
-	if now.Sub(*last) < s.stall/8 {
+	if now.Sub(*last) < s.stallTimeout/8 {
 		return false
 	}
 	*last = now
 	return true
 }
 
-func (s *stalling) allowRead() {
-	if s.due(&s.read) {
-		s.control.SetReadDeadline(s.read.Add(s.stall))
+func (s *deadlineWriter) extendReadDeadline() {
+	if s.shouldExtend(&s.readExtended) {
+		s.control.SetReadDeadline(s.readExtended.Add(s.stallTimeout))
 	}
 }
 
-func (s *stalling) allowWrite() {
-	if s.due(&s.written) {
-		s.control.SetWriteDeadline(s.written.Add(s.stall))
+func (s *deadlineWriter) extendWriteDeadline() {
+	if s.shouldExtend(&s.writeExtended) {
+		s.control.SetWriteDeadline(s.writeExtended.Add(s.stallTimeout))
 	}
 }
 
 // Write implements http.ResponseWriter.
-func (s *stalling) Write(p []byte) (n int, err error) {
+func (s *deadlineWriter) Write(p []byte) (n int, err error) {
 	for {
-		s.allowWrite()
-		piece := p[n:min(len(p), n+writeMax)]
+		s.extendWriteDeadline()
+		piece := p[n:min(len(p), n+writeChunkSize)]
 		m, err := s.ResponseWriter.Write(piece)
 		n += m
 		if err != nil || n == len(p) {
@@ -126,29 +130,30 @@ func (s *stalling) Write(p []byte) (n int, err error) {
 	}
 }
 
-// stallingBody moves the deadline at each Read of a request's body.
-type stallingBody struct {
+// deadlineBody is a request body that extends the read deadline on each Read.
+type deadlineBody struct {
 	body  io.ReadCloser
-	s     *stalling
+	s     *deadlineWriter
 	ended bool // Read has returned an error
 }
 
 // Read implements io.Reader.
-func (b *stallingBody) Read(p []byte) (int, error) {
+func (b *deadlineBody) Read(p []byte) (int, error) {
 	if b.ended {
 		return b.body.Read(p)
 	}
-	b.s.allowRead()
+	b.s.extendReadDeadline()
 	n, err := b.body.Read(p)
 	if err != nil {
 		b.ended = true
 	}
 	if err == io.EOF {
-		// From now on net/http watches for a disconnect, for as long as the answer takes.
+		// Clear the deadline: net/http now reads only to detect a disconnect, for as long as the response
+		// takes.
 		b.s.control.SetReadDeadline(time.Time{})
 	}
 	return n, err
 }
 
 // Close implements io.Closer.
-func (b *stallingBody) Close() error { return b.body.Close() }
+func (b *deadlineBody) Close() error { return b.body.Close() }

@@ -21,8 +21,8 @@ func fields(n int) (text string) {
 	return text
 }
 
-// TestHeaderFields: a header with too many fields is refused before its end, also by TLS. The lines of
-// earlier requests and of bodies do not count.
+// TestHeaderFields checks that a header with too many fields is rejected before it is complete, with and
+// without TLS. Lines of earlier requests and of bodies do not count toward the limit.
 func TestHeaderFields(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		opts := options(t.TempDir())
@@ -70,7 +70,8 @@ func exchange(t *testing.T, c net.Conn, in *bufio.Reader, request string, status
 	}
 }
 
-// TestEveryRequestPassesEdge: net/http answers no request by itself, without our deadlines, rates and audit.
+// TestEveryRequestPassesEdge checks that net/http never answers a request itself, which would bypass the
+// deadlines, rate limits and audit log.
 func TestEveryRequestPassesEdge(t *testing.T) {
 	d := start(t, options(t.TempDir()))
 	c := dialS3(t, d)

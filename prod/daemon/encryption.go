@@ -13,26 +13,26 @@ import (
 	"granary/prod/encryption"
 )
 
-// ErrKey means that a data folder and the configured master key do not belong together.
+// ErrKey means that the configured master key does not match the data directory.
 var ErrKey = errors.New("wrong encryption key")
 
-// dataKeyName is the file of an encrypted folder: its data key, encrypted with the master key. The rest is
-// encrypted with the data key.
+// dataKeyName is the file that holds the data key, encrypted with the master key. The data key encrypts the
+// rest of an encrypted data directory.
 const dataKeyName = "ENCRYPTION"
 
-const dataKeyHead = "granary data key 1\n"
+const dataKeyHeader = "granary data key 1\n"
 
-// openKey sets the key of the folder. It gives a new folder one. If the master key is not the first of its
-// file, the data key is encrypted again with the first, and renewed is true.
+// openKey loads the directory's data key, or creates one for a new directory. If the data key is encrypted
+// with an older master key, openKey re-encrypts it with the first key in the key file and reports rotated.
 //
-// Errors: ErrKey; encryption.ErrKeyFile; of the file system.
-func (f *folder) openKey(c config.Encryption) (renewed bool, err error) {
-	masters, err := f.readMasters(c)
+// Errors: ErrKey, encryption.ErrKeyFile, or a file system error.
+func (f *dataDir) openKey(c config.Encryption) (rotated bool, err error) {
+	masters, err := f.readMasterKeys(c)
 	if err != nil {
 		return false, err
 	}
-	if _, err := os.Lstat(f.file(dataKeyName)); len(masters) > 0 && errors.Is(err, os.ErrNotExist) {
-		return false, f.makeKey(masters[0])
+	if _, err := os.Lstat(f.filePath(dataKeyName)); len(masters) > 0 && errors.Is(err, os.ErrNotExist) {
+		return false, f.createDataKey(masters[0])
 	}
 	secret, used, err := f.readDataKey(masters)
 	if err == nil && used > 0 {
@@ -41,20 +41,21 @@ func (f *folder) openKey(c config.Encryption) (renewed bool, err error) {
 	return used > 0, err
 }
 
-// readKey sets the key of the folder, and changes no file.
+// readKey loads the directory's data key without modifying any file.
 //
-// Errors: as openKey.
-func (f *folder) readKey(c config.Encryption) error {
-	masters, err := f.readMasters(c)
+// Errors: the same as openKey.
+func (f *dataDir) readKey(c config.Encryption) error {
+	masters, err := f.readMasterKeys(c)
 	if err == nil {
 		_, _, err = f.readDataKey(masters)
 	}
 	return err
 }
 
-// readMasters returns the configured master keys, the newest first; none if there is no file for them. A file
-// in the data folder is refused: whoever gets the folder would have the key.
-func (f *folder) readMasters(c config.Encryption) ([]*encryption.Key, error) {
+// readMasterKeys returns the configured master keys, newest first, or nil if no key file is configured. It
+// rejects a key file inside the data directory, because anyone who obtained the directory would also have the
+// key.
+func (f *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error) {
 	if c.KeyFile == "" {
 		return nil, nil
 	}
@@ -77,7 +78,7 @@ func (f *folder) readMasters(c config.Encryption) ([]*encryption.Key, error) {
 	return masters, nil
 }
 
-// realPath returns the absolute path of a file, without links.
+// realPath returns the absolute path of a file with symbolic links resolved.
 func realPath(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -86,10 +87,10 @@ func realPath(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// readDataKey sets the key of the folder, nil if it is not encrypted. used is the number of the master key
-// that decrypts it.
-func (f *folder) readDataKey(masters []*encryption.Key) (secret []byte, used int, err error) {
-	raw, err := os.ReadFile(f.file(dataKeyName))
+// readDataKey decrypts the data key into f.key, which stays nil if the directory is not encrypted. used is
+// the index of the master key that decrypted it.
+func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used int, err error) {
+	raw, err := os.ReadFile(f.filePath(dataKeyName))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return nil, 0, nil
@@ -99,14 +100,14 @@ func (f *folder) readDataKey(masters []*encryption.Key) (secret []byte, used int
 		return nil, 0, fmt.Errorf("%w: the data folder %s is encrypted: name the file of its key in "+
 			"encryption.key_file", ErrKey, f.path)
 	}
-	text, ok := strings.CutPrefix(string(raw), dataKeyHead)
+	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
 	encrypted, err := hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {
 		return nil, 0, fmt.Errorf("%w: the file %s is damaged: put back a copy of it", ErrKey,
-			f.file(dataKeyName))
+			f.filePath(dataKeyName))
 	}
 	for used, master := range masters {
-		if secret, err := master.Decrypt(nil, encrypted, []byte(dataKeyHead)); err == nil {
+		if secret, err := master.Decrypt(nil, encrypted, []byte(dataKeyHeader)); err == nil {
 			f.key = encryption.New(secret)
 			return secret, used, nil
 		}
@@ -115,9 +116,9 @@ func (f *folder) readDataKey(masters []*encryption.Key) (secret []byte, used int
 		"encryption.key_file: name the file of its own key", ErrKey, f.path)
 }
 
-// makeKey gives a new folder a data key.
-func (f *folder) makeKey(master *encryption.Key) error {
-	if _, err := os.Lstat(f.file(metadataName)); !errors.Is(err, os.ErrNotExist) {
+// createDataKey generates and stores the data key of a new data directory.
+func (f *dataDir) createDataKey(master *encryption.Key) error {
+	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data folder %s has data and no file %s, so it is not encrypted: start "+
 			"without encryption.key_file, or with an empty folder that the other nodes fill: see "+
 			"docs/how-to/encryption-at-rest.md", ErrKey, f.path, dataKeyName)
@@ -128,9 +129,8 @@ func (f *folder) makeKey(master *encryption.Key) error {
 	return f.writeDataKey(master, secret)
 }
 
-// writeDataKey stores the data key, encrypted with a master key, in place of the file before. After a crash
-// the old file is there, or the new one.
-func (f *folder) writeDataKey(master *encryption.Key, secret []byte) error {
-	encrypted := master.Encrypt(nil, secret, []byte(dataKeyHead))
-	return writeDurable(f.file(dataKeyName), dataKeyHead+hex.EncodeToString(encrypted)+"\n")
+// writeDataKey encrypts the data key with a master key and atomically replaces the file that stores it.
+func (f *dataDir) writeDataKey(master *encryption.Key, secret []byte) error {
+	encrypted := master.Encrypt(nil, secret, []byte(dataKeyHeader))
+	return writeDurable(f.filePath(dataKeyName), dataKeyHeader+hex.EncodeToString(encrypted)+"\n")
 }

@@ -80,7 +80,7 @@ func storeSecrets(t *testing.T, d *Daemon, all map[string][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := taker(d).take(ctx); err != nil {
+	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -108,8 +108,8 @@ func readable(t *testing.T, folder string, all map[string][]byte) map[string]str
 	return found
 }
 
-// TestEncryption looks for everything that a node stored in the bytes of its folder. Without a key all of it
-// is there, with one nothing. Start, check and restore work as without.
+// TestEncryption searches the data directory for the plaintext of everything that a node stored. It must find
+// all of it without encryption, and none with encryption. Start, Check and Restore work either way.
 func TestEncryption(t *testing.T) {
 	for _, file := range []string{"", keyFile(t, encryption.NewSecret())} {
 		all := secrets()
@@ -119,7 +119,7 @@ func TestEncryption(t *testing.T) {
 		opts.Config.Data.Disks = []string{filepath.Join(folder, "a"), filepath.Join(folder, "b")}
 		d := start(t, opts)
 		storeSecrets(t, d, all)
-		id, err := tcp.LoadKey(d.folder.file(keyName), d.folder.key)
+		id, err := tcp.LoadKey(d.dir.filePath(keyName), d.dir.key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,8 +159,8 @@ func TestEncryption(t *testing.T) {
 	}
 }
 
-// TestEncryptionKeys: a node starts only with the key of its folder, and says what to do. A new key above the
-// old one replaces it.
+// TestEncryptionKeys checks that a node starts only with its own master key, that the errors state a remedy,
+// and that adding a new key above the old one rotates it.
 func TestEncryptionKeys(t *testing.T) {
 	old, next := encryption.NewSecret(), encryption.NewSecret()
 	opts := options(filepath.Join(t.TempDir(), "data"))
@@ -200,7 +200,7 @@ func TestEncryptionKeys(t *testing.T) {
 		case step.want == "" || !strings.Contains(err.Error(), step.want):
 			t.Errorf("%s: %v, want %q", step.name, err, step.want)
 		}
-		if _, err := Check(t.Context(), step.opts.Config, Depth{}); step.opts == &opts && err == nil {
+		if _, err := Check(t.Context(), step.opts.Config, CheckOptions{}); step.opts == &opts && err == nil {
 			t.Errorf("%s: check works", step.name)
 		}
 	}
@@ -217,7 +217,7 @@ func TestEncryptionKeys(t *testing.T) {
 	}
 }
 
-// TestEncryptedDisk: a disk of blocks that does not belong to the key of the folder is refused.
+// TestEncryptedDisk checks that a block disk that does not match the directory's data key is rejected.
 func TestEncryptedDisk(t *testing.T) {
 	key := keyFile(t, encryption.NewSecret())
 	for _, c := range []struct{ filled, opened, want string }{
@@ -238,8 +238,9 @@ func TestEncryptedDisk(t *testing.T) {
 	}
 }
 
-// TestEncryptionOfCluster: nodes with and without a key work together. Clients may ask for encryption as soon
-// as all nodes have it. The last one gets a key with an empty folder, and copies its data from the others.
+// TestEncryptionOfCluster checks that encrypted and unencrypted nodes work together, and that clients may
+// request encryption once all nodes have it. The last node is encrypted by restarting it with an empty
+// directory and resyncing.
 func TestEncryptionOfCluster(t *testing.T) {
 	folders := map[int]string{}
 	ds := trio(t, func(i int, c *config.Config) {

@@ -24,12 +24,13 @@ func enable(t *testing.T, name string) (off func()) {
 	return func() { failpoint.Disable(prefix + name) }
 }
 
-// TestRestoreCut interrupts a restore at every point. The node then has one of the two stores, whole.
-func TestRestoreCut(t *testing.T) {
+// TestInterruptedRestore interrupts a restore at every failpoint. Either the old or the restored store must
+// remain intact.
+func TestInterruptedRestore(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	data, ctx := opts.Config.Data.Folder, context.Background()
 	d := start(t, opts)
-	if err := taker(d).take(ctx); err != nil {
+	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s3Client(t, d).PutObject(ctx, DevBucket, "b", strings.NewReader("b"), 1,
@@ -62,30 +63,31 @@ func TestRestoreCut(t *testing.T) {
 	}
 }
 
-// TestSnapshotCut interrupts a snapshot at every point. Every snapshot that is listed afterwards is whole.
-func TestSnapshotCut(t *testing.T) {
+// TestInterruptedSnapshot interrupts a snapshot at every failpoint. Every snapshot listed afterwards must be
+// complete.
+func TestInterruptedSnapshot(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
 	for _, point := range []string{"snapshot-written", "snapshot-synced", "snapshot-renamed"} {
 		off := enable(t, point)
-		if err := taker(d).take(context.Background()); err == nil || !strings.Contains(err.Error(), "here") {
+		if err := taker(d).takeSnapshot(context.Background()); err == nil || !strings.Contains(err.Error(), "here") {
 			t.Errorf("%s: %v", point, err)
 		}
 		off()
-		for _, name := range names(t, d.folder.path) {
-			path := filepath.Join(d.folder.path, snapshotsName, name+snapshotSuffix)
-			if err := d.folder.verifySnapshot(context.Background(), d.env, path); err != nil {
+		for _, name := range names(t, d.dir.path) {
+			path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
+			if err := d.dir.verifySnapshot(context.Background(), d.env, path); err != nil {
 				t.Errorf("%s: %s: %v", point, name, err)
 			}
 		}
 	}
-	if n := names(t, d.folder.path); len(n) != 1 {
+	if n := names(t, d.dir.path); len(n) != 1 {
 		t.Errorf("%v, want the one that was renamed", n)
 	}
 }
 
-// TestRotationCut interrupts the change of the master key at every point. The folder then opens with the old
-// one or with the new one, and with both given.
-func TestRotationCut(t *testing.T) {
+// TestInterruptedKeyRotation interrupts a master key rotation at every failpoint. The directory must then
+// open with either the old or the new key, and always with both.
+func TestInterruptedKeyRotation(t *testing.T) {
 	for point, opens := range map[string]int{"file-created": 0, "file-synced": 0, "file-renamed": 1} {
 		keys := []string{encryption.NewSecret(), encryption.NewSecret()} // old, new
 		opts := options(filepath.Join(t.TempDir(), "data"))
@@ -100,7 +102,7 @@ func TestRotationCut(t *testing.T) {
 		off()
 		for i, key := range keys {
 			opts.Config.Encryption.KeyFile = keyFile(t, key)
-			if _, err := Check(t.Context(), opts.Config, Depth{}); (err == nil) != (i == opens) {
+			if _, err := Check(t.Context(), opts.Config, CheckOptions{}); (err == nil) != (i == opens) {
 				t.Errorf("%s: with key %d alone: %v", point, i, err)
 			}
 		}

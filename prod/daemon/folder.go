@@ -17,25 +17,25 @@ import (
 	"granary/prod/point"
 )
 
-// Kinds of errors of a data folder, for errors.Is.
+// Errors from opening a data directory, for use with errors.Is.
 var (
-	ErrInUse   = errors.New("data folder in use")
-	ErrFormat  = errors.New("data folder of another format")
-	ErrForeign = errors.New("not a data folder")
-	ErrKind    = errors.New("data folder of another kind")
-	ErrOwner   = errors.New("data folder of another user")
+	ErrInUse      = errors.New("data folder in use")
+	ErrFormat     = errors.New("data folder of another format")
+	ErrNotDataDir = errors.New("not a data folder")
+	ErrKind       = errors.New("data folder of another kind")
+	ErrOwner      = errors.New("data folder of another user")
 )
 
-// The kinds of data folders.
+// Kinds of data directories.
 const (
-	kindNode = "node" // a member of a cluster, or about to be
-	kindDev  = "dev"  // made by --dev
+	kindNode = "node" // a current or future cluster member
+	kindDev  = "dev"  // created by --dev
 )
 
-// Names in a data folder.
+// File names in a data directory.
 const (
 	formatName   = "FORMAT"
-	versionName  = "VERSION" // of the program that ran last
+	versionName  = "VERSION" // version of the program that ran last
 	lockName     = "LOCK"
 	keyName      = "node.key"
 	metadataName = "metadata.db"
@@ -44,61 +44,66 @@ const (
 	devName      = "dev.json"
 	socketName   = "admin.sock"
 	configName   = "granary.toml"
-	// snapshotsName is a folder.
+	// snapshotsName is a subdirectory.
 	snapshotsName = "snapshots"
 )
 
-// The number of the format changes when programs cannot read each other's folders any more. Since format 2,
-// payloads and block lists are stored under the key of their object. Since format 3, references to blocks say
-// when they were deleted. Since format 4, both kinds of content have one table, and keys have a shard number.
-// Since format 5, tombstones have an index. Since format 6, garbage is collected by that. Since format 7,
-// nodes sign what others keep of their stores. Since format 8, the metadata store has a log. Since format 9,
-// its values carry a checksum of their key, and its digests count the bytes of rows.
+// The format number changes whenever the data directory becomes incompatible with earlier programs:
+//
+//   - Format 2 stores payloads and block lists under their object's key.
+//   - Format 3 records when block references were deleted.
+//   - Format 4 merges both kinds of content into one table and adds a shard number to keys.
+//   - Format 5 adds a tombstone index.
+//   - Format 6 uses that index for garbage collection.
+//   - Format 7 has nodes sign the records that their peers keep about their stores.
+//   - Format 8 adds the write-ahead log of the metadata store.
+//   - Format 9 adds a checksum of the key to each metadata value, and row sizes to the digests.
 const (
-	formatHead    = "granary data folder\n"
+	formatHeader  = "granary data folder\n"
 	formatVersion = "format 9\n"
 )
 
-// lastReader names the last commit that reads folders of an older format.
-var lastReader = map[string]string{"format 3": "c0d6b13", "format 4": "825af84",
+// lastCompatibleCommit maps each older format to the last commit that can read it.
+var lastCompatibleCommit = map[string]string{"format 3": "c0d6b13", "format 4": "825af84",
 	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2", "format 8": "16453e77"}
 
-// folder is a data folder that this process holds.
-type folder struct {
+// dataDir is a data directory locked by this process.
+type dataDir struct {
 	path string
 	lock *os.File
-	key  *encryption.Key // of the data in it; nil: it is not encrypted
+	key  *encryption.Key // the data key; nil if the directory is not encrypted
 }
 
-// openFolder locks a data folder of that kind. It creates one in an absent or empty folder.
+// openDataDir locks a data directory of the given kind. It initializes the directory if it is missing or
+// empty.
 //
-// Errors: ErrInUse, ErrFormat, ErrForeign, ErrKind, ErrOwner; of the file system.
-func openFolder(path, kind string) (*folder, error) {
-	f, err := takeFolder(path, kind)
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrKind, ErrOwner, or a file system error.
+func openDataDir(path, kind string) (*dataDir, error) {
+	f, err := acquireDataDir(path, kind)
 	if err != nil {
 		return nil, fmt.Errorf("open data folder %s: %w", path, err)
 	}
 	return f, nil
 }
 
-func takeFolder(path, kind string) (*folder, error) {
+func acquireDataDir(path, kind string) (*dataDir, error) {
 	have, err := readFormat(path)
 	if err != nil {
 		return nil, err
 	}
 	if have == "" {
-		if err := claimable(path); err != nil {
+		if err := checkUnused(path); err != nil {
 			return nil, err
 		}
 	}
-	if err := makeFolder(path); err != nil {
+	if err := createDataDir(path); err != nil {
 		return nil, err
 	}
-	f := &folder{path: path}
+	f := &dataDir{path: path}
 	if err := f.takeLock(); err != nil {
 		return nil, err
 	}
-	if have, err = readFormat(path); err == nil && have == "" { // again, under the lock
+	if have, err = readFormat(path); err == nil && have == "" { // check again while holding the lock
 		have, err = kind, f.writeFormat(kind)
 	}
 	if err == nil {
@@ -111,20 +116,20 @@ func takeFolder(path, kind string) (*folder, error) {
 	return f, nil
 }
 
-func (f *folder) writeFormat(kind string) error {
-	return writeDurable(f.file(formatName), formatHead+formatVersion+"kind "+kind+"\n")
+func (f *dataDir) writeFormat(kind string) error {
+	return writeDurable(f.filePath(formatName), formatHeader+formatVersion+"kind "+kind+"\n")
 }
 
-// holdFolder locks an existing data folder of any kind, and changes nothing else.
+// lockDataDir locks an existing data directory of any kind. It modifies only the lock file.
 //
-// Errors: ErrForeign if it is none; ErrInUse, ErrFormat, ErrKey, ErrOwner; of the file system.
-func holdFolder(c config.Config) (*folder, error) {
+// Errors: ErrNotDataDir, ErrInUse, ErrFormat, ErrKey, ErrOwner, or a file system error.
+func lockDataDir(c config.Config) (*dataDir, error) {
 	path := c.Data.Folder
 	kind, err := readFormat(path)
 	if err == nil && kind == "" {
-		err = fmt.Errorf("%w: it has no file %s", ErrForeign, formatName)
+		err = fmt.Errorf("%w: it has no file %s", ErrNotDataDir, formatName)
 	}
-	f := &folder{path: path}
+	f := &dataDir{path: path}
 	if err == nil {
 		err = checkOwner(path)
 	}
@@ -153,7 +158,7 @@ func checkKind(have, want string) error {
 		ErrKind)
 }
 
-// readFormat returns the kind of a data folder, empty if there is no FORMAT file.
+// readFormat returns the kind of a data directory, or "" if it has no FORMAT file.
 func readFormat(path string) (kind string, err error) {
 	raw, err := os.ReadFile(filepath.Join(path, formatName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -162,14 +167,14 @@ func readFormat(path string) (kind string, err error) {
 	if err != nil {
 		return "", err
 	}
-	rest, ok := strings.CutPrefix(string(raw), formatHead)
+	rest, ok := strings.CutPrefix(string(raw), formatHeader)
 	if !ok {
 		return "", fmt.Errorf("%w: the file %s is not of granary: %.60q", ErrFormat, formatName, raw)
 	}
 	if rest, ok = strings.CutPrefix(rest, formatVersion); !ok {
 		line, _, _ := strings.Cut(rest, "\n")
 		reader := "the version of granary that wrote it"
-		if commit := lastReader[line]; commit != "" {
+		if commit := lastCompatibleCommit[line]; commit != "" {
 			reader = "granary of commit " + commit + ", the last one that reads it"
 		}
 		return "", fmt.Errorf("%w: %.40q, this program knows %q: use %s", ErrFormat, line,
@@ -184,8 +189,9 @@ func readFormat(path string) (kind string, err error) {
 	return "", fmt.Errorf("%w: damaged: %.60q", ErrFormat, raw)
 }
 
-// claimable refuses a folder without FORMAT that holds other files than a start creates before it.
-func claimable(path string) error {
+// checkUnused rejects a directory without a FORMAT file if it contains files other than those that may exist
+// before the first start.
+func checkUnused(path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -196,17 +202,17 @@ func claimable(path string) error {
 	for _, e := range entries {
 		switch e.Name() {
 		case lockName, configName, formatName + ".tmp", "lost+found":
-		case keyName, dataKeyName: // of a node that lost its disk, and keeps its identity
+		case keyName, dataKeyName: // a node that lost its disk may keep its identity
 		default:
-			return fmt.Errorf("%w: it holds %q and no file %s: choose an empty folder", ErrForeign, e.Name(),
+			return fmt.Errorf("%w: it holds %q and no file %s: choose an empty folder", ErrNotDataDir, e.Name(),
 				formatName)
 		}
 	}
 	return nil
 }
 
-// makeFolder creates the folder if it is missing, and makes it private.
-func makeFolder(path string) error {
+// createDataDir creates the directory if it is missing, and restricts it to its owner.
+func createDataDir(path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
@@ -218,22 +224,22 @@ func makeFolder(path string) error {
 		return err
 	}
 	if !info.IsDir() {
-		return fmt.Errorf("%w: it is a file", ErrForeign)
+		return fmt.Errorf("%w: it is a file", ErrNotDataDir)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		if err := os.Chmod(path, 0o700); err != nil {
 			return fmt.Errorf("others may read it, and that cannot be changed: %w", err)
 		}
 	}
-	err = durable.SyncFolder(filepath.Dir(filepath.Clean(path)))
+	err = durable.SyncDir(filepath.Dir(filepath.Clean(path)))
 	if errors.Is(err, os.ErrPermission) {
-		return nil // the parent belongs to another user
+		return nil // the parent directory belongs to another user
 	}
 	return err
 }
 
-// takeLock holds the lock file until the folder is closed or the process ends.
-func (f *folder) takeLock() error {
+// takeLock acquires the lock file, which stays locked until close or process exit.
+func (f *dataDir) takeLock() error {
 	file, err := os.OpenFile(filepath.Join(f.path, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -254,7 +260,8 @@ func (f *folder) takeLock() error {
 	return fmt.Errorf("lock %s: %w", file.Name(), err)
 }
 
-// checkOwner refuses to write as root into the folder of another user, who could not read the files later.
+// checkOwner prevents root from writing to another user's data directory, because that user could not read
+// the new files.
 func checkOwner(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || os.Geteuid() != 0 {
@@ -272,11 +279,11 @@ func checkOwner(path string) error {
 		"granary), or run this command as that user (sudo -u %s)", ErrOwner, name, name)
 }
 
-func (f *folder) file(name string) string { return filepath.Join(f.path, name) }
+func (f *dataDir) filePath(name string) string { return filepath.Join(f.path, name) }
 
-func (f *folder) close() error { return f.lock.Close() }
+func (f *dataDir) close() error { return f.lock.Close() }
 
-// writeDurable makes a private file with this content.
+// writeDurable atomically and durably writes a file that only its owner can read.
 func writeDurable(path, content string) error {
 	return durable.Write(path, []byte(content),
 		func(step string) error { return point.Pass("daemon/file-" + step) })

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestFolders shows which folders are accepted and which are refused, and that a refused one stays untouched.
-func TestFolders(t *testing.T) {
-	const head = formatHead + formatVersion
+// TestDataDirValidation checks which directories are accepted, and that a rejected directory is not modified.
+func TestDataDirValidation(t *testing.T) {
+	const head = formatHeader + formatVersion
 	for name, c := range map[string]struct {
 		files map[string]string // nil: no folder
 		kind  string
@@ -25,15 +25,15 @@ func TestFolders(t *testing.T) {
 		"dev":                {map[string]string{formatName: head + "kind dev\n"}, kindDev, nil},
 		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, kindNode, ErrKind},
 		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrKind},
-		"older": {map[string]string{formatName: formatHead + "format 1\nkind node\n"},
+		"older": {map[string]string{formatName: formatHeader + "format 1\nkind node\n"},
 			kindNode, ErrFormat},
-		"newer": {map[string]string{formatName: formatHead + "format 999\nkind node\n"},
+		"newer": {map[string]string{formatName: formatHeader + "format 999\nkind node\n"},
 			kindNode, ErrFormat},
 		"damaged":             {map[string]string{formatName: head + "kind no"}, kindNode, ErrFormat},
 		"another's FORMAT":    {map[string]string{formatName: "1\n"}, kindNode, ErrFormat},
 		"empty FORMAT":        {map[string]string{formatName: ""}, kindNode, ErrFormat},
-		"somebody's home":     {map[string]string{".profile": ""}, kindNode, ErrForeign},
-		"a lost FORMAT":       {map[string]string{metadataName: "", lockName: ""}, kindNode, ErrForeign},
+		"somebody's home":     {map[string]string{".profile": ""}, kindNode, ErrNotDataDir},
+		"a lost FORMAT":       {map[string]string{metadataName: "", lockName: ""}, kindNode, ErrNotDataDir},
 		"another kind, other": {map[string]string{formatName: head + "kind tape\n"}, kindNode, ErrFormat},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestFolders(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			f, err := openFolder(path, c.kind)
+			f, err := openDataDir(path, c.kind)
 			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
 				t.Fatalf("openFolder: %v, want %v", err, c.want)
 			}
@@ -72,26 +72,27 @@ func TestFolders(t *testing.T) {
 	}
 }
 
-// TestFolderIsHeld shows that only one process can use a folder, and that the error names it.
-func TestFolderIsHeld(t *testing.T) {
+// TestDataDirIsLocked checks that only one process can use a data directory, and that the error gives its
+// process ID.
+func TestDataDirIsLocked(t *testing.T) {
 	path := t.TempDir()
-	first, err := openFolder(path, kindNode)
+	first, err := openDataDir(path, kindNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openFolder(path, kindNode); !errors.Is(err, ErrInUse) {
+	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second user: %v, want %v", err, ErrInUse)
 	}
 	first.close()
-	second, err := openFolder(path, kindNode)
+	second, err := openDataDir(path, kindNode)
 	if err != nil {
 		t.Fatalf("after the first let go: %v", err)
 	}
 	second.close()
 }
 
-// TestFolderOfAnotherUser: root leaves nothing in a folder whose owner could not read it.
-func TestFolderOfAnotherUser(t *testing.T) {
+// TestRootRejectsOtherUsersDataDir checks that root creates no files in another user's data directory.
+func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can give a folder away")
 	}
@@ -99,7 +100,7 @@ func TestFolderOfAnotherUser(t *testing.T) {
 	if err := os.Chown(path, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openFolder(path, kindNode); !errors.Is(err, ErrOwner) {
+	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrOwner) {
 		t.Errorf("openFolder: %v, want %v", err, ErrOwner)
 	}
 	if entries, err := os.ReadDir(path); err != nil || len(entries) > 0 {
@@ -109,16 +110,16 @@ func TestFolderOfAnotherUser(t *testing.T) {
 
 //fuzz:others
 func FuzzFormat(f *testing.F) {
-	f.Add(formatHead + formatVersion + "kind dev\n")
-	f.Add(formatHead + "format 3\n")
-	f.Add(formatHead + formatVersion)
+	f.Add(formatHeader + formatVersion + "kind dev\n")
+	f.Add(formatHeader + "format 3\n")
+	f.Add(formatHeader + formatVersion)
 	path := f.TempDir()
 	f.Fuzz(func(t *testing.T, text string) {
 		if err := os.WriteFile(filepath.Join(path, formatName), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		kind, err := readFormat(path)
-		if err == nil && text != formatHead+formatVersion+"kind "+kind+"\n" {
+		if err == nil && text != formatHeader+formatVersion+"kind "+kind+"\n" {
 			t.Fatalf("%q was read as kind %q", text, kind)
 		}
 	})

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// garbageMin is how much any heap may grow between two collections, in bytes.
-	garbageMin = 16 << 20
-	// goHeapMin is the least goal that Go gives the heap at GOGC=100, in bytes. It grows with GOGC.
+	// heapGrowthMin is the minimum heap growth allowed between two garbage collections, in bytes.
+	heapGrowthMin = 16 << 20
+	// goHeapMin is Go's minimum heap goal at GOGC=100, in bytes. It scales with GOGC.
 	goHeapMin = 4 << 20
-	// A node is idle if it allocates less than idleBytes in idleTime.
-	idleTime  = 5 * time.Second
-	idleBytes = 4 << 20
-	// idleSpare is how much unused memory an idle node keeps, in bytes.
-	idleSpare = 1 << 20
+	// A node is idle if it allocates less than idleBytes per idleInterval.
+	idleInterval = 5 * time.Second
+	idleBytes    = 4 << 20
+	// idleSpareBytes is the amount of unused memory that an idle node retains.
+	idleSpareBytes = 1 << 20
 )
 
-// tuneGarbage sets the pace of Go's garbage collector. By default a small heap is collected many times a
-// second under load, and a large one doubles. GOGC in the environment overrides it.
-func tuneGarbage(ctx context.Context) {
+// tuneGC adapts the garbage collector's target to the heap size. With Go's default, a small heap is collected
+// many times per second under load, and a large one doubles. Setting GOGC disables the tuning.
+func tuneGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -31,7 +31,7 @@ func tuneGarbage(ctx context.Context) {
 	type cycle struct{ _ [16]byte }
 	var collected func(*cycle)
 	collected = func(*cycle) {
-		if now := growth(runtimeBytes("/gc/heap/live"), runtimeBytes("/gc/scan/total")); now != percent {
+		if now := gcPercent(runtimeBytes("/gc/heap/live"), runtimeBytes("/gc/scan/total")); now != percent {
 			percent = now
 			debug.SetGCPercent(now)
 		}
@@ -41,17 +41,17 @@ func tuneGarbage(ctx context.Context) {
 	go shrinkWhenIdle(ctx)
 }
 
-// growth returns by how many percent a heap with this many live bytes may grow until the next collection.
-// The cost of a collection follows the scanned bytes, to which buffers do not belong. So does the growth.
-func growth(live, scanned uint64) int {
-	return int(max(10, 100*max(garbageMin, scanned/2)/max(live, goHeapMin)))
+// gcPercent returns the GOGC value for a heap with the given live and scanned bytes. The allowed growth is
+// proportional to the scanned bytes, which exclude buffers, because they determine the cost of a collection.
+func gcPercent(live, scanned uint64) int {
+	return int(max(10, 100*max(heapGrowthMin, scanned/2)/max(live, goHeapMin)))
 }
 
 // shrinkWhenIdle returns garbage and pooled buffers to the system while the node is idle.
 func shrinkWhenIdle(ctx context.Context) {
-	tick := time.NewTicker(idleTime)
+	tick := time.NewTicker(idleInterval)
 	defer tick.Stop()
-	var before, shrunk uint64 // bytes allocated until the last tick, and until the last shrinking
+	var before, shrunk uint64 // total bytes allocated at the last tick and at the last shrink
 	for {
 		select {
 		case <-ctx.Done():
@@ -59,8 +59,8 @@ func shrinkWhenIdle(ctx context.Context) {
 		case <-tick.C:
 		}
 		now := runtimeBytes("/gc/heap/allocs")
-		if now-before < idleBytes && now-shrunk > max(idleSpare, runtimeBytes("/gc/heap/live")/4) {
-			runtime.GC() // pools are empty after two collections
+		if now-before < idleBytes && now-shrunk > max(idleSpareBytes, runtimeBytes("/gc/heap/live")/4) {
+			runtime.GC() // emptying a sync.Pool takes two collections
 			debug.FreeOSMemory()
 			shrunk = now
 		}

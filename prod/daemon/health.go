@@ -8,8 +8,9 @@ import (
 	"granary/prod/telemetry"
 )
 
-// healthGauges registers the metrics of space and copies. What is not known is NaN, for which no alert fires.
-func (d *Daemon) healthGauges() {
+// registerHealthGauges registers the capacity and replication metrics. Unknown values are NaN, which triggers
+// no alert.
+func (d *Daemon) registerHealthGauges() {
 	ctx := d.env.Background()
 	ofCluster := func(name, help string, f func(health.Survey) float64) {
 		d.meter.Func(name, help, func() float64 {
@@ -20,23 +21,23 @@ func (d *Daemon) healthGauges() {
 		})
 	}
 	ofCluster("partitions_degraded", "Partitions with fewer whole copies in reach than the layout wants.",
-		func(s health.Survey) float64 { return float64(s.Degraded()) })
+		func(s health.Survey) float64 { return float64(s.DegradedPartitions()) })
 	ofCluster("room_bytes", "What clients can still store before the first node is full.",
-		func(s health.Survey) float64 { return float64(s.Space().Room) })
-	ofNode := func(name, help string, f func(health.Fill) int64) {
+		func(s health.Survey) float64 { return float64(s.Space().Free) })
+	ofNode := func(name, help string, f func(health.SpaceUsage) int64) {
 		d.meter.Func(name, help, func() float64 {
-			if fill := d.node.Health().Fill(ctx); !fill.Unknown {
+			if fill := d.node.Health().LocalSpace(ctx); !fill.Unknown {
 				return float64(f(fill))
 			}
 			return math.NaN()
 		})
 	}
 	ofNode("node_used_bytes", "Blocks and metadata of this node.",
-		func(f health.Fill) int64 { return f.Used })
+		func(f health.SpaceUsage) int64 { return f.Used })
 	ofNode("node_free_bytes", "What is left of its capacity, or of its disks.",
-		func(f health.Fill) int64 { return f.Free })
+		func(f health.SpaceUsage) int64 { return f.Free })
 	ofNode("node_days_left", "Days until it is full; 0: no forecast.",
-		func(f health.Fill) int64 { return int64(f.Days) })
+		func(f health.SpaceUsage) int64 { return int64(f.DaysLeft) })
 	d.meter.Func("admin_requests_delayed", "Admin requests that put locked data at risk, waiting or ready.",
 		func() float64 {
 			if all, err := d.node.Buckets().DelayedRequests(); err == nil {
@@ -44,25 +45,26 @@ func (d *Daemon) healthGauges() {
 			}
 			return math.NaN()
 		})
-	d.meter.Table("report", verifyColumns, d.verifications)
+	d.meter.Table("report", verifyColumns, d.verifyMetrics)
 }
 
-// verifyColumns are the metrics of a verification, in the order of verifications.
+// verifyColumns lists the verification metrics, in the order in which verifyMetrics yields their values.
 var verifyColumns = []telemetry.Column{
 	{Name: "verify_ended_timestamp_seconds", Help: "When the verification ended."},
 	{Name: "verify_degraded_objects", Help: "Objects that it found with fewer copies than wanted."},
 	{Name: "verify_unreadable_objects", Help: "Objects that it found without a whole copy."},
 }
 
-// verifications yields the results of the latest verification, and of the latest complete one.
-func (d *Daemon) verifications(yield func(string, []float64) bool) {
+// verifyMetrics yields the results of the latest verification and of the latest complete verification.
+func (d *Daemon) verifyMetrics(yield func(string, []float64) bool) {
 	last, complete, err := d.node.Verifier().Latest()
 	if err != nil {
 		d.log.Warn("a verification is missing in the metrics", "err", err)
 	}
 	row := func(name string, r *verify.Report) bool {
 		return r == nil ||
-			yield(name, []float64{float64(r.Ended.Unix()), float64(r.Below(r.Wanted)), float64(r.Below(1))})
+			yield(name, []float64{float64(r.Ended.Unix()), float64(r.CountBelow(r.CopiesWanted)),
+				float64(r.CountBelow(1))})
 	}
 	if row("last", last) {
 		row("complete", complete)

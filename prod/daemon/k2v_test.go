@@ -33,7 +33,7 @@ func trio(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 		role := layout.Role{Node: ds[i].env.Self(), Zone: layout.ZoneName("abc"[i : i+1]), Capacity: 1 << 40}
 		c := ds[i].node.Cluster()
 		if i == 0 {
-			if err := c.Found(ctx, layout.DefaultParams(), role); err != nil {
+			if err := c.Bootstrap(ctx, layout.DefaultParams(), role); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -56,7 +56,8 @@ func trio(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 	return ds
 }
 
-// TestK2VStory uses the endpoint over real HTTP. A client that polls is not taken for a stalled one.
+// TestK2VStory exercises the K2V endpoint over real HTTP, and checks that a polling client does not count as
+// stalled.
 func TestK2VStory(t *testing.T) {
 	ds := trio(t)
 	d, ctx := ds[0], context.Background()
@@ -68,7 +69,7 @@ func TestK2VStory(t *testing.T) {
 	if _, err := buckets.Create(ctx, "bucket", owner.ID); err != nil {
 		t.Fatal(err)
 	}
-	reader, writer, err := k2vtest.Keys(ctx, buckets)
+	reader, writer, err := k2vtest.CreateKeys(ctx, buckets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +84,7 @@ func TestK2VStory(t *testing.T) {
 			wg.Go(f)
 			return wg.Wait
 		},
-		Settle: func() {
+		FlushIndex: func() {
 			for _, d := range ds {
 				if err := d.node.Items().FlushIndex(ctx); err != nil {
 					t.Error(err)
@@ -91,13 +92,13 @@ func TestK2VStory(t *testing.T) {
 			}
 		},
 		SetCORS: func(rules cors.Rules) error { return k2vtest.SetCORS(ctx, buckets, rules) },
-		CutOff: func() {
+		IsolateNode: func() {
 			for _, d := range ds[1:] {
 				d.StopNow()
 			}
 		},
 	})
-	if n := d.node.Items().Waiting(); n != 0 {
+	if n := d.node.Items().WaitingPolls(); n != 0 {
 		t.Errorf("%d polls still wait", n)
 	}
 }

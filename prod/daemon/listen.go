@@ -21,48 +21,47 @@ import (
 	"granary/prod/telemetry"
 )
 
-// adminConnectionsMax bounds the connections to the admin API, per listener.
+// adminConnectionsMax is the connection limit of each admin API listener.
 const adminConnectionsMax = 256
 
-// socketPathMax is how long the path of a Unix socket may be, in bytes.
+// socketPathMax is the maximum length of a Unix socket path, in bytes.
 const socketPathMax = 100
 
-// listeners are the listeners of a node.
+// listeners holds a node's client and admin listeners.
 type listeners struct {
 	log     *telemetry.Log
 	meter   *telemetry.Meter
 	proxies inbound.Proxies
 
 	s3     net.Listener
-	k2v    net.Listener // nil: none
-	web    net.Listener // nil: none
-	http   net.Listener // for browsers without TLS; nil: none
+	k2v    net.Listener // nil if disabled
+	web    net.Listener // nil if disabled
+	http   net.Listener // redirects plain HTTP to the websites; nil if disabled
 	socket net.Listener
-	admin  net.Listener            // nil: none
+	admin  net.Listener            // nil if disabled
 	mail   map[string]net.Listener // by protocol
 
-	cleanup func() // removes the socket
-	// acme returns the certificate of a listener without a certificate file. It is set before any request is
-	// served.
+	cleanup func() // removes the admin socket
+	// acme returns the certificate for a listener that uses ACME. It is set before any request is served.
 	acme func(listener string, h *tls.ClientHelloInfo) (*tls.Certificate, error)
 }
 
 func (l *listeners) close() {
-	for _, one := range []net.Listener{l.s3, l.k2v, l.web, l.http, l.socket, l.admin} {
-		if one != nil {
-			one.Close()
+	for _, listener := range []net.Listener{l.s3, l.k2v, l.web, l.http, l.socket, l.admin} {
+		if listener != nil {
+			listener.Close()
 		}
 	}
-	for _, one := range l.mail {
-		one.Close()
+	for _, listener := range l.mail {
+		listener.Close()
 	}
 	if l.cleanup != nil {
 		l.cleanup()
 	}
 }
 
-// listen opens the listeners. No request is served yet.
-func listen(f *folder, c config.Config, log *telemetry.Log, meter *telemetry.Meter) (
+// openListeners binds all configured listeners but does not start serving.
+func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telemetry.Meter) (
 	l *listeners, err error) {
 	l = &listeners{log: log, meter: meter}
 	defer func() {
@@ -74,12 +73,12 @@ func listen(f *folder, c config.Config, log *telemetry.Log, meter *telemetry.Met
 		return l, fmt.Errorf("s3.trusted_proxies: %w", err)
 	}
 	if l.s3, err = l.listenTCP("S3", "s3.listen", c.S3.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
-		l.places("s3", c.S3.ConnectionsMax)); err != nil {
+		l.newConnLimiter("s3", c.S3.ConnectionsMax)); err != nil {
 		return l, err
 	}
 	if c.K2V.Listen != "" {
 		if l.k2v, err = l.listenTCP("K2V", "k2v.listen", c.K2V.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
-			l.places("k2v", c.S3.ConnectionsMax)); err != nil {
+			l.newConnLimiter("k2v", c.S3.ConnectionsMax)); err != nil {
 			return l, err
 		}
 	}
@@ -91,48 +90,48 @@ func listen(f *folder, c config.Config, log *telemetry.Log, meter *telemetry.Met
 	}
 	if c.Admin.Listen != "" {
 		l.admin, err = l.listenTCP("the admin API", "admin.listen", c.Admin.Listen, c.Admin.TLSCert,
-			c.Admin.TLSKey, http1, l.places("admin", adminConnectionsMax))
+			c.Admin.TLSKey, http1, l.newConnLimiter("admin", adminConnectionsMax))
 		if err != nil {
 			return l, err
 		}
 	}
-	socket, err := listenSocket(f.file(socketName))
+	socket, err := listenSocket(f.filePath(socketName))
 	if err != nil {
 		return l, err
 	}
-	l.socket = &inbound.Listener{Listener: socket, Places: l.places("socket", adminConnectionsMax)}
-	l.cleanup = func() { os.Remove(f.file(socketName)) }
+	l.socket = &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
+	l.cleanup = func() { os.Remove(f.filePath(socketName)) }
 	return l, nil
 }
 
-// places returns the places of a listener.
-func (l *listeners) places(name string, most int) *inbound.Places {
-	return inbound.NewPlaces(inbound.Options{Listener: name, Max: most, Log: l.log, Meter: l.meter})
+// newConnLimiter returns the connection limiter for the named listener.
+func (l *listeners) newConnLimiter(name string, limit int) *inbound.ConnLimiter {
+	return inbound.NewConnLimiter(inbound.Options{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
 }
 
-// http1 is the protocol of S3 clients. A connection of HTTP/1.1 needs little memory.
+// http1 is the ALPN list for S3 clients. HTTP/1.1 needs less memory per connection than HTTP/2.
 var http1 = []string{"http/1.1"}
 
-// listenTCP listens at addr, by TLS if there is a certificate, for clients that speak one of the protocols.
-func (l *listeners) listenTCP(what, key, addr, cert, secret string, protocols []string,
-	places *inbound.Places) (net.Listener, error) {
-	conf, err := l.tlsConfig(what, cert, secret, protocols)
+// listenTCP listens at addr. If a certificate is configured, it uses TLS and offers the given ALPN protocols.
+func (l *listeners) listenTCP(service, key, addr, cert, keyFile string, protocols []string,
+	limiter *inbound.ConnLimiter) (net.Listener, error) {
+	conf, err := l.tlsConfig(service, cert, keyFile, protocols)
 	if err != nil {
 		return nil, err
 	}
-	tcp, err := bind(what, key, addr)
+	tcp, err := bindTCP(service, key, addr)
 	if err != nil {
 		return nil, err
 	}
-	tcp = &inbound.Listener{Listener: tcp, Places: places, Proxies: l.proxies}
+	tcp = &inbound.Listener{Listener: tcp, Limiter: limiter, Proxies: l.proxies}
 	if conf != nil {
 		tcp = tls.NewListener(tcp, conf)
 	}
 	return tcp, nil
 }
 
-// tlsConfig returns the TLS of a listener; nil without a certificate.
-func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*tls.Config, error) {
+// tlsConfig returns the TLS configuration of a listener, or nil if it has no certificate.
+func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols}
 	switch cert {
 	case "":
@@ -140,12 +139,12 @@ func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*t
 	case config.ACME:
 		conf.NextProtos = append(slices.Clip(protocols), acme.Protocol)
 		conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return l.acme(what, h)
+			return l.acme(service, h)
 		}
 	default:
-		files, err := newCertificate(cert, secret, l.log)
+		files, err := newCertificateLoader(cert, keyFile, l.log)
 		if err != nil {
-			return nil, fmt.Errorf("certificate of %s: %w", what, err)
+			return nil, fmt.Errorf("certificate of %s: %w", service, err)
 		}
 		conf.GetCertificate = files.get
 	}
@@ -155,8 +154,9 @@ func (l *listeners) tlsConfig(what, cert, secret string, protocols []string) (*t
 	return conf, nil
 }
 
-// bind listens at a TCP address, which a key of the configuration has set.
-func bind(what, key, addr string) (net.Listener, error) {
+// bindTCP listens at a TCP address. Error messages mention the service and the configuration key that set the
+// address.
+func bindTCP(service, key, addr string) (net.Listener, error) {
 	tcp, err := net.Listen("tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		flag := "--set " + key + "=ADDR"
@@ -164,24 +164,24 @@ func bind(what, key, addr string) (net.Listener, error) {
 			flag = "--" + strings.ReplaceAll(key, ".", "-")
 		}
 		return nil, fmt.Errorf("listen for %s at %s: another program listens there already: "+
-			"stop it, or choose another address by %s (%s)", what, addr, key, flag)
+			"stop it, or choose another address by %s (%s)", service, addr, key, flag)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listen for %s at %s: %w", what, addr, err)
+		return nil, fmt.Errorf("listen for %s at %s: %w", service, addr, err)
 	}
 	return tcp, nil
 }
 
-// listenSocket listens at a Unix socket that only its owner can open. The caller holds the folder, so an
-// existing socket belongs to a process that has ended.
+// listenSocket listens at a Unix socket that only its owner can open. The caller has locked the data
+// directory, so an existing socket is stale and can be removed.
 func listenSocket(path string) (net.Listener, error) {
 	os.Remove(path)
 	var l net.Listener
-	err := viaShortPath(path, func(short string) (err error) {
+	err := withShortPath(path, func(short string) (err error) {
 		if l, err = net.Listen("unix", short); err != nil {
 			return err
 		}
-		l.(*net.UnixListener).SetUnlinkOnClose(false) // its name may be the short one
+		l.(*net.UnixListener).SetUnlinkOnClose(false) // the listener's address may be the temporary short path
 		return os.Chmod(path, 0o600)
 	})
 	if err != nil {
@@ -193,9 +193,9 @@ func listenSocket(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// DialAdmin connects to the admin socket in a data folder.
+// DialAdmin connects to the admin socket in a data directory.
 func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
-	err = viaShortPath(filepath.Join(data, socketName), func(short string) (err error) {
+	err = withShortPath(filepath.Join(data, socketName), func(short string) (err error) {
 		var d net.Dialer
 		c, err = d.DialContext(ctx, "unix", short)
 		return err
@@ -203,9 +203,9 @@ func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
 	return c, err
 }
 
-// viaShortPath calls f with a path of a socket that is short enough for the kernel: through the open folder
-// if its own is not.
-func viaShortPath(path string, f func(string) error) error {
+// withShortPath calls f with a socket path that fits the kernel's length limit. A long path is shortened by
+// opening its directory and going through /proc/self/fd.
+func withShortPath(path string, f func(string) error) error {
 	if len(path) <= socketPathMax {
 		return f(path)
 	}
@@ -217,20 +217,20 @@ func viaShortPath(path string, f func(string) error) error {
 	return f("/proc/self/fd/" + strconv.Itoa(int(dir.Fd())) + "/" + filepath.Base(path))
 }
 
-// server returns an http.Server with bounds, for HTTP/1.1.
-func (d *Daemon) server(name string, h http.Handler, s config.S3) *http.Server {
+// newHTTPServer returns an HTTP/1.1 server with the configured timeouts and limits.
+func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler: &edge{env: d.env, next: h, stall: s.StallTimeout, proxies: d.listeners.proxies,
-			plain: s.PlainHTTP},
+		Handler: &edgeHandler{env: d.env, next: h, stallTimeout: s.StallTimeout, proxies: d.listeners.proxies,
+			allowPlainHTTP: s.PlainHTTP},
 		ReadHeaderTimeout: s.HeaderTimeout,
 		IdleTimeout:       s.IdleTimeout,
 		MaxHeaderBytes:    int(s.HeaderMax),
 		Protocols:         protocols,
-		ErrorLog:          log.New(d.log.Std(name+" connection"), "", 0),
+		ErrorLog:          log.New(d.log.LineWriter(name+" connection"), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return d.env.Background() },
 
-		DisableGeneralOptionsHandler: true, // it would go past the edge
+		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass edgeHandler
 	}
 }

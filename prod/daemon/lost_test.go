@@ -12,9 +12,9 @@ import (
 	"granary/core/store/block"
 )
 
-// A block that every member has is not marked lost, in whatever order the answers arrive. With -race this
-// shows that the calls share no state.
-func TestMarkLostWhatAllHave(t *testing.T) {
+// A block that every member stores is not marked lost, regardless of the order of the responses. With -race,
+// the test also checks that the calls share no state.
+func TestReplicatedBlockIsNotMarkedLost(t *testing.T) {
 	ds := trio(t)
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()

@@ -20,31 +20,31 @@ import (
 	"granary/prod/mail"
 )
 
-// listenMail opens the listeners of mail. They trust no proxy: the server speaks first, so it cannot wait for
-// a header of the PROXY protocol.
+// listenMail opens the mail listeners. They do not support the PROXY protocol: a mail server speaks first, so
+// it cannot wait for an optional header.
 func (l *listeners) listenMail(c config.Config) (err error) {
 	l.mail = map[string]net.Listener{}
-	for _, one := range c.Mail.Listeners() {
+	for _, setting := range c.Mail.Listeners() {
 		var raw net.Listener
 		switch {
-		case *one.Addr == "":
+		case *setting.Addr == "":
 			continue
-		case one.Socket():
-			raw, err = listenLMTP(*one.Addr)
+		case setting.IsSocket():
+			raw, err = listenLMTP(*setting.Addr)
 		default:
-			raw, err = bind(strings.ToUpper(one.Protocol), one.Key(), *one.Addr)
+			raw, err = bindTCP(strings.ToUpper(setting.Protocol), setting.Key(), *setting.Addr)
 		}
 		if err != nil {
 			return err
 		}
-		l.mail[one.Protocol] = &inbound.Listener{Listener: raw,
-			Places: l.places(one.Protocol, c.S3.ConnectionsMax)}
+		l.mail[setting.Protocol] = &inbound.Listener{Listener: raw,
+			Limiter: l.newConnLimiter(setting.Protocol, c.S3.ConnectionsMax)}
 	}
 	return nil
 }
 
-// listenLMTP listens at a Unix socket, in place of one that nobody serves. The permissions of its folder
-// decide who may deliver.
+// listenLMTP listens at a Unix socket, replacing a stale one. The permissions of the socket's directory
+// control who may deliver.
 func listenLMTP(path string) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if c, err := net.Dial("unix", path); err == nil {
@@ -65,26 +65,28 @@ func listenLMTP(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// mailService is the mail of a node. It implements admin.MailGateway, also on a node without listeners.
+// mailService holds a node's mail gateway and server. It implements admin.MailGateway even if the node has no
+// mail listeners.
 type mailService struct {
 	*mail.Gateway
 	config mail.Config
-	server *mail.Server // nil: no listeners
+	server *mail.Server // nil if there are no mail listeners
 
-	// The user of a --dev store is added at the first use of mail, since that takes 64 MiB and some time.
+	// The demo user of a --dev store is created when mail is first used, because that is slow and takes 64
+	// MiB of memory.
 	demoLock     *rt.Mutex
-	demoPassword string // empty: the user was added, or this is no --dev store
+	demoPassword string // empty once the user exists, and outside a --dev store
 }
 
-// openMail prepares the mail of the node. It makes no request.
+// openMail configures the mail service without sending any request.
 func (d *Daemon) openMail() (err error) {
 	c, env := d.opts.Config.Mail, d.node.Env()
 	g := &mail.Gateway{Env: env, Keys: d.node.Buckets(), Ready: d.node.Ready, Region: d.opts.Config.S3.Region}
 	g.S3, g.K2V = d.node.Internal()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
-		Host: d.mailHost(), Version: d.opts.Version, Audit: d.noted}}
+		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}
 	if d.mail = m; d.opts.Dev {
-		m.config.Prepare = m.addDemo
+		m.config.Prepare = m.addDemoUser
 	}
 	if m.config.TLS, err = d.mailTLS(); err != nil {
 		return err
@@ -92,7 +94,7 @@ func (d *Daemon) openMail() (err error) {
 	if m.config.LMTPFrom, err = c.LMTPClients(); err != nil {
 		return err
 	}
-	m.config.Relay, err = relayOf(c)
+	m.config.Relay, err = loadRelay(c)
 	return err
 }
 
@@ -101,8 +103,8 @@ func (d *Daemon) mailHost() string {
 	return cmp.Or(d.opts.Config.Mail.Host, machine, "localhost")
 }
 
-// mailTLS returns the TLS of mail, nil without a certificate. Clients get that of mail.host, whatever name
-// they ask for: some ask for none.
+// mailTLS returns the TLS configuration for mail, or nil if there is no certificate. Clients always get the
+// certificate for mail.host, because some send no server name.
 func (d *Daemon) mailTLS() (*tls.Config, error) {
 	c := d.opts.Config.Mail
 	conf, err := d.listeners.tlsConfig("mail", c.TLSCert, c.TLSKey, nil)
@@ -118,8 +120,8 @@ func (d *Daemon) mailTLS() (*tls.Config, error) {
 	return conf, nil
 }
 
-// relayOf returns the relay, nil if there is none.
-func relayOf(c config.Mail) (*mail.Relay, error) {
+// loadRelay returns the SMTP relay with its password, or nil if none is configured.
+func loadRelay(c config.Mail) (*mail.Relay, error) {
 	u, err := c.RelayURL()
 	if u == nil {
 		return nil, err
@@ -143,7 +145,7 @@ func (d *Daemon) serveMail() {
 		d.mail.demoPassword = d.dev.MailPassword()
 	}
 	c, env := d.opts.Config.Mail, d.mail.Env
-	store := mail.Through(env, d.mail.Gateway)
+	store := mail.StoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)
@@ -154,14 +156,14 @@ func (d *Daemon) serveMail() {
 
 // Prepare implements admin.MailGateway.
 func (m *mailService) Prepare(ctx context.Context) error {
-	if err := m.addDemo(ctx); err != nil {
+	if err := m.addDemoUser(ctx); err != nil {
 		return err
 	}
 	return m.CreateKey(ctx)
 }
 
-// addDemo adds the user of a --dev store, once.
-func (m *mailService) addDemo(ctx context.Context) error {
+// addDemoUser creates the mail user of a --dev store on the first call.
+func (m *mailService) addDemoUser(ctx context.Context) error {
 	if err := m.demoLock.Lock(ctx); err != nil {
 		return err
 	}

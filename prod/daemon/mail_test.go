@@ -50,8 +50,9 @@ func logIn(t *testing.T, addr, user, password string) (*imapclient.Client, error
 	return c, c.Login(user, password).Wait()
 }
 
-// TestDevMail: the user of a --dev store comes at its first use, and stays. Mail needs no K2V listener, and
-// neither the limits of clients nor a new secret of its key stop it. The audit has logins, and no requests.
+// TestDevMail checks that the mail user of a --dev store is created on first use and persists. Mail works
+// without a K2V listener, despite client rate limits, and after its access key is rotated. The audit log
+// records logins but not the internal requests.
 func TestDevMail(t *testing.T) {
 	opts := options(t.TempDir())
 	c, socket := &opts.Config, filepath.Join(t.TempDir(), "lmtp")
@@ -81,7 +82,7 @@ func TestDevMail(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	password := d.Dev().MailPassword()
+	password := d.DevCredentials().MailPassword()
 	d.StopNow()
 
 	d = start(t, opts)
@@ -106,7 +107,7 @@ func TestDevMail(t *testing.T) {
 	}
 }
 
-// TestMailWithoutCluster: a node that cannot serve puts clients off, and refuses nothing for good.
+// TestMailWithoutCluster checks that a node that is not ready gives mail clients only temporary failures.
 func TestMailWithoutCluster(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
@@ -124,14 +125,15 @@ func TestMailWithoutCluster(t *testing.T) {
 	}
 }
 
-// TestMailKey: nodes that create the key of mail at once all use it at once, and it cannot be deleted.
+// TestMailKey checks that nodes that create the mail access key concurrently can all use it immediately, and
+// that it cannot be deleted.
 func TestMailKey(t *testing.T) {
 	ds := trio(t)
 	err := rt.Each(t.Context(), ds[0].env, "create", 3, 3, func(ctx context.Context, i int) error {
 		if err := ds[i].mail.Prepare(ctx); err != nil {
 			return err
 		}
-		b := mail.Through(ds[i].env, ds[i].mail).S3
+		b := mail.StoreConfig(ds[i].env, ds[i].mail).S3
 		b.Name = fmt.Sprint("mail-", i)
 		return b.CreateBucket(ctx)
 	})

@@ -90,7 +90,7 @@ func onDisks(t *testing.T, ds [3]*Daemon, secrets map[string]string) []string {
 	}
 	emptyPage := make([]byte, 4096)
 	for _, d := range ds {
-		err := filepath.WalkDir(d.Data(), func(path string, e fs.DirEntry, err error) error {
+		err := filepath.WalkDir(d.DataDir(), func(path string, e fs.DirEntry, err error) error {
 			if err != nil || !e.Type().IsRegular() {
 				return err
 			}
@@ -152,9 +152,9 @@ func useMail(t *testing.T, store *coremail.Store, lmtp, imapAddr string) map[str
 	return s
 }
 
-// TestDisksShowNoMail: whoever has the disks and logs of all nodes finds no piece of a user's mail. The same
-// search finds every secret if the vault encrypts nothing.
-func TestDisksShowNoMail(t *testing.T) {
+// TestDisksContainNoPlaintextMail checks that the disks and logs of all nodes contain no part of a user's
+// mail. As a control, the same search finds every secret when the vault does not encrypt.
+func TestDisksContainNoPlaintextMail(t *testing.T) {
 	t.Run("vault", func(t *testing.T) {
 		ds := trio(t, withMail)
 		if err := ds[0].mail.Prepare(t.Context()); err != nil {
@@ -175,7 +175,7 @@ func TestDisksShowNoMail(t *testing.T) {
 		if err := d.mail.Prepare(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c := mail.Through(d.env, d.mail)
+		c := mail.StoreConfig(d.env, d.mail)
 		c.Vault = openVault{c.Vault}
 		server := mail.New(mail.Config{Env: d.env, Store: coremail.New(d.env, c), Host: "test"})
 		listen := func(protocol string) string {

@@ -18,8 +18,8 @@ import (
 	"granary/core/api/admin"
 )
 
-// TestWebhook: a real webhook is told of an object, in a message that another program reads. It is signed by
-// the secret that the operator was told.
+// TestWebhook checks that a real webhook receives an event notification that another program can parse,
+// signed with the secret given to the operator.
 func TestWebhook(t *testing.T) {
 	type message struct {
 		body      []byte

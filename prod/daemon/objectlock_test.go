@@ -13,8 +13,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Once a bucket has object lock, a token must wait for the configured time to invite a machine. The socket
-// does not wait, and the status and the metrics show the request.
+// Once a bucket has object lock, a token must wait for the configured delay to invite a node. Requests
+// through the socket are not delayed, and the status and metrics show the pending request.
 func TestObjectLockDelaysTokens(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0" // a --dev store invites nobody

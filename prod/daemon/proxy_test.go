@@ -13,7 +13,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// TestTrustedProxy: policies and the audit see the client behind a trusted proxy. Nobody else is believed.
+// TestTrustedProxy checks that policies and the audit log see the client behind a trusted proxy, and that
+// forwarding headers from other hosts are ignored.
 func TestTrustedProxy(t *testing.T) {
 	for _, c := range []struct {
 		proxies []string
@@ -66,7 +67,7 @@ func TestTrustedProxy(t *testing.T) {
 	}
 }
 
-// TestPlainRequests: trusted proxies open a port to themselves, and not to everybody who does without TLS.
+// TestPlainRequests checks that configuring trusted proxies allows plain HTTP only from those proxies.
 func TestPlainRequests(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.S3.TrustedProxies = []string{"10.0.0.1"}
@@ -93,7 +94,7 @@ func TestPlainRequests(t *testing.T) {
 		}
 		answer := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		w := httptest.NewRecorder()
-		d.server("S3", answer, limits).Handler.ServeHTTP(w, r)
+		d.newHTTPServer("S3", answer, limits).Handler.ServeHTTP(w, r)
 		if w.Code != c.status {
 			t.Errorf("%+v: %d", c, w.Code)
 		}

@@ -22,76 +22,76 @@ import (
 	"granary/prod/sched"
 )
 
-// ErrNoSnapshot means that a data folder has no snapshot of that name.
+// ErrNoSnapshot means that the data directory has no snapshot with the requested name.
 var ErrNoSnapshot = errors.New("no such snapshot")
 
-// ErrAbsent means that disks of the node are missing.
-var ErrAbsent = errors.New("disks are missing")
+// ErrDisksMissing means that some of the node's block disks are missing.
+var ErrDisksMissing = errors.New("disks are missing")
 
-// ErrDamaged means that a snapshot is not sound.
+// ErrDamaged means that a snapshot failed its integrity check.
 var ErrDamaged = errors.New("damaged snapshot")
 
-// Restored says what Restore did.
-type Restored struct {
-	Snapshot Snapshot
-	Replaced string // the file that keeps the replaced store, empty if there was none
-	Gone     int    // blocks that the snapshot has and the disk does not
+// RestoreResult describes a completed restore.
+type RestoreResult struct {
+	Snapshot      Snapshot
+	Replaced      string // path of the preserved previous store; empty if there was none
+	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
 }
 
-// Restore replaces the metadata store of a stopped node by a snapshot. It keeps the replaced store beside the
-// snapshots. The restored one gets a new identity, because it lacks what the node has acknowledged since. A
-// crash at any moment leaves one of the two stores.
+// Restore replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
+// the snapshots directory. The restored store gets a new identity, because it lacks the writes that the node
+// acknowledged after the snapshot. A crash at any point leaves one of the two stores in place.
 //
-// Errors: ErrInUse, ErrFormat, ErrForeign, ErrNoSnapshot, ErrAbsent; ErrDamaged if granary check would find
-// faults in the snapshot; of ctx and the file system.
-func Restore(ctx context.Context, c config.Config, name string) (Restored, error) {
-	f, err := holdFolder(c)
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrDamaged if granary check
+// would reject the snapshot; context and file system errors.
+func Restore(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
+	f, err := lockDataDir(c)
 	if err != nil {
-		return Restored{}, err
+		return RestoreResult{}, err
 	}
 	defer f.close()
-	return f.restore(ctx, c.Data, name)
+	return f.restoreSnapshot(ctx, c.Data, name)
 }
 
-func (f *folder) restore(ctx context.Context, c config.Data, name string) (done Restored, err error) {
-	if done.Snapshot, err = f.snapshot(name); err != nil {
-		return done, err
+func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name string) (result RestoreResult, err error) {
+	if result.Snapshot, err = f.findSnapshot(name); err != nil {
+		return result, err
 	}
-	fresh := f.file(metadataName + ".restored.tmp")
-	defer bolt.Remove(fresh) // unless it was renamed
-	from := f.file(filepath.Join(snapshotsName, done.Snapshot.Name+snapshotSuffix))
+	fresh := f.filePath(metadataName + ".restored.tmp")
+	defer bolt.Remove(fresh) // a no-op after the rename
+	from := f.filePath(filepath.Join(snapshotsName, result.Snapshot.Name+snapshotSuffix))
 	if err := copyStore(fresh, from); err != nil {
-		return done, err
+		return result, err
 	}
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	disk, err := f.openReadOnly(env, c)
 	if err != nil {
-		return done, err
+		return result, err
 	}
 	defer disk.Close()
-	if absent := block.Absent(disk.Parts()); len(absent) > 0 {
-		return done, fmt.Errorf("%w: %w: the restored store would count the blocks on them as lost; mount "+
-			"them, or take them out of data.disks", ErrAbsent, errors.Join(absent...))
+	if absent := block.OfflineDisks(disk.Parts()); len(absent) > 0 {
+		return result, fmt.Errorf("%w: %w: the restored store would count the blocks on them as lost; mount "+
+			"them, or take them out of data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
 	if err := f.verifySnapshot(ctx, env, fresh); err != nil {
-		return done, err
+		return result, err
 	}
 	opts := bolt.DefaultOptions()
 	opts.Encryption = f.key
 	store, err := bolt.Open(env, fresh, opts)
 	if err != nil {
-		return done, err
+		return result, err
 	}
-	done.Gone, err = node.Renew(ctx, env, store, disk)
+	result.MissingBlocks, err = node.RenewIdentity(ctx, env, store, disk)
 	if err = errors.Join(err, store.Close()); err != nil {
-		return done, err
+		return result, err
 	}
-	return done, f.replace(fresh, &done)
+	return result, f.replaceStore(fresh, &result)
 }
 
-// snapshot returns the snapshot of that name.
-func (f *folder) snapshot(name string) (Snapshot, error) {
+// findSnapshot looks up a snapshot by name.
+func (f *dataDir) findSnapshot(name string) (Snapshot, error) {
 	list, err := Snapshots(f.path)
 	if err != nil {
 		return Snapshot{}, err
@@ -107,12 +107,13 @@ func (f *folder) snapshot(name string) (Snapshot, error) {
 		cmp.Or(strings.Join(names, ", "), "none"))
 }
 
-// verifySnapshot returns why a copy of a metadata store is damaged, nil if it is sound.
-func (f *folder) verifySnapshot(ctx context.Context, env *sched.Env, path string) error {
+// verifySnapshot checks the integrity of a copy of the metadata store, and returns ErrDamaged if it is
+// corrupt.
+func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) error {
 	var report *node.Report
 	var failed error
 	_, err := bolt.Check(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
-		report, failed = node.Stopped{Env: env, KV: r}.Check(ctx)
+		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})
 	switch {
@@ -126,18 +127,18 @@ func (f *folder) verifySnapshot(ctx context.Context, env *sched.Env, path string
 	return nil
 }
 
-// replace makes fresh the metadata store, and keeps the replaced one.
-func (f *folder) replace(fresh string, done *Restored) error {
+// replaceStore installs the file fresh as the metadata store, and preserves the previous store.
+func (f *dataDir) replaceStore(fresh string, result *RestoreResult) error {
 	if err := point.Pass("daemon/restore-ready"); err != nil {
 		return err
 	}
-	kept := filepath.Join(snapshotsName, replacedPrefix+time.Now().UTC().Format(snapshotTime)+snapshotSuffix)
-	err := f.keepStore(f.file(kept), done)
+	kept := filepath.Join(snapshotsName, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat)+snapshotSuffix)
+	err := f.preserveStore(f.filePath(kept), result)
 	if err == nil {
 		err = point.Pass("daemon/restore-kept")
 	}
 	if err == nil {
-		err = os.Rename(fresh, f.file(metadataName))
+		err = os.Rename(fresh, f.filePath(metadataName))
 	}
 	if err == nil {
 		err = point.Pass("daemon/restore-renamed")
@@ -145,12 +146,13 @@ func (f *folder) replace(fresh string, done *Restored) error {
 	if err != nil {
 		return err
 	}
-	return durable.SyncFolder(f.path)
+	return durable.SyncDir(f.path)
 }
 
-// copyStore copies the files of a metadata store: a snapshot has one, a replaced store may have a log.
+// copyStore copies the files of a metadata store. A snapshot is a single file; a replaced store may also have
+// log files.
 func copyStore(to, from string) error {
-	if err := bolt.Remove(to); err != nil { // what a crash left
+	if err := bolt.Remove(to); err != nil { // leftovers from a crash
 		return err
 	}
 	copies := bolt.Files(to)
@@ -162,23 +164,23 @@ func copyStore(to, from string) error {
 	return nil
 }
 
-// keepStore gives the files of the metadata store, if there is one, a second name: the log first, so that no
-// store is listed without its log.
-func (f *folder) keepStore(kept string, done *Restored) error {
+// preserveStore hard-links the files of the current metadata store, if any, to the path kept. It links the
+// log files first, so that a store is never listed without its log.
+func (f *dataDir) preserveStore(kept string, result *RestoreResult) error {
 	to := bolt.Files(kept)
-	for i, from := range slices.Backward(bolt.Files(f.file(metadataName))) {
+	for i, from := range slices.Backward(bolt.Files(f.filePath(metadataName))) {
 		switch err := os.Link(from, to[i]); {
-		case errors.Is(err, os.ErrNotExist): // it was lost, or has no log
+		case errors.Is(err, os.ErrNotExist): // the store was lost, or has no log
 		case err != nil:
 			return err
 		case i == 0:
-			done.Replaced = kept
+			result.Replaced = kept
 		}
 	}
-	return durable.SyncFolder(f.file(snapshotsName))
+	return durable.SyncDir(f.filePath(snapshotsName))
 }
 
-// copySynced makes a durable copy of a file. It replaces the file at to.
+// copySynced copies a file and syncs the copy. It overwrites an existing destination.
 func copySynced(to, from string) error {
 	in, err := os.Open(from)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestRevocationEndsTransfers: when a key is revoked, its requests end that wait for an item to change, and
-// those whose clients neither send nor take data.
+// TestRevocationEndsTransfers checks that revoking an access key aborts its K2V polls and its stalled
+// transfers.
 func TestRevocationEndsTransfers(t *testing.T) {
 	const size = 64 << 20 // more than the sockets take
 	opts := options(t.TempDir())
@@ -41,7 +41,7 @@ func TestRevocationEndsTransfers(t *testing.T) {
 		t.Fatal(download, err)
 	}
 	items := client.Client{HTTP: &http.Client{Timeout: waitMax}, Endpoint: d.K2VURL(), Bucket: DevBucket,
-		Region: "us-east-1", Key: auth.KeyID(d.Dev().KeyID), Secret: auth.Secret(d.Dev().Secret),
+		Region: "us-east-1", Key: auth.KeyID(d.DevCredentials().KeyID), Secret: auth.Secret(d.DevCredentials().Secret),
 		Now: time.Now}
 	token, err := items.Insert(t.Context(), "p", "s", "", client.Value("v"))
 	if err != nil {
@@ -55,7 +55,7 @@ func TestRevocationEndsTransfers(t *testing.T) {
 	upload, answer := beginPut(t, d, "half", 100)
 	fmt.Fprint(upload, "half")
 
-	if err := d.node.Buckets().DeleteKey(t.Context(), bucket.KeyID(d.Dev().KeyID)); err != nil {
+	if err := d.node.Buckets().DeleteKey(t.Context(), bucket.KeyID(d.DevCredentials().KeyID)); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := http.ReadResponse(answer, nil)

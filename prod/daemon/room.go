@@ -10,41 +10,41 @@ import (
 	"granary/prod/diskfs"
 )
 
-// room reports whether the metadata store has space for small objects and K2V items. It shares the reserve
-// with blocks. Deletions and the metadata of larger objects may use the reserve.
-type room struct {
+// spaceChecker checks whether the metadata store has free space for small objects and K2V items. They are
+// subject to the same reserve as blocks. Deletions and the metadata of larger objects may use the reserve.
+type spaceChecker struct {
 	path    string
 	reserve int64
 	stats   func() kv.Stats
 
-	mu    sync.Mutex
-	asked time.Time
-	last  error
+	mu        sync.Mutex
+	checkedAt time.Time
+	lastErr   error
 }
 
 const (
-	// roomEvery is how often the file system is asked.
-	roomEvery = 200 * time.Millisecond
-	// roomKept is the free space inside the file that is kept for deletions, in bytes.
-	roomKept = 32 << 20
+	// spaceCheckInterval is how long the result of a free space query is cached.
+	spaceCheckInterval = 200 * time.Millisecond
+	// deletionReserve is the free space inside the metadata file that is reserved for deletions, in bytes.
+	deletionReserve = 32 << 20
 )
 
-// check returns why there is no space, nil if there is.
-func (r *room) check() error {
+// check returns an error if the metadata store has no free space outside the reserve.
+func (r *spaceChecker) check() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); now.Sub(r.asked) >= roomEvery {
-		r.asked, r.last = now, r.ask()
+	if now := time.Now(); now.Sub(r.checkedAt) >= spaceCheckInterval {
+		r.checkedAt, r.lastErr = now, r.measure()
 	}
-	return r.last
+	return r.lastErr
 }
 
-func (r *room) ask() error {
-	_, free, err := diskfs.Usable(r.path, r.reserve)
+func (r *spaceChecker) measure() error {
+	_, free, err := diskfs.UsableSpace(r.path, r.reserve)
 	if err != nil {
 		return fmt.Errorf("the free space of %s is not known: %w", r.path, err)
 	}
-	inside := r.stats().FreeBytes - roomKept
+	inside := r.stats().FreeBytes - deletionReserve
 	if free > 0 || inside > 0 {
 		return nil
 	}

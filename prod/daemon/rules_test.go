@@ -60,9 +60,9 @@ func readOnly(t *testing.T, d *Daemon, keys []string) error {
 	return c.MakeBucket(ctx, "other", minio.MakeBucketOptions{})
 }
 
-// TestRule09: a full disk turns the node read-only for data with a clear cause; deletes and metadata still
-// work from a reserve.
-func TestRule09(t *testing.T) {
+// TestFullDiskRejectsOnlyDataWrites checks that a full disk makes the node reject data writes with a clear
+// cause, while deletions and metadata updates use the reserve.
+func TestFullDiskRejectsOnlyDataWrites(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	keys := []string{"small", "large"}
 	for round, reserve := range []config.Size{0, 1 << 60} {
@@ -100,7 +100,7 @@ func survives(t *testing.T, d *Daemon,
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := d.server("S3", panics, d.opts.Config.S3)
+	s := d.newHTTPServer("S3", panics, d.opts.Config.S3)
 	go s.Serve(l)
 	defer s.Close()
 	for range 2 { // the second finds the server alive
@@ -132,9 +132,9 @@ func survives(t *testing.T, d *Daemon,
 	return nil
 }
 
-// TestRule12: a panic in a request kills the request, in a worker restarts the worker with back-off and is
-// counted; a broken invariant stops the node.
-func TestRule12(t *testing.T) {
+// TestPanicsAreContained checks that a panic in a request aborts only that request, that a panic in a worker
+// is counted and restarts it with backoff, and that an invariant violation stops the node.
+func TestPanicsAreContained(t *testing.T) {
 	codes := make(chan int, 9)
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	opts.Exit = func(code int) {
@@ -158,7 +158,7 @@ func TestRule12(t *testing.T) {
 	g.Go("task", func(context.Context) error { rt.Break("numbers: %d", 42); return nil })
 	select {
 	case code := <-codes:
-		if code != ExitBroken {
+		if code != ExitFatal {
 			t.Errorf("exit %d", code)
 		}
 	case <-time.After(waitMax):

@@ -10,29 +10,31 @@ import (
 	"syscall"
 )
 
-// ErrRestart means that the node has stopped because an operator wants it to start again.
+// ErrRestart means that the node stopped because an operator requested a restart.
 var ErrRestart = errors.New("the node was asked to restart")
 
-// restarter returns a function that ends Run with ErrRestart; nil for a --dev store, which would only stop.
-func (d *Daemon) restarter() func() {
+// restartFunc returns a function that makes Run return ErrRestart. It returns nil for a --dev store, which
+// has no supervisor to start it again.
+func (d *Daemon) restartFunc() func() {
 	if d.opts.Dev {
 		return nil
 	}
 	return func() {
 		select {
 		case d.failed <- ErrRestart:
-		default: // it is stopping already
+		default: // the node is already stopping
 		}
 	}
 }
 
-// Run waits until the process is told to stop, or can no longer serve, and stops the node. A second signal
-// ends the process at once, with the code that shells use for it. SIGHUP opens the audit file again, for
-// programs that rotate it; it ends a --dev store, whose terminal was closed.
+// Run blocks until the process receives a stop signal or can no longer serve, and then stops the node. A
+// second signal terminates the process immediately with exit code 128 plus the signal number. SIGHUP reopens
+// the audit log for external rotation, except in a --dev store, where it means that the terminal was closed
+// and stops the node.
 //
-// Errors: ErrRestart, a listener's, or that something was cut.
+// Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted.
 func (d *Daemon) Run(ctx context.Context) error {
-	tuneGarbage(d.env.Background())
+	tuneGC(d.env.Background())
 	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
@@ -43,7 +45,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	} else {
 		signal.Notify(hangups, syscall.SIGHUP)
 	}
-	cause := d.wait(ctx, signals, hangups)
+	cause := d.waitForStop(ctx, signals, hangups)
 	stopped := make(chan struct{})
 	defer close(stopped)
 	go func() {
@@ -64,8 +66,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 	return cause
 }
 
-// wait returns when the node is to stop, with the reason if it can no longer serve.
-func (d *Daemon) wait(ctx context.Context, signals, hangups <-chan os.Signal) error {
+// waitForStop blocks until the node should stop. It returns the cause if the node can no longer serve.
+func (d *Daemon) waitForStop(ctx context.Context, signals, hangups <-chan os.Signal) error {
 	for {
 		select {
 		case <-hangups:

@@ -20,7 +20,7 @@ import (
 	"granary/prod/point"
 )
 
-// Snapshot is a consistent copy of the metadata store, in the data folder.
+// Snapshot describes a consistent copy of the metadata store in the data directory.
 type Snapshot struct {
 	Name  string
 	Time  time.Time
@@ -28,16 +28,17 @@ type Snapshot struct {
 }
 
 const (
-	snapshotSuffix = ".db"
-	snapshotTime   = "2006-01-02T15-04-05.000Z"
-	// replacedPrefix begins the name of a store that a restore replaced. The operator removes it.
+	snapshotSuffix     = ".db"
+	snapshotTimeFormat = "2006-01-02T15-04-05.000Z"
+	// replacedPrefix is the name prefix of a store that was replaced by a restore. Only the operator deletes
+	// such files.
 	replacedPrefix = "replaced-"
-	// upgradePrefix begins the name of a snapshot from before the first start of another version.
+	// upgradePrefix is the name prefix of a snapshot taken at the first start of a different version.
 	upgradePrefix = "upgrade-"
 )
 
-// Snapshots lists the copies in a data folder, oldest first, then the stores that restores replaced, then
-// the copies from before upgrades.
+// Snapshots lists the snapshots in a data directory: periodic snapshots, oldest first, then stores replaced
+// by a restore, then pre-upgrade snapshots.
 func Snapshots(data string) ([]Snapshot, error) {
 	entries, err := os.ReadDir(filepath.Join(data, snapshotsName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -47,9 +48,9 @@ func Snapshots(data string) ([]Snapshot, error) {
 		return nil, err
 	}
 	var list []Snapshot
-	for _, e := range entries { // in the order of names
+	for _, e := range entries { // sorted by name
 		base, ok := strings.CutSuffix(e.Name(), snapshotSuffix)
-		at, err := time.Parse(snapshotTime,
+		at, err := time.Parse(snapshotTimeFormat,
 			strings.TrimPrefix(strings.TrimPrefix(base, replacedPrefix), upgradePrefix))
 		if !ok || err != nil {
 			continue
@@ -63,22 +64,22 @@ func Snapshots(data string) ([]Snapshot, error) {
 	return list, nil
 }
 
-// snapshots takes copies of the metadata store in the background.
-type snapshots struct {
-	env     rt.Env
-	job     *job.Job
-	kv      *bolt.Store
-	data    string // the data folder
-	every   time.Duration
-	keep    int
-	prefix  string        // of their names
-	pause   time.Duration // after each step
-	reserve int64
-	noSync  bool
+// snapshotter takes snapshots of the metadata store in the background.
+type snapshotter struct {
+	env      rt.Env
+	job      *job.Job
+	kv       *bolt.Store
+	dataDir  string
+	interval time.Duration
+	keep     int
+	prefix   string        // file name prefix
+	pause    time.Duration // after every snapshotStep bytes
+	reserve  int64
+	noSync   bool
 }
 
 const (
-	// snapshotRetry is the shortest time from a failure, or the start, to the next snapshot.
+	// snapshotRetry is the minimum delay before a snapshot, after startup or a failed attempt.
 	snapshotRetry = time.Minute
 	// A snapshot is synced after every snapshotStep bytes, and pauses for snapshotPause, so that it does not
 	// delay commits.
@@ -86,69 +87,69 @@ const (
 	snapshotPause = 50 * time.Millisecond
 )
 
-// snapshots returns the snapshots as they are configured.
-func (d *Daemon) snapshots(jobs *job.Registry) *snapshots {
+// newSnapshotter returns a snapshotter with the configured interval and retention.
+func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := d.opts.Config
-	return &snapshots{env: d.env, job: jobs.New("metadata snapshot", "bytes"), kv: d.kv,
-		data: d.folder.path, every: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
+	return &snapshotter{env: d.env, job: jobs.New("metadata snapshot", "bytes"), kv: d.kv,
+		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, reserve: int64(c.Data.Reserve), noSync: !c.Metadata.Fsync}
 }
 
-// due returns the time until the next snapshot.
-func (s *snapshots) due() time.Duration {
-	soon := min(snapshotRetry, s.every)
-	list, err := s.list()
+// nextDelay returns the time until the next snapshot is due.
+func (s *snapshotter) nextDelay() time.Duration {
+	soon := min(snapshotRetry, s.interval)
+	list, err := s.listSnapshots()
 	if err != nil || len(list) == 0 {
 		return soon
 	}
-	return max(soon, s.every-time.Since(list[len(list)-1].Time))
+	return max(soon, s.interval-time.Since(list[len(list)-1].Time))
 }
 
-// list returns the snapshots that have the prefix.
-func (s *snapshots) list() ([]Snapshot, error) {
-	list, err := Snapshots(s.data)
-	return slices.DeleteFunc(list, func(one Snapshot) bool {
-		return one.Name != s.prefix+one.Time.Format(snapshotTime)
+// listSnapshots returns the snapshots whose names have this snapshotter's prefix.
+func (s *snapshotter) listSnapshots() ([]Snapshot, error) {
+	list, err := Snapshots(s.dataDir)
+	return slices.DeleteFunc(list, func(snap Snapshot) bool {
+		return snap.Name != s.prefix+snap.Time.Format(snapshotTimeFormat)
 	}), err
 }
 
-// take makes a snapshot, and removes the oldest ones beyond keep.
-func (s *snapshots) take(ctx context.Context) (err error) {
+// takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep.
+func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() == nil {
 			s.env.Warn("no snapshot of the metadata was taken", "err", err)
 		}
 	}()
-	folder := filepath.Join(s.data, snapshotsName)
-	if err := makePrivate(folder); err != nil {
+	dir := filepath.Join(s.dataDir, snapshotsName)
+	if err := createPrivateDir(dir); err != nil {
 		return err
 	}
-	left, err := filepath.Glob(filepath.Join(folder, "*.tmp"))
-	for _, path := range left { // of a crash
+	leftovers, err := filepath.Glob(filepath.Join(dir, "*.tmp"))
+	for _, path := range leftovers { // temporary files left by a crash
 		err = errors.Join(err, os.Remove(path))
 	}
 	if err != nil {
 		return err
 	}
-	name := s.prefix + time.Now().UTC().Format(snapshotTime) + snapshotSuffix
-	if err := s.copy(ctx, filepath.Join(folder, name)); err != nil {
+	name := s.prefix + time.Now().UTC().Format(snapshotTimeFormat) + snapshotSuffix
+	if err := s.writeSnapshot(ctx, filepath.Join(dir, name)); err != nil {
 		return err
 	}
-	list, err := s.list()
+	list, err := s.listSnapshots()
 	for ; err == nil && len(list) > s.keep; list = list[1:] {
-		err = os.Remove(filepath.Join(folder, list[0].Name+snapshotSuffix))
+		err = os.Remove(filepath.Join(dir, list[0].Name+snapshotSuffix))
 	}
 	return err
 }
 
-// copy writes the store as of now to a file, whole and durable, or not at all.
-func (s *snapshots) copy(ctx context.Context, path string) error {
+// writeSnapshot atomically and durably writes the current state of the store to a file.
+func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	temp := path + ".tmp"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	err = s.kv.Snapshot(&paced{snapshots: s, ctx: ctx, file: f}, s.begin)
+	err = s.kv.Snapshot(&pacedWriter{snapshotter: s, ctx: ctx, file: f}, s.beginPass)
 	if err == nil {
 		err = point.Pass("daemon/snapshot-written")
 	}
@@ -168,41 +169,41 @@ func (s *snapshots) copy(ctx context.Context, path string) error {
 	if err := point.Pass("daemon/snapshot-renamed"); err != nil {
 		return err
 	}
-	return durable.SyncFolder(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }
 
-// begin starts a pass of the job if there is room for so many bytes.
-func (s *snapshots) begin(bytes int64) error {
-	_, free, err := diskfs.Usable(s.data, s.reserve)
+// beginPass starts a pass of the snapshot job, or fails if a snapshot of this size does not fit on the disk.
+func (s *snapshotter) beginPass(bytes int64) error {
+	_, free, err := diskfs.UsableSpace(s.dataDir, s.reserve)
 	if err == nil && free < bytes {
 		err = fmt.Errorf("%w: a snapshot takes %d bytes, %d are free beside the reserve", block.ErrDiskFull,
 			bytes, free)
 	}
 	if err == nil {
-		s.job.Begin(bytes)
+		s.job.BeginPass(bytes)
 	}
 	return err
 }
 
-// paced writes a snapshot with pauses, until ctx ends.
-type paced struct {
-	*snapshots
-	ctx  context.Context
-	file *os.File
-	run  int64 // bytes since the last pause
+// pacedWriter writes a snapshot file with periodic syncs and pauses. It fails once ctx is done.
+type pacedWriter struct {
+	*snapshotter
+	ctx      context.Context
+	file     *os.File
+	unsynced int64 // bytes since the last pause
 }
 
 // Write implements io.Writer.
-func (p *paced) Write(b []byte) (int, error) {
+func (p *pacedWriter) Write(b []byte) (int, error) {
 	if err := p.ctx.Err(); err != nil {
 		return 0, err
 	}
 	n, err := p.file.Write(b)
 	p.job.Add(int64(n))
-	if p.run += int64(n); err != nil || p.run < snapshotStep {
+	if p.unsynced += int64(n); err != nil || p.unsynced < snapshotStep {
 		return n, err
 	}
-	p.run = 0
+	p.unsynced = 0
 	if !p.noSync {
 		err = p.file.Sync()
 	}
@@ -212,9 +213,9 @@ func (p *paced) Write(b []byte) (int, error) {
 	return n, err
 }
 
-var _ io.Writer = (*paced)(nil)
+var _ io.Writer = (*pacedWriter)(nil)
 
-// snapshotBytes returns the size of all copies in a data folder.
+// snapshotBytes returns the total size of the snapshots in a data directory.
 func snapshotBytes(data string) (sum int64) {
 	list, err := Snapshots(data)
 	if err != nil {
@@ -226,14 +227,14 @@ func snapshotBytes(data string) (sum int64) {
 	return sum
 }
 
-// makePrivate makes a folder for the owner only, durable in its parent, if it is not there.
-func makePrivate(path string) error {
+// createPrivateDir durably creates a directory with mode 0700, unless it exists.
+func createPrivateDir(path string) error {
 	err := os.Mkdir(path, 0o700)
 	if errors.Is(err, os.ErrExist) {
 		return nil
 	}
 	if err == nil {
-		err = durable.SyncFolder(filepath.Dir(path))
+		err = durable.SyncDir(filepath.Dir(path))
 	}
 	return err
 }

@@ -19,9 +19,9 @@ import (
 )
 
 // taker returns the snapshots of a daemon, with a job of their own.
-func taker(d *Daemon) *snapshots {
-	return &snapshots{env: d.env, job: job.NewRegistry(d.env).New("metadata snapshot", "bytes"), kv: d.kv,
-		data: d.folder.path, every: time.Hour, keep: 3, noSync: true}
+func taker(d *Daemon) *snapshotter {
+	return &snapshotter{env: d.env, job: job.NewRegistry(d.env).New("metadata snapshot", "bytes"), kv: d.kv,
+		dataDir: d.dir.path, interval: time.Hour, keep: 3, noSync: true}
 }
 
 // names lists the snapshots in a data folder.
@@ -37,13 +37,14 @@ func names(t *testing.T, data string) (names []string) {
 	return names
 }
 
-// TestSnapshots takes more snapshots than are kept, during writes, and checks those that remain.
+// TestSnapshots takes more snapshots than are kept, during concurrent writes, and verifies the remaining
+// ones.
 func TestSnapshots(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	d := start(t, opts)
 	ctx, s := context.Background(), taker(d)
-	if s.due() != snapshotRetry {
-		t.Errorf("the first is due in %v", s.due())
+	if s.nextDelay() != snapshotRetry {
+		t.Errorf("the first is due in %v", s.nextDelay())
 	}
 	stop, stopped := make(chan struct{}), make(chan error)
 	client := s3Client(t, d)
@@ -61,9 +62,9 @@ func TestSnapshots(t *testing.T) {
 		}
 		stopped <- err
 	}()
-	left := filepath.Join(d.folder.path, snapshotsName, "left.tmp")
+	left := filepath.Join(d.dir.path, snapshotsName, "left.tmp")
 	for i := range 5 {
-		if err := s.take(ctx); err != nil {
+		if err := s.takeSnapshot(ctx); err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {
@@ -77,38 +78,38 @@ func TestSnapshots(t *testing.T) {
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what a crash left behind is still there: %v", err)
 	}
-	if n := names(t, d.folder.path); len(n) != 3 {
+	if n := names(t, d.dir.path); len(n) != 3 {
 		t.Errorf("%v, want 3", n)
 	}
-	for _, name := range names(t, d.folder.path) {
-		path := filepath.Join(d.folder.path, snapshotsName, name+snapshotSuffix)
-		if err := d.folder.verifySnapshot(ctx, d.env, path); err != nil {
+	for _, name := range names(t, d.dir.path) {
+		path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
+		if err := d.dir.verifySnapshot(ctx, d.env, path); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if due := s.due(); due < 50*time.Minute || due > time.Hour {
+	if due := s.nextDelay(); due < 50*time.Minute || due > time.Hour {
 		t.Errorf("the next is due in %v", due)
 	}
 	if state := s.job.State(); state.Done == 0 || state.Done < state.Total || state.Passes != 4 {
 		t.Errorf("the job is at %+v", state)
 	}
-	if f := d.facts(ctx); f.SnapshotBytes < 3*4096 {
+	if f := d.collectFacts(ctx); f.SnapshotBytes < 3*4096 {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
 	s.reserve = 1 << 60
-	if err := s.take(ctx); !errors.Is(err, block.ErrDiskFull) {
+	if err := s.takeSnapshot(ctx); !errors.Is(err, block.ErrDiskFull) {
 		t.Errorf("without room: %v", err)
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
 	s.reserve = 0
-	err := s.copy(ended, filepath.Join(t.TempDir(), "copy"))
+	err := s.writeSnapshot(ended, filepath.Join(t.TempDir(), "copy"))
 	if err == nil || !strings.Contains(err.Error(), context.Canceled.Error()) { // bbolt wraps no errors
 		t.Error("a snapshot goes on when the node stops")
 	}
 }
 
-// TestSnapshotJob shows that a store has the job by default, and not if snapshots are turned off.
+// TestSnapshotJob checks that the snapshot job exists by default, but not if snapshots are disabled.
 func TestSnapshotJob(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	d := start(t, opts)
@@ -152,7 +153,7 @@ func has(t *testing.T, d *Daemon, keys ...string) (found string) {
 	return found
 }
 
-// TestRestore goes back to a snapshot, and then to the replaced store.
+// TestRestore restores a snapshot, and then restores the store that it replaced.
 func TestRestore(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	data, ctx := opts.Config.Data.Folder, context.Background()
@@ -165,7 +166,7 @@ func TestRestore(t *testing.T) {
 		}
 	}
 	put("a")
-	if err := taker(d).take(ctx); err != nil {
+	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	put("b")
@@ -180,7 +181,7 @@ func TestRestore(t *testing.T) {
 	}
 	before := identity(t, data)
 	done, err := Restore(ctx, opts.Config, name)
-	if err != nil || done.Gone != 0 || done.Replaced == "" {
+	if err != nil || done.MissingBlocks != 0 || done.Replaced == "" {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	if bytes.Equal(identity(t, data), before) {
@@ -205,13 +206,13 @@ func TestRestore(t *testing.T) {
 	d.StopNow()
 }
 
-// TestRestoreForgetsBlocks: a restore drops the records of blocks that the disk does not have, and refuses a
-// damaged snapshot.
+// TestRestoreForgetsBlocks checks that a restore drops the records of blocks missing from the disk, and
+// rejects a damaged snapshot.
 func TestRestoreForgetsBlocks(t *testing.T) {
 	opts := stocked(t)
 	data, ctx := opts.Config.Data.Folder, context.Background()
 	d := start(t, opts)
-	if err := taker(d).take(ctx); err != nil {
+	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	d.StopNow()
@@ -223,10 +224,10 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	if err := os.Remove(blocks[0]); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := Restore(ctx, opts.Config, name); err != nil || done.Gone != 1 {
+	if done, err := Restore(ctx, opts.Config, name); err != nil || done.MissingBlocks != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}
-	found, err := Check(ctx, opts.Config, Depth{Content: true})
+	found, err := Check(ctx, opts.Config, CheckOptions{Content: true})
 	if err != nil || found.Faulty != 0 || found.Blocks.Missing != 1 {
 		t.Errorf("%+v, %v", found, err)
 	}

@@ -12,19 +12,20 @@ import (
 	"granary/prod/bolt"
 )
 
-// recheckInterval is how often a node checks its metadata again while the last check found faults.
+// recheckInterval is how often a node repeats the metadata check until it finds no faults.
 const recheckInterval = time.Minute
 
-// errRowsMissing refuses the start of a node that has lost rows of which other nodes have copies.
+// errRowsMissing prevents a node from starting if it has lost rows that other nodes replicate.
 var errRowsMissing = errors.New("rows are missing from the metadata store, so this node would serve stale " +
 	"data: check the disk, then run granary restore; the node copies the rest from the other nodes")
 
-// checkMetadataAtStart looks for the faults that granary check reports in the records of the metadata store.
-// Most do not stop the node, since it must run to repair rows from other replicas; its status warns of them.
-// Missing rows do: a read of one does not fail, so the node would vote that the row does not exist.
+// checkMetadataAtStart runs the record-level checks of granary check on the metadata store. Most faults only
+// cause a warning in the status, because the node must run to repair rows from other replicas. Missing rows
+// prevent the start: reading a missing row does not fail, so the node would vote that the row does not exist.
 //
-// The check needs one snapshot for its whole duration, so it is limited to the files that bolt.Open verifies
-// too. A larger store gets a pass of the row scrub instead, which is paced and verifies keys and checksums.
+// The check holds one snapshot for its whole duration, so it runs only on stores small enough for bolt.Open
+// to verify. A larger store gets a pass of the row scrub instead, which is paced and verifies keys and
+// checksums.
 func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
 	if d.kv.Stats().SizeBytes > bolt.DefaultOptions().VerifyBytes {
 		return d.node.Tables().EnsureScrub()
@@ -33,14 +34,14 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
 	if err != nil || report.Faulty == 0 {
 		return err
 	}
-	view, err := d.node.Cluster().View(0) // it fails before the first layout
+	view, err := d.node.Cluster().View(0) // fails if there is no layout yet
 	if report.RowsMissing && err == nil && len(view.ReadSet().Nodes) > 1 {
 		return errRowsMissing
 	}
-	d.log.Error("the metadata store is damaged: see granary status", "faults", d.faults.Load())
+	d.log.Error("the metadata store is damaged: see granary status", "faults", d.metadataFaults.Load())
 	d.node.Tables().StartScrub()
 	rt.NewGroup(d.env, d.env.Background()).Go("metadata check", func(ctx context.Context) error {
-		for d.faults.Load() > 0 && d.env.Sleep(ctx, recheckInterval) == nil {
+		for d.metadataFaults.Load() > 0 && d.env.Sleep(ctx, recheckInterval) == nil {
 			if _, err := d.checkMetadata(ctx); err != nil {
 				return err
 			}
@@ -50,13 +51,13 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
 	return nil
 }
 
-// checkMetadata checks a snapshot of the metadata store, and counts its faults for the status.
+// checkMetadata checks a snapshot of the metadata store and records the number of faults for the status.
 func (d *Daemon) checkMetadata(ctx context.Context) (report *node.Report, err error) {
 	err = d.kv.View(func(r kv.Reader) (err error) {
-		if report, err = (node.Stopped{Env: d.env, KV: r}).Check(ctx); err != nil {
+		if report, err = (node.OfflineChecker{Env: d.env, KV: r}).Check(ctx); err != nil {
 			return fmt.Errorf("check the metadata store: %w", err)
 		}
-		d.faults.Store(report.Faulty)
+		d.metadataFaults.Store(report.Faulty)
 		return nil
 	})
 	return report, err

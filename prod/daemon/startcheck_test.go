@@ -94,7 +94,7 @@ func TestDamagedKeyEndsWithRestart(t *testing.T) {
 	code := 0
 	opts := options(t.TempDir())
 	opts.Exit = func(c int) { code = c }
-	start(t, opts).storeFailed(fmt.Errorf("a row: %w", keysum.ErrDamaged))
+	start(t, opts).onStoreFailure(fmt.Errorf("a row: %w", keysum.ErrDamaged))
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}

@@ -62,8 +62,8 @@ func selfSigned(t *testing.T) (cert, key string, trust *x509.CertPool) {
 	return write("cert.pem", "CERTIFICATE", raw), write("key.pem", "PRIVATE KEY", secret), trust
 }
 
-// TestTLS: with a certificate, S3 and the admin API are served over TLS 1.2 or later, to clients that trust
-// the certificate. Plain HTTP gets nothing from either.
+// TestTLS checks that, with a certificate, S3 and the admin API require TLS 1.2 or later and reject plain
+// HTTP.
 func TestTLS(t *testing.T) {
 	cert, key, trust := selfSigned(t)
 	opts := options(t.TempDir())
@@ -82,7 +82,7 @@ func TestTLS(t *testing.T) {
 	trusting := transport(&tls.Config{RootCAs: trust})
 
 	c, err := minio.New(s3Addr, &minio.Options{Secure: true, Transport: trusting, Region: "us-east-1",
-		Creds: credentials.NewStaticV4(d.Dev().KeyID, d.Dev().Secret, "")})
+		Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, d.DevCredentials().Secret, "")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,8 +144,8 @@ func refusesOthers(t *testing.T, addr string, transport func(*tls.Config) *http.
 	}
 }
 
-// TestRenewedCertificate: a new certificate is served without a restart. Files that are no pair, or whose key
-// everybody can read, leave the old one in use.
+// TestRenewedCertificate checks that a new certificate is served without a restart, and that the old one
+// stays in use if the new key is mismatched or world-readable.
 func TestRenewedCertificate(t *testing.T) {
 	cert, key, old := selfSigned(t)
 	opts := options(t.TempDir())

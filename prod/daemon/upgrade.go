@@ -11,19 +11,19 @@ import (
 	"granary/core/lib/kv"
 )
 
-// upgradesKept is how many snapshots of upgrades stay. With two, going back does not remove the one from
-// before the upgrade.
+// upgradesKept is the number of pre-upgrade snapshots to keep. It is two so that a downgrade does not delete
+// the snapshot taken before the upgrade.
 const upgradesKept = 2
 
-func (d *Daemon) program() membership.Program {
+func (d *Daemon) programInfo() membership.Program {
 	return membership.Program{Version: d.opts.Version, Level: membership.LevelMax}
 }
 
-// snapshotBeforeUpgrade takes a snapshot if another version ran on the data folder last, before this one
-// changes any record.
+// snapshotBeforeUpgrade takes a snapshot if a different version last used the data directory. It runs before
+// this version modifies any record.
 func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 	now := fmt.Sprintf("%s, feature level %d\n", d.opts.Version, membership.LevelMax)
-	last, err := os.ReadFile(d.folder.file(versionName))
+	last, err := os.ReadFile(d.dir.filePath(versionName))
 	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -37,12 +37,12 @@ func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 	}
 	if used && d.opts.Config.Metadata.Snapshots > 0 {
 		d.log.Info("another version ran here last: taking a snapshot of the metadata")
-		s := d.snapshots(job.NewRegistry(d.env))
+		s := d.newSnapshotter(job.NewRegistry(d.env))
 		s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
-		if err := s.take(ctx); err != nil {
+		if err := s.takeSnapshot(ctx); err != nil {
 			return fmt.Errorf("take a snapshot before the upgrade: %w; to start without one, set "+
 				"metadata.snapshots to 0", err)
 		}
 	}
-	return writeDurable(d.folder.file(versionName), now)
+	return writeDurable(d.dir.filePath(versionName), now)
 }

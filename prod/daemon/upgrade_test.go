@@ -6,8 +6,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// TestSnapshotBeforeUpgrade: the first start of another version takes a snapshot, the last two stay, and a
-// restore brings back the state before that version.
+// TestSnapshotBeforeUpgrade checks that the first start of a different version takes a snapshot, that the
+// last two are kept, and that restoring one returns to the state before that version.
 func TestSnapshotBeforeUpgrade(t *testing.T) {
 	opts := options(t.TempDir())
 	var list []Snapshot

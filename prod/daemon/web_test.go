@@ -17,9 +17,9 @@ import (
 	"granary/prod/sched"
 )
 
-// TestToTLS: a browser without TLS is redirected to the same page at the TLS port, whatever host it asked
-// for.
-func TestToTLS(t *testing.T) {
+// TestRedirectToHTTPS checks that a plain HTTP request for any host is redirected to the same page at the TLS
+// port.
+func TestRedirectToHTTPS(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -31,14 +31,15 @@ func TestToTLS(t *testing.T) {
 		"blog.example:80": "blog.example", "[::1]": "[::1]", "[::1]:8080": "[::1]"} {
 		r, w := httptest.NewRequest("GET", "/a%20b?x=1", nil), httptest.NewRecorder()
 		r.Host = host
-		d.toTLS(w, r)
+		d.redirectToHTTPS(w, r)
 		if got := w.Header().Get("Location"); got != "https://"+want+":"+port+"/a%20b?x=1" {
 			t.Errorf("%s: %d to %s", host, w.Code, got)
 		}
 	}
 }
 
-// TestSitesShareRatesAndAudit: a node's rate and its list of refusals cover visits that never reach S3.
+// TestSitesShareRatesAndAudit checks that rate limits and the list of denied requests cover website requests
+// that never reach S3.
 func TestSitesShareRatesAndAudit(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.S3.RequestRate = 1
@@ -46,14 +47,14 @@ func TestSitesShareRatesAndAudit(t *testing.T) {
 	for range 100 {
 		d.node.Web().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "http://no-site/", nil))
 	}
-	slowed := func(r audit.Refusal) bool { return r.API == "web" && r.Error == "SlowDown" }
-	if got := d.recent.Refusals(); !slices.ContainsFunc(got, slowed) {
+	slowed := func(r audit.DeniedRequest) bool { return r.API == "web" && r.Error == "SlowDown" }
+	if got := d.recent.Denied(); !slices.ContainsFunc(got, slowed) {
 		t.Errorf("refusals: %+v", got)
 	}
 }
 
-// TestHTTP2IsBounded: an address gets HTTP/2 for its first connections, and HTTP/1.1 for more. A client that
-// takes nothing is cut.
+// TestHTTP2IsBounded checks that an address gets HTTP/2 only for its first connections, and that a client
+// that stops reading is disconnected.
 func TestHTTP2IsBounded(t *testing.T) {
 	opts := options(t.TempDir())
 	conf := &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
@@ -61,13 +62,13 @@ func TestHTTP2IsBounded(t *testing.T) {
 	opts.Config.Web.TLSCert, opts.Config.Web.TLSKey, conf.RootCAs = selfSigned(t)
 	opts.Config.S3.HeaderTimeout = time.Hour
 	d := start(t, opts)
-	for i := 1; i <= http2Max+1; i++ {
+	for i := 1; i <= http2ConnsMax+1; i++ {
 		c, err := tls.Dial("tcp", d.listeners.web.Addr().String(), conf)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if got := c.ConnectionState().NegotiatedProtocol; (got == "h2") != (i <= http2Max) {
+		if got := c.ConnectionState().NegotiatedProtocol; (got == "h2") != (i <= http2ConnsMax) {
 			t.Errorf("connection %d speaks %s", i, got)
 		}
 	}
@@ -79,8 +80,8 @@ func TestHTTP2IsBounded(t *testing.T) {
 	}
 }
 
-// TestStreamsAreBounded: an address gets half of the places for requests by HTTP/2. Its next one is reset,
-// and another address is served.
+// TestStreamsAreBounded checks that one address can use half of the HTTP/2 request slots. Its next stream is
+// reset, while another address is still served.
 func TestStreamsAreBounded(t *testing.T) {
 	var h http.Handler
 	served := map[string]int{}
@@ -95,7 +96,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		h.ServeHTTP(httptest.NewRecorder(), r)
 	}
 	next := []string{"192.0.2.1", "192.0.2.2"}
-	h = boundStreams(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	h = limitStreams(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if served[r.RemoteAddr]++; served[r.RemoteAddr] < 20 && r.RemoteAddr == next[0]+":1" {
 			ask(next[0]) // while this request goes on
 		}
@@ -110,7 +111,8 @@ func TestStreamsAreBounded(t *testing.T) {
 	}
 }
 
-// TestOperatorHostsAreReserved: a tenant's site is not served under a host name of the configuration.
+// TestOperatorHostsAreReserved checks that a tenant's website is not served under a host name used in the
+// configuration.
 func TestOperatorHostsAreReserved(t *testing.T) {
 	opts := options(t.TempDir())
 	c := &opts.Config
@@ -121,7 +123,7 @@ func TestOperatorHostsAreReserved(t *testing.T) {
 		"www.corp.example", "tenant.example"} {
 		b, err := d.node.Buckets().Create(t.Context(), host, "tenant")
 		if err == nil {
-			err = d.node.Buckets().SetSite(t.Context(), b, &website.Site{Index: "index.html"})
+			err = d.node.Buckets().SetWebsite(t.Context(), b, &website.Config{Index: "index.html"})
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"granary/prod/sched"
 )
 
-// Several disks combined into one pass the tests of a disk.
+// An array of several disks passes the conformance tests of a single disk.
 func TestArrayConformance(t *testing.T) {
 	disktest.Run(t, func(t *testing.T) disktest.Machine {
 		var machines []*machine

@@ -12,31 +12,32 @@ import (
 	"granary/prod/encryption"
 )
 
-// pieceSize is how much of a block is encrypted at a time, in bytes. So a call needs little memory.
+// pieceSize is the unit in which blocks are encrypted, in bytes. It bounds the extra memory of a read or
+// write.
 const pieceSize = 64 << 10
 
-// pieces has memory for encrypted pieces.
-var pieces = sync.Pool{New: func() any { return new([pieceSize + encryption.Overhead]byte) }}
+// piecePool holds buffers for one encrypted piece.
+var piecePool = sync.Pool{New: func() any { return new([pieceSize + encryption.Overhead]byte) }}
 
-// content returns what the file of a block holds: its data or, under a key, encrypted pieces of it. The
-// context of a piece is the hash of the block and the number of the piece.
-func (d *Disk) content(h block.Hash, data []byte) io.WriterTo {
+// encodeBlock returns the content of a block's file: the data itself, or its encrypted pieces if the disk is
+// encrypted. Each piece is bound to the block's hash and its own index.
+func (d *Disk) encodeBlock(h block.Hash, data []byte) io.WriterTo {
 	if d.key == nil {
 		return bytes.NewReader(data)
 	}
-	return encrypted{d.key, h, data}
+	return encryptedBlock{d.key, h, data}
 }
 
-type encrypted struct {
+type encryptedBlock struct {
 	key  *encryption.Key
 	hash block.Hash
 	data []byte
 }
 
 // WriteTo implements io.WriterTo.
-func (e encrypted) WriteTo(w io.Writer) (total int64, err error) {
-	mem := pieces.Get().(*[pieceSize + encryption.Overhead]byte)
-	defer pieces.Put(mem)
+func (e encryptedBlock) WriteTo(w io.Writer) (total int64, err error) {
+	mem := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)
+	defer piecePool.Put(mem)
 	for i := 0; i*pieceSize < len(e.data) && err == nil; i++ {
 		piece := e.data[i*pieceSize : min(len(e.data), (i+1)*pieceSize)]
 		n := 0
@@ -48,10 +49,10 @@ func (e encrypted) WriteTo(w io.Writer) (total int64, err error) {
 
 func pieceContext(h block.Hash, i int) []byte { return binary.BigEndian.AppendUint32(h[:], uint32(i)) }
 
-// readFile appends the content of a block's file to dst. Damaged pieces become zeros, which do not match the
-// hash.
+// readFile appends a block's data to dst. Pieces that fail to decrypt become zeros, so the block will not
+// match its hash.
 func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
-	f, err := os.Open(d.path(h))
+	f, err := os.Open(d.blockPath(h))
 	if err != nil {
 		return dst, err
 	}
@@ -74,7 +75,7 @@ func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
 		dst = append(make([]byte, 0, int64(at)+size), dst...)
 	}
 	if d.key != nil {
-		return d.decrypt(h, f, stored, dst)
+		return d.decryptFile(h, f, stored, dst)
 	}
 	if _, err := io.ReadFull(f, dst[at:int64(at)+size]); err != nil {
 		return dst[:at], err
@@ -82,10 +83,10 @@ func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
 	return dst[:int64(at)+size], nil
 }
 
-// decrypt appends the plain text of a file with so many bytes to dst.
-func (d *Disk) decrypt(h block.Hash, f io.Reader, stored int64, dst []byte) ([]byte, error) {
-	mem := pieces.Get().(*[pieceSize + encryption.Overhead]byte)
-	defer pieces.Put(mem)
+// decryptFile reads stored bytes from a block's file and appends their plaintext to dst.
+func (d *Disk) decryptFile(h block.Hash, f io.Reader, stored int64, dst []byte) ([]byte, error) {
+	mem := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)
+	defer piecePool.Put(mem)
 	before := len(dst)
 	for i := 0; stored > 0; i++ {
 		piece := mem[:min(stored, int64(len(mem)))]

@@ -19,177 +19,177 @@ import (
 	"granary/prod/encryption"
 )
 
-// Limits of one disk.
+// Per-disk limits.
 const (
-	WritesMax = 32        // Writes and Removes under way, each in a system call; more wait
-	ReadsMax  = 64        // Reads, Lists and Usages under way; more wait
-	FileMax   = 256 << 20 // bytes of one file
+	WritesMax = 32        // concurrent Writes and Removes, each blocking a thread; further calls wait
+	ReadsMax  = 64        // concurrent Read, List and Usage calls; further calls wait
+	FileMax   = 256 << 20 // size of a block file, in bytes
 )
 
-// The default reserve is one per cent of the file system, within these bounds.
+// The default reserve is 1 % of the file system, within these bounds.
 const (
 	ReserveMin = 256 << 20
 	ReserveMax = 4 << 30
 )
 
-// errReadOnly refuses changes of a disk that was opened read-only.
+// errReadOnly is returned by Write and Remove on a read-only disk.
 var errReadOnly = fmt.Errorf("%w: opened read-only", block.ErrDisk)
 
-// folders is the number of folders, one for every first byte of a hash.
-const folders = 256
+// blockDirs is the number of block directories, one for each value of a hash's first byte.
+const blockDirs = 256
 
-// Options say where a disk is and how it is used.
+// Options configures a Disk.
 type Options struct {
-	// Root is the disk's folder. It must be of one file system, and is made if ID is zero.
+	// Root is the disk's directory, which must lie on a single file system. It is created if ID is zero.
 	Root string
-	// ID is the disk that Root must hold. The zero ID accepts any disk, and makes a new one of an absent or
-	// empty folder.
+	// ID is the identity of the disk that Root must contain. The zero ID accepts any disk, and creates a new
+	// disk in a missing or empty directory.
 	ID ID
-	// Reserve is the free space, in bytes, that no Write goes below. 0 means the default: 1 % of the file
-	// system, at least 256 MiB and at most 4 GiB. Negative means none.
+	// Reserve is the free space that Write leaves unused, in bytes. Zero selects the default, 1 % of the file
+	// system but at least 256 MiB and at most 4 GiB. A negative value disables the reserve.
 	Reserve int64
-	// NoSync leaves out every sync. A power cut then loses or tears what was written before it.
+	// NoSync skips all syncs. A power failure can then lose or tear acknowledged writes.
 	NoSync bool
-	// ReadOnly opens an existing disk and changes nothing: it creates, removes and syncs no file. What it
-	// reads need not be durable. Write and Remove are refused.
+	// ReadOnly opens an existing disk without creating, removing or syncing any block file, so the data that
+	// it reads may not be durable. Write and Remove fail.
 	ReadOnly bool
-	// Encryption encrypts the files of blocks, but not their names. A disk keeps the one of its first Open.
-	// nil: nothing is encrypted.
+	// Encryption, if not nil, encrypts the content of block files, but not their names. A disk must always be
+	// opened with the key that it was created with.
 	Encryption *encryption.Key
-	// Failed, if not nil, is called once, with the cause, after a failed sync has made the disk refuse
-	// writes. It must not wait for calls on the disk. The node should stop: see rule 4.
+	// Failed, if not nil, is called once with the cause when a failed sync makes the disk reject writes. It
+	// must not wait for operations on the disk. The node should then stop (rule 4).
 	Failed func(error)
 }
 
 // Disk is a block.Disk on a file system.
 type Disk struct {
-	env     rt.Env
-	opts    Options
-	id      ID
-	key     *encryption.Key // of the files; nil: they are plain
-	lock    *os.File
-	writes  chan struct{}
-	reads   chan struct{}
-	temps   atomic.Uint64
-	spools  atomic.Int64 // spool files that are open
-	syncs   [folders]rounds
-	refused atomic.Pointer[error] // set by the first failed sync
-	closed  atomic.Bool
-	failing sync.Once
+	env      rt.Env
+	opts     Options
+	id       ID
+	key      *encryption.Key // encrypts block files; nil if encryption is disabled
+	lock     *os.File
+	writes   chan struct{}
+	reads    chan struct{}
+	temps    atomic.Uint64
+	spools   atomic.Int64 // number of open spool files
+	syncs    [blockDirs]syncGroup
+	failure  atomic.Pointer[error] // set by the first failed sync
+	closed   atomic.Bool
+	failOnce sync.Once
 }
 
 var _ block.Disk = (*Disk)(nil)
 
-// ID returns the id of the disk, for a later Open.
+// ID returns the disk's identity, for Options.ID in a later Open.
 func (d *Disk) ID() ID { return d.id }
 
-// Close refuses later calls, waits for those under way, and releases the folder. A second Close does nothing.
+// Close rejects new calls, waits for those in progress, and unlocks the directory. It is idempotent.
 func (d *Disk) Close() error {
 	if d.closed.Swap(true) {
 		return nil
 	}
-	for _, places := range []chan struct{}{d.writes, d.reads} {
-		for range cap(places) {
-			places <- struct{}{}
+	for _, slots := range []chan struct{}{d.writes, d.reads} {
+		for range cap(slots) {
+			slots <- struct{}{}
 		}
-		for range cap(places) {
-			<-places
+		for range cap(slots) {
+			<-slots
 		}
 	}
 	return d.lock.Close()
 }
 
-// acquire waits for a place; the caller receives from places when it is done.
-func (d *Disk) acquire(ctx context.Context, places chan struct{}) error {
+// acquireSlot waits for a slot of a concurrency limit. The caller releases it by receiving from slots.
+func (d *Disk) acquireSlot(ctx context.Context, slots chan struct{}) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if d.closed.Load() {
-		<-places
+		<-slots
 		return fmt.Errorf("%w: closed", block.ErrDisk)
 	}
 	return nil
 }
 
-func (d *Disk) folder(h block.Hash) string {
+func (d *Disk) blockDir(h block.Hash) string {
 	return filepath.Join(d.opts.Root, "blocks", hex.EncodeToString(h[:1]))
 }
 
-func (d *Disk) path(h block.Hash) string { return filepath.Join(d.folder(h), h.String()) }
+func (d *Disk) blockPath(h block.Hash) string { return filepath.Join(d.blockDir(h), h.String()) }
 
 // Write implements block.Disk.
 func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
-	if err := d.acquire(ctx, d.writes); err != nil {
+	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("write block %s: %w", h, err)
 	}
 	defer func() { <-d.writes }()
-	if err := d.write(h, data); err != nil {
+	if err := d.writeBlock(h, data); err != nil {
 		return fmt.Errorf("write block %s: %w", h, err)
 	}
 	d.env.Count("disk_bytes_total", float64(len(data)), "op", "write")
 	return nil
 }
 
-func (d *Disk) write(h block.Hash, data []byte) error {
+func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if d.opts.ReadOnly {
 		return errReadOnly
 	}
-	if err := d.refusal(); err != nil {
+	if err := d.failureErr(); err != nil {
 		return err
 	}
 	if len(data) > FileMax {
 		return fmt.Errorf("%w: %d bytes in one file, at most %d", block.ErrDisk, len(data), FileMax)
 	}
-	if err := d.room(int64(len(data))); err != nil {
+	if err := d.checkFreeSpace(int64(len(data))); err != nil {
 		return err
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
-	if err := d.fill(temp, d.content(h, data)); err != nil {
-		return errors.Join(err, discard(temp))
+	if err := d.writeTemp(temp, d.encodeBlock(h, data)); err != nil {
+		return errors.Join(err, removeTemp(temp))
 	}
-	if err := renameFile(temp, d.path(h)); err != nil {
-		return errors.Join(kind(err), discard(temp))
+	if err := renameFile(temp, d.blockPath(h)); err != nil {
+		return errors.Join(wrapDiskError(err), removeTemp(temp))
 	}
 	if d.opts.NoSync {
 		return nil
 	}
-	err := d.syncs[h[0]].share(func() error {
-		if err := d.timed(func() error { return syncFolder(d.folder(h)) }); err != nil {
-			return d.fail(err) // before anybody else syncs: rule 4
+	err := d.syncs[h[0]].runShared(func() error {
+		if err := d.timeSync(func() error { return syncDir(d.blockDir(h)) }); err != nil {
+			return d.markFailed(err) // before the next sync of this directory starts (rule 4)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return d.refusal()
+	return d.failureErr()
 }
 
-// fill makes the temporary file, whole and synced.
-func (d *Disk) fill(temp string, content io.WriterTo) error {
+// writeTemp writes and syncs a temporary file.
+func (d *Disk) writeTemp(temp string, content io.WriterTo) error {
 	f, err := createFile(temp)
 	if err != nil {
-		return errors.Join(kind(err), closeFile(f))
+		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
 	if err := writeFile(f, content); err != nil {
-		return errors.Join(kind(err), closeFile(f))
+		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
 	if !d.opts.NoSync {
-		if err := d.timed(func() error { return syncFile(f) }); err != nil {
+		if err := d.timeSync(func() error { return syncFile(f) }); err != nil {
 			_ = f.Close()
 			if outOfSpace(err) {
-				return kind(err)
+				return wrapDiskError(err)
 			}
-			return d.fail(err)
+			return d.markFailed(err)
 		}
 	}
 	if err := f.Close(); err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	return nil
 }
@@ -201,27 +201,27 @@ func closeFile(f *os.File) error {
 	return f.Close()
 }
 
-// discard removes a temporary file. If it cannot, the next Open does.
-func discard(temp string) error {
+// removeTemp removes a temporary file. If that fails, the next Open removes it.
+func removeTemp(temp string) error {
 	if err := os.Remove(temp); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (d *Disk) timed(sync func() error) error {
+func (d *Disk) timeSync(sync func() error) error {
 	began := d.env.Now()
 	err := sync()
 	d.env.Observe("disk_sync_seconds", float64(d.env.Now()-began)/float64(time.Second))
 	return err
 }
 
-// fail makes the disk refuse every later write, and returns the refusal.
-func (d *Disk) fail(cause error) error {
+// markFailed makes the disk reject all further writes, and returns the resulting error.
+func (d *Disk) markFailed(cause error) error {
 	err := fmt.Errorf("%w: sync failed: %w; no more writes to %s until a restart: check the disk",
 		block.ErrDisk, cause, d.opts.Root)
-	d.refused.CompareAndSwap(nil, &err)
-	d.failing.Do(func() {
+	d.failure.CompareAndSwap(nil, &err)
+	d.failOnce.Do(func() {
 		d.env.Count("disk_failed_syncs_total", 1)
 		d.env.Error("disk sync failed", "root", d.opts.Root, "disk", d.id.String(), "cause", cause.Error())
 		if d.opts.Failed != nil {
@@ -231,21 +231,21 @@ func (d *Disk) fail(cause error) error {
 	return err
 }
 
-func (d *Disk) refusal() error {
-	if err := d.refused.Load(); err != nil {
+func (d *Disk) failureErr() error {
+	if err := d.failure.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// Failed returns why the disk refuses writes, nil if it does not.
-func (d *Disk) Failed() error { return d.refusal() }
+// Failed returns the error that made the disk reject writes, or nil if it is healthy.
+func (d *Disk) Failed() error { return d.failureErr() }
 
-// room refuses n bytes that would use up the reserve.
-func (d *Disk) room(n int64) error {
-	_, free, err := d.usable()
+// checkFreeSpace returns block.ErrDiskFull if writing n bytes would use the reserve.
+func (d *Disk) checkFreeSpace(n int64) error {
+	_, free, err := d.usableSpace()
 	if err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	if free < n || free == 0 {
 		return fmt.Errorf("%w: %d bytes free beside the reserve, %d asked: free space on %s or add a disk",
@@ -254,25 +254,27 @@ func (d *Disk) room(n int64) error {
 	return nil
 }
 
-// usable returns the size of the file system, and its free space without the reserve.
-func (d *Disk) usable() (total, free int64, err error) { return Usable(d.opts.Root, d.opts.Reserve) }
+// usableSpace returns the size of the disk's file system and its free space outside the reserve.
+func (d *Disk) usableSpace() (total, free int64, err error) {
+	return UsableSpace(d.opts.Root, d.opts.Reserve)
+}
 
-// Usable returns the size of a path's file system, and its free space above the reserve. The reserve is as in
-// Options.
-func Usable(path string, reserve int64) (total, free int64, err error) {
-	total, free, err = space(path)
+// UsableSpace returns the size of the file system that contains path, and its free space outside the reserve,
+// in bytes. reserve has the same meaning as Options.Reserve.
+func UsableSpace(path string, reserve int64) (total, free int64, err error) {
+	total, free, err = statSpace(path)
 	if reserve == 0 {
 		reserve = DefaultReserve(total)
 	}
 	return total, max(0, free-max(0, reserve)), err
 }
 
-// DefaultReserve returns the reserve of a file system of that size.
+// DefaultReserve returns the default reserve for a file system of total bytes.
 func DefaultReserve(total int64) int64 { return min(max(total/100, ReserveMin), ReserveMax) }
 
 // Read implements block.Disk.
 func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
-	if err := d.acquire(ctx, d.reads); err != nil {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return dst, fmt.Errorf("read block %s: %w", h, err)
 	}
 	defer func() { <-d.reads }()
@@ -284,55 +286,56 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	return got, nil
 }
 
-// readError classifies the error of a Read. A file counts as absent only if the disk itself is there.
+// readError classifies an error from reading a block. A missing file means block.ErrNotFound only if the disk
+// is still mounted.
 func (d *Disk) readError(err error) error {
 	if !errors.Is(err, os.ErrNotExist) {
-		return kind(err)
+		return wrapDiskError(err)
 	}
-	if _, gone := os.Lstat(filepath.Join(d.opts.Root, markerName)); gone != nil {
-		return fmt.Errorf("%w: the disk is gone from %s: %w", block.ErrDisk, d.opts.Root, gone)
+	if _, statErr := os.Lstat(filepath.Join(d.opts.Root, markerName)); statErr != nil {
+		return fmt.Errorf("%w: the disk is gone from %s: %w", block.ErrDisk, d.opts.Root, statErr)
 	}
 	return block.ErrNotFound
 }
 
 // Remove implements block.Disk.
 func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
-	if err := d.acquire(ctx, d.writes); err != nil {
+	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	defer func() { <-d.writes }()
 	if d.opts.ReadOnly {
 		return errReadOnly
 	}
-	if err := removeFile(d.path(h)); err != nil {
-		return fmt.Errorf("remove block %s: %w", h, kind(err))
+	if err := removeFile(d.blockPath(h)); err != nil {
+		return fmt.Errorf("remove block %s: %w", h, wrapDiskError(err))
 	}
 	return nil
 }
 
-// List implements block.Disk. Each call reads whole folders, so a page should be large: thousands of hashes.
+// List implements block.Disk. Each call reads whole directories, so limit should be in the thousands.
 func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
-	if err := d.acquire(ctx, d.reads); err != nil {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, fmt.Errorf("list blocks: %w", err)
 	}
 	defer func() { <-d.reads }()
 	var page []block.Hash
-	for first := int(after[0]); first < folders && len(page) < limit; first++ {
+	for first := int(after[0]); first < blockDirs && len(page) < limit; first++ {
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("list blocks: %w", err)
 		}
-		found, err := listFolder(d.folder(block.Hash{byte(first)}), byte(first), after)
+		found, err := listDir(d.blockDir(block.Hash{byte(first)}), byte(first), after)
 		if err != nil {
-			return nil, fmt.Errorf("list blocks: %w", kind(err))
+			return nil, fmt.Errorf("list blocks: %w", wrapDiskError(err))
 		}
 		page = append(page, found[:min(len(found), limit-len(page))]...)
 	}
 	return page, nil
 }
 
-// listFolder returns the hashes in one folder that are greater than after, sorted. Other names are passed
-// over.
-func listFolder(path string, first byte, after block.Hash) ([]block.Hash, error) {
+// listDir returns the sorted hashes greater than after in one block directory. It ignores files that are not
+// blocks.
+func listDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -352,24 +355,24 @@ func listFolder(path string, first byte, after block.Hash) ([]block.Hash, error)
 	return found, nil
 }
 
-// parseName reads the name of a block's file.
+// parseName parses the name of a block file.
 func parseName(name string) (h block.Hash, ok bool) {
 	if len(name) != 2*len(h) {
 		return h, false
 	}
 	_, err := hex.Decode(h[:], []byte(name))
-	return h, err == nil && h.String() == name // no capitals
+	return h, err == nil && h.String() == name // lowercase only
 }
 
 // Usage implements block.Disk.
 func (d *Disk) Usage(ctx context.Context) (block.Usage, error) {
-	if err := d.acquire(ctx, d.reads); err != nil {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return block.Usage{}, fmt.Errorf("disk usage: %w", err)
 	}
 	defer func() { <-d.reads }()
-	total, free, err := d.usable()
+	total, free, err := d.usableSpace()
 	if err != nil {
-		return block.Usage{}, fmt.Errorf("disk usage: %w", kind(err))
+		return block.Usage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))
 	}
 	return block.Usage{Total: total, Free: free}, nil
 }

@@ -54,8 +54,8 @@ func (m *machine) run(f disktest.Task) {
 	f(env.Background(), env, d)
 }
 
-// TestMain limits the property tests to few cases, because each opens the disk again, with real syncs. A flag
-// overrides that.
+// TestMain reduces the number of property test cases, because each reopens the disk with real syncs. A flag
+// overrides the number.
 func TestMain(m *testing.M) {
 	if err := flag.Set("rapid.checks", "25"); err != nil {
 		panic(err)
@@ -79,8 +79,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// TestEncryptedFiles: a file has nothing of its block. A piece that was changed, or belongs to another block,
-// is not returned.
+// TestEncryptedFiles checks that a block file contains no plaintext, and that a piece that was modified or
+// taken from another block is not returned.
 func TestEncryptedFiles(t *testing.T) {
 	m := newMachine(t)
 	m.opts.Encryption = encryption.New(make([]byte, encryption.SecretSize))
@@ -93,15 +93,15 @@ func TestEncryptedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	raw, err := os.ReadFile(d.path(hashes[0]))
+	raw, err := os.ReadFile(d.blockPath(hashes[0]))
 	if err != nil || bytes.Contains(raw, []byte("0123")) || len(raw) != len(data)+2*encryption.Overhead {
 		t.Errorf("a file of %d bytes for a block of %d, %v", len(raw), len(data), err)
 	}
-	if err := os.WriteFile(d.path(hashes[1]), raw, 0o600); err != nil {
+	if err := os.WriteFile(d.blockPath(hashes[1]), raw, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	raw[len(raw)-1] ^= 1
-	if err := os.WriteFile(d.path(hashes[0]), raw, 0o600); err != nil {
+	if err := os.WriteFile(d.blockPath(hashes[0]), raw, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range [][]byte{append(bytes.Clone(data[:pieceSize]), make([]byte, pieceSize)...),
@@ -160,7 +160,7 @@ func TestLayoutOnDisk(t *testing.T) {
 	}
 }
 
-func TestOtherNamesArePassedOver(t *testing.T) {
+func TestListIgnoresOtherFiles(t *testing.T) {
 	m := newMachine(t)
 	_, d, stop := m.open()
 	defer stop()
@@ -190,8 +190,9 @@ func TestOpenRemovesTemporaryFiles(t *testing.T) {
 	}
 }
 
-// TestRefusedFolders is rule 6.
-func TestRefusedFolders(t *testing.T) {
+// TestWrongDirectoriesAreRejected checks that a directory without the expected disk is rejected and left
+// unmodified (rule 6).
+func TestWrongDirectoriesAreRejected(t *testing.T) {
 	marker := func(id string) func(root string) error {
 		return func(root string) error {
 			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+id+"\n"), 0o600)
@@ -216,8 +217,8 @@ func TestRefusedFolders(t *testing.T) {
 		{"another disk", marker(ID{15: 2}.String()), one, ErrWrongDisk, "mixed up"},
 		{"damaged marker", marker("xyz"), ID{}, ErrWrongDisk, "damaged"},
 		{"zero marker", marker(ID{}.String()), ID{}, ErrWrongDisk, "damaged"},
-		{"somebody's files", file("letters/one.txt"), ID{}, ErrForeign, "empty folder"},
-		{"blocks without marker", file("blocks/ab/some"), ID{}, ErrForeign, "restore"},
+		{"somebody's files", file("letters/one.txt"), ID{}, ErrNotEmpty, "empty folder"},
+		{"blocks without marker", file("blocks/ab/some"), ID{}, ErrNotEmpty, "restore"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -237,7 +238,7 @@ func TestRefusedFolders(t *testing.T) {
 	}
 }
 
-// TestUnfinishedOpen checks that Open accepts a folder that an interrupted Open has begun to fill.
+// TestUnfinishedOpen checks that Open accepts a directory left by an interrupted Open.
 func TestUnfinishedOpen(t *testing.T) {
 	m := newMachine(t)
 	for _, path := range []string{"tmp", "blocks/00", "lost+found"} {
@@ -262,10 +263,10 @@ func TestOneProcessOnly(t *testing.T) {
 	m.run(func(context.Context, rt.Env, block.Disk) {})
 }
 
-// TestReserve is rule 5: writes stop at the reserve, everything else goes on.
+// TestReserve checks that writes stop at the reserve while other operations continue (rule 5).
 func TestReserve(t *testing.T) {
 	m := newMachine(t)
-	_, free, err := space(t.TempDir())
+	_, free, err := statSpace(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +279,7 @@ func TestReserve(t *testing.T) {
 	})
 	m.opts.Reserve = 0
 	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
-		total, free, err := space(m.opts.Root)
+		total, free, err := statSpace(m.opts.Root)
 		u, usageErr := d.Usage(ctx)
 		if err != nil || usageErr != nil || free-u.Free < min(total/100, ReserveMax)/2 {
 			t.Errorf("usage %+v, of %d and %d; errors %v, %v", u, total, free, err, usageErr)
@@ -286,7 +287,7 @@ func TestReserve(t *testing.T) {
 	})
 }
 
-func TestTooBig(t *testing.T) {
+func TestOversizedBlockIsRejected(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
 		if err := d.Write(ctx, block.Hash{1}, make([]byte, FileMax+1)); !errors.Is(err, block.ErrDisk) {
@@ -302,7 +303,7 @@ func TestTooBig(t *testing.T) {
 	})
 }
 
-// TestDiskGone checks that a missing disk does not count as one without blocks.
+// TestDiskGone checks that an unmounted disk is not mistaken for an empty one.
 func TestDiskGone(t *testing.T) {
 	m := newMachine(t)
 	_, d, stop := m.open()
@@ -344,7 +345,7 @@ func FuzzMarker(f *testing.F) {
 	f.Add("granary disk 2\n000102030405060708090a0b0c0d0e0f\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		m, err := parseMarker(text)
-		if err == nil && (m.text() != text || m.id == ID{}) {
+		if err == nil && (m.encode() != text || m.id == ID{}) {
 			t.Errorf("%q was read as %+v", text, m)
 		}
 	})

@@ -55,7 +55,7 @@ func onStep(t testing.TB, f func(name string)) (off func()) {
 	}
 }
 
-// TestOrderOfSteps checks the order that rule 1 depends on.
+// TestOrderOfSteps checks the order of the durable steps, on which crash atomicity depends (rule 1).
 func TestOrderOfSteps(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
@@ -101,8 +101,9 @@ func broken(t *testing.T, noSync bool) error {
 	return nil
 }
 
-// TestRule10 checks a disk, and shows that one without syncs does not pass.
-func TestRule10(t *testing.T) {
+// TestCrashSafetyRequiresSyncs runs the durability check on a disk, and verifies that the check fails without
+// syncs.
+func TestCrashSafetyRequiresSyncs(t *testing.T) {
 	if err := broken(t, false); err != nil {
 		t.Error(err)
 	}
@@ -111,8 +112,8 @@ func TestRule10(t *testing.T) {
 	}
 }
 
-// TestErrorAtEveryPoint injects each error once. It checks the files and the reported error, and whether the
-// disk refuses further writes (rules 1 and 4).
+// TestErrorAtEveryPoint injects an error at each failpoint. It checks the files, the returned error, and
+// whether the disk rejects further writes (rules 1 and 4).
 func TestErrorAtEveryPoint(t *testing.T) {
 	for _, errno := range []string{"EIO", "ENOSPC"} {
 		atEveryPoint(func(name string) {
@@ -177,8 +178,8 @@ func errorAt(t *testing.T, name, errno string) {
 	}
 }
 
-// TestSharedSyncFails checks that a failed folder sync fails every Write whose rename it may have lost. That
-// includes a Write whose own sync succeeds later (rule 4).
+// TestSharedSyncFails checks that a failed directory sync fails every Write whose rename may have been lost,
+// including one whose own sync succeeds later (rule 4).
 func TestSharedSyncFails(t *testing.T) {
 	const tasks = 8
 	m := newMachine(t)
@@ -294,7 +295,8 @@ const (
 	childDoes = "GRANARY_TEST_DISKFS_DOES"
 )
 
-// TestChild is the process that is killed. Without that environment it does nothing.
+// TestChild is the child process that other tests kill. It does nothing unless its environment variable is
+// set.
 func TestChild(t *testing.T) {
 	root := os.Getenv(childRoot)
 	if root == "" {
@@ -379,7 +381,7 @@ func TestKilledInRemove(t *testing.T) {
 	}
 }
 
-// TestKilledInFirstOpen kills the process that makes the disk; the next one finishes the work.
+// TestKilledInFirstOpen kills the process that creates the disk, and checks that the next Open completes it.
 func TestKilledInFirstOpen(t *testing.T) {
 	atEveryPoint(func(name string) {
 		m := newMachine(t)

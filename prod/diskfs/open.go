@@ -14,20 +14,20 @@ import (
 	"granary/core/store/block"
 )
 
-// Kinds of errors of Open, for errors.Is, beside those of block.Disk.
+// Errors that Open returns in addition to those of block.Disk, for use with errors.Is.
 var (
 	ErrWrongDisk = errors.New("not the expected disk")
-	ErrForeign   = errors.New("folder holds other files")
+	ErrNotEmpty  = errors.New("folder holds other files")
 	ErrInUse     = errors.New("disk in use by another process")
 )
 
-// ID names a disk. The zero ID names none.
+// ID is the random identity of a disk. The zero ID means no disk.
 type ID [16]byte
 
-// String returns the id in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id ID) String() string { return hex.EncodeToString(id[:]) }
 
-// ParseID reads what String wrote.
+// ParseID parses an ID in the format of String.
 func ParseID(s string) (id ID, err error) {
 	if raw, err := hex.DecodeString(s); err == nil && len(raw) == len(id) {
 		return ID(raw), nil
@@ -36,18 +36,20 @@ func ParseID(s string) (id ID, err error) {
 }
 
 const (
-	markerName = "DISK"
-	markerHead = "granary disk 1\n"
-	// markerProof begins the second line of an encrypted disk.
-	markerProof = "encrypted "
-	lockName    = "LOCK"
+	markerName   = "DISK"
+	markerHeader = "granary disk 1\n"
+	// keyCheckPrefix starts the marker line that holds the encrypted ID of an encrypted disk.
+	keyCheckPrefix = "encrypted "
+	lockName       = "LOCK"
 )
 
-// Open locks the disk in opts.Root, and creates it if opts allow that. It removes the remains of unfinished
-// Writes, and makes everything it shows durable. Cost: 256 syncs of mostly clean folders, tens of
-// milliseconds.
+// Open locks the disk in opts.Root, creating it if opts allow that. It removes the temporary files of
+// interrupted writes, and makes all visible blocks durable.
 //
-// Errors: ErrWrongDisk, ErrForeign, ErrInUse, ErrDiskFull, ErrDisk. The first two leave the folder untouched.
+// Errors: ErrWrongDisk, ErrNotEmpty, ErrInUse, block.ErrDiskFull, block.ErrDisk. After the first two, the
+// directory is unmodified.
+//
+// Cost: 256 syncs of mostly clean directories, which take tens of milliseconds.
 func Open(env rt.Env, opts Options) (*Disk, error) {
 	if opts.Root == "" {
 		return nil, errors.New("open disk: no folder given")
@@ -56,7 +58,7 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 	d.writes, d.reads = make(chan struct{}, WritesMax), make(chan struct{}, ReadsMax)
 	opened := false
 	defer func() {
-		if !opened { // also when a task ends inside
+		if !opened { // also if the goroutine exits inside open
 			_ = closeFile(d.lock)
 		}
 	}()
@@ -68,13 +70,13 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 }
 
 func (d *Disk) open() error {
-	d.key = d.opts.Encryption.For("blocks")
+	d.key = d.opts.Encryption.Derive("blocks")
 	m, err := readMarker(d.opts.Root)
 	switch {
 	case err != nil:
 		return err
 	case m.id != ID{}:
-		if err := d.expect(m); err != nil {
+		if err := d.verifyMarker(m); err != nil {
 			return err
 		}
 	case d.opts.ID != ID{}:
@@ -82,122 +84,123 @@ func (d *Disk) open() error {
 	case d.opts.ReadOnly:
 		return fmt.Errorf("%w: no file %s in it", ErrWrongDisk, markerName)
 	default:
-		if err := d.claimable(); err != nil {
+		if err := d.checkUnused(); err != nil {
 			return err
 		}
 	}
 	if err := d.takeLock(); err != nil {
 		return err
 	}
-	if m, err = readMarker(d.opts.Root); err != nil { // again, under the lock
+	if m, err = readMarker(d.opts.Root); err != nil { // read again while holding the lock
 		return err
 	}
 	d.id = m.id
 	if d.opts.ReadOnly {
-		return d.expect(m)
+		return d.verifyMarker(m)
 	}
-	if err := d.prepareFolders(); err != nil {
-		return kind(err)
+	if err := d.prepareDirs(); err != nil {
+		return wrapDiskError(err)
 	}
 	if d.id == (ID{}) {
 		return d.writeMarker()
 	}
-	return d.expect(m)
+	return d.verifyMarker(m)
 }
 
-func (d *Disk) expect(m marker) error {
+func (d *Disk) verifyMarker(m marker) error {
 	if d.opts.ID != (ID{}) && d.opts.ID != m.id {
 		return fmt.Errorf("%w: found disk %s, want %s: are two disks mixed up?", ErrWrongDisk, m.id,
 			d.opts.ID)
 	}
-	if d.key == nil && m.proof == nil {
+	if d.key == nil && m.keyCheck == nil {
 		return nil
 	}
-	if m.proof == nil {
+	if m.keyCheck == nil {
 		return fmt.Errorf("%w: its blocks are not encrypted, those of this node are: empty it", ErrWrongDisk)
 	}
 	if d.key == nil {
 		return fmt.Errorf("%w: it is encrypted, and this node is not: empty it, or put back its data folder",
 			ErrWrongDisk)
 	}
-	if id, err := d.key.Decrypt(nil, m.proof, nil); err != nil || string(id) != string(m.id[:]) {
+	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
 		return fmt.Errorf("%w: it is encrypted with the key of another data folder: put that back, or empty "+
 			"the disk", ErrWrongDisk)
 	}
 	return nil
 }
 
-// marker is the content of the marker file: the disk's id and, for an encrypted disk, the id encrypted.
+// marker is the content of the DISK file: the disk's ID and, for an encrypted disk, the encrypted ID.
 type marker struct {
-	id    ID
-	proof []byte
+	id       ID
+	keyCheck []byte
 }
 
-// Identify returns the id of the disk in a folder, zero if there is none. It touches nothing.
+// Identify returns the ID of the disk in a directory, or the zero ID if there is none. It modifies nothing.
 //
-// Errors: ErrWrongDisk if the marker is damaged, ErrDisk.
+// Errors: ErrWrongDisk if the DISK file is corrupt, or block.ErrDisk.
 func Identify(root string) (ID, error) {
 	m, err := readMarker(root)
 	return m.id, err
 }
 
-// readMarker returns the marker of the disk in root, zero if there is none.
+// readMarker reads the DISK file in root. It returns the zero marker if the file does not exist.
 func readMarker(root string) (marker, error) {
 	raw, err := os.ReadFile(filepath.Join(root, markerName))
 	if errors.Is(err, os.ErrNotExist) {
 		return marker{}, nil
 	}
 	if err != nil {
-		return marker{}, kind(err)
+		return marker{}, wrapDiskError(err)
 	}
 	return parseMarker(string(raw))
 }
 
-func (m marker) text() string {
-	text := markerHead + m.id.String() + "\n"
-	if m.proof != nil {
-		text += markerProof + hex.EncodeToString(m.proof) + "\n"
+func (m marker) encode() string {
+	text := markerHeader + m.id.String() + "\n"
+	if m.keyCheck != nil {
+		text += keyCheckPrefix + hex.EncodeToString(m.keyCheck) + "\n"
 	}
 	return text
 }
 
 func parseMarker(text string) (m marker, err error) {
-	rest, _ := strings.CutPrefix(text, markerHead)
+	rest, _ := strings.CutPrefix(text, markerHeader)
 	line, rest, _ := strings.Cut(rest, "\n")
 	if m.id, err = ParseID(line); err == nil && rest != "" {
-		m.proof, err = hex.DecodeString(strings.TrimSuffix(strings.TrimPrefix(rest, markerProof), "\n"))
+		m.keyCheck, err = hex.DecodeString(strings.TrimSuffix(strings.TrimPrefix(rest, keyCheckPrefix), "\n"))
 	}
-	if err != nil || m.id == (ID{}) || m.text() != text {
+	if err != nil || m.id == (ID{}) || m.encode() != text {
 		return marker{}, fmt.Errorf("%w: %s damaged or of another version: %.60q", ErrWrongDisk, markerName,
 			text)
 	}
 	return m, nil
 }
 
-// claimable refuses a folder without a marker, unless it holds only the remains of an interrupted Open.
-func (d *Disk) claimable() error {
+// checkUnused rejects a directory without a DISK file, unless it contains only files from an interrupted
+// Open.
+func (d *Disk) checkUnused() error {
 	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true, "lost+found": true}
 	entries, err := os.ReadDir(d.opts.Root)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	for _, e := range entries {
 		if !ours[e.Name()] {
-			return fmt.Errorf("%w: %q, no file %s: choose an empty folder", ErrForeign, e.Name(), markerName)
+			return fmt.Errorf("%w: %q, no file %s: choose an empty folder", ErrNotEmpty, e.Name(), markerName)
 		}
 	}
 	inside, err := filepath.Glob(filepath.Join(d.opts.Root, "blocks", "*", "*"))
 	if err == nil && len(inside) > 0 {
-		err = fmt.Errorf("%w: blocks, %s among them, without a file %s: restore that file", ErrForeign,
+		err = fmt.Errorf("%w: blocks, %s among them, without a file %s: restore that file", ErrNotEmpty,
 			filepath.Base(inside[0]), markerName)
 	}
 	return err
 }
 
-// makeRoot makes the folder, and those above it, each durable in its parent.
+// makeRoot durably creates the disk's directory and any missing parents.
 func (d *Disk) makeRoot() error {
 	root := filepath.Clean(d.opts.Root)
 	var parents []string
@@ -213,8 +216,8 @@ func (d *Disk) makeRoot() error {
 	return d.syncAll(parents)
 }
 
-// syncParent makes the folder durable in its parent, in case an earlier Open created it and was interrupted.
-// If the parent cannot be read, another user created it, and the folder too.
+// syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An
+// unreadable parent is not an error: both directories were then created by another user.
 func (d *Disk) syncParent() error {
 	err := d.syncAll([]string{filepath.Dir(filepath.Clean(d.opts.Root))})
 	if errors.Is(err, os.ErrPermission) {
@@ -223,44 +226,45 @@ func (d *Disk) syncParent() error {
 	return err
 }
 
-// takeLock creates the folder, and holds its lock file until Close or the end of the process.
+// takeLock creates the disk's directory and acquires its lock file, which stays locked until Close or process
+// exit.
 func (d *Disk) takeLock() error {
 	if !d.opts.ReadOnly {
 		if err := d.makeRoot(); err != nil {
-			return kind(err)
+			return wrapDiskError(err)
 		}
 	}
 	f, err := os.OpenFile(filepath.Join(d.opts.Root, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	d.lock = f
 	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		return ErrInUse
 	case err != nil:
-		return kind(fmt.Errorf("lock %s: %w", f.Name(), err))
+		return wrapDiskError(fmt.Errorf("lock %s: %w", f.Name(), err))
 	}
 	return nil
 }
 
-// prepareFolders creates missing folders, empties tmp, and makes every name durable.
-func (d *Disk) prepareFolders() error {
+// prepareDirs creates missing directories, empties tmp, and syncs all directories.
+func (d *Disk) prepareDirs() error {
 	root := d.opts.Root
 	paths := []string{filepath.Join(root, "tmp"), filepath.Join(root, "blocks")}
-	for first := range folders {
-		paths = append(paths, d.folder(block.Hash{byte(first)}))
+	for first := range blockDirs {
+		paths = append(paths, d.blockDir(block.Hash{byte(first)}))
 	}
 	for _, path := range paths {
 		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 			return err
 		}
 	}
-	left, err := os.ReadDir(paths[0])
+	leftovers, err := os.ReadDir(paths[0])
 	if err != nil {
 		return err
 	}
-	for _, e := range left {
+	for _, e := range leftovers {
 		if err := os.Remove(filepath.Join(paths[0], e.Name())); err != nil {
 			return err
 		}
@@ -268,43 +272,43 @@ func (d *Disk) prepareFolders() error {
 	return d.syncAll(append(paths, root))
 }
 
-// syncAll syncs folders, several at a time: the kernel then commits them together.
+// syncAll syncs directories concurrently, so that the kernel can commit them together.
 func (d *Disk) syncAll(paths []string) error {
 	if d.opts.NoSync {
 		return nil
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(paths))
-	places := make(chan struct{}, WritesMax)
+	slots := make(chan struct{}, WritesMax)
 	for i, path := range paths {
-		places <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-places }()
-			errs[i] = syncFolder(path)
+			defer func() { <-slots }()
+			errs[i] = syncDir(path)
 		})
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// writeMarker writes the marker file, the last step of creating a disk.
+// writeMarker writes the DISK file, which is the last step of creating a disk.
 func (d *Disk) writeMarker() error {
 	if err := d.syncParent(); err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	m := marker{id: ID(d.env.Secret(len(ID{})))}
 	if d.key != nil {
-		m.proof = d.key.Encrypt(nil, m.id[:], nil)
+		m.keyCheck = d.key.Encrypt(nil, m.id[:], nil)
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
-	if err := d.fill(temp, strings.NewReader(m.text())); err != nil {
+	if err := d.writeTemp(temp, strings.NewReader(m.encode())); err != nil {
 		return err
 	}
 	if err := renameFile(temp, filepath.Join(d.opts.Root, markerName)); err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	if err := d.syncAll([]string{d.opts.Root}); err != nil {
-		return kind(err)
+		return wrapDiskError(err)
 	}
 	d.id = m.id
 	d.env.Info("new disk", "root", d.opts.Root, "disk", m.id.String())

@@ -11,7 +11,7 @@ import (
 	"granary/prod/sched"
 )
 
-// TestReadOnly reads a disk without changing it, and refuses a folder that is no disk.
+// TestReadOnly checks that a read-only Open modifies nothing and rejects a directory that is not a disk.
 func TestReadOnly(t *testing.T) {
 	m := newMachine(t)
 	env, d, stop := m.open()

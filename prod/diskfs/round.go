@@ -5,33 +5,33 @@ import (
 	"sync"
 )
 
-// rounds lets concurrent callers share a costly action, such as the sync of a folder. No caller gets the
-// result of a run that began before its call.
-type rounds struct {
+// syncGroup coalesces concurrent calls of an expensive action, such as syncing a directory. A caller never
+// gets the result of a run that started before its call.
+type syncGroup struct {
 	mu   sync.Mutex
-	last *round // the last one that began; it may have ended
-	next *round // not begun: new callers join it; nil: none waits
+	last *syncRound // the most recently started round, which may have finished
+	next *syncRound // the round that new callers join; not started yet, and nil if no caller waits
 }
 
-// round is one run of the action. err is set before done is closed.
-type round struct {
+// syncRound is one run of a syncGroup's action. err is set before done is closed.
+type syncRound struct {
 	done chan struct{}
 	err  error
 }
 
-// errAbandoned is the result of a round whose task ended inside the action.
+// errAbandoned is the result of a round whose goroutine exited inside the action.
 var errAbandoned = errors.New("the task that synced for others has ended")
 
-// share returns the result of a run of act that began after the call. Runs do not overlap. The first caller
-// that waits runs act for all that joined before it began.
-func (s *rounds) share(act func() error) error {
+// runShared returns the result of a run of act that started after the call. Runs do not overlap. The first
+// waiting caller runs act on behalf of all callers that join before it starts.
+func (s *syncGroup) runShared(act func() error) error {
 	s.mu.Lock()
 	if r := s.next; r != nil {
 		s.mu.Unlock()
 		<-r.done
 		return r.err
 	}
-	r := &round{done: make(chan struct{}), err: errAbandoned}
+	r := &syncRound{done: make(chan struct{}), err: errAbandoned}
 	before := s.last
 	s.next = r
 	s.mu.Unlock()
@@ -41,7 +41,7 @@ func (s *rounds) share(act func() error) error {
 	}
 	defer close(r.done)
 	s.mu.Lock()
-	s.last, s.next = r, nil // from here on no caller joins
+	s.last, s.next = r, nil // later callers join a new round
 	s.mu.Unlock()
 	r.err = act()
 	return r.err

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// TestRoundsServeWhatCameBefore is rule 3: the run whose result share returns covers everything done before
-// the call. Runs do not overlap.
-func TestRoundsServeWhatCameBefore(t *testing.T) {
+// TestSharedSyncCoversEarlierWrites checks that the run whose result runShared returns covers all work done
+// before the call, and that runs do not overlap (rule 3).
+func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 	const callers, calls = 16, 500
-	var s rounds
+	var s syncGroup
 	var done, covered atomic.Int64 // like renames, and those that a sync has made durable
 	var inside atomic.Int32
 	var runs int // by one run at a time
@@ -23,7 +23,7 @@ func TestRoundsServeWhatCameBefore(t *testing.T) {
 		wg.Go(func() {
 			for range calls {
 				mine := done.Add(1)
-				err := s.share(func() error {
+				err := s.runShared(func() error {
 					if inside.Add(1) != 1 {
 						t.Error("two runs at once")
 					}
@@ -44,10 +44,10 @@ func TestRoundsServeWhatCameBefore(t *testing.T) {
 	t.Logf("%d runs for %d calls", runs, callers*calls)
 }
 
-// TestRoundsAreShared checks the exact number of runs: the one under way, and one for all later callers.
+// TestRoundsAreShared checks that all callers that arrive during one run share the next run.
 func TestRoundsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s rounds
+		var s syncGroup
 		var runs atomic.Int32
 		failure := errors.New("second run")
 		act := func() error {
@@ -65,7 +65,7 @@ func TestRoundsAreShared(t *testing.T) {
 				if i > 0 {
 					time.Sleep(time.Millisecond) // while the first run is under way
 				}
-				errs[i] = s.share(act)
+				errs[i] = s.runShared(act)
 			})
 		}
 		wg.Wait()
@@ -77,25 +77,25 @@ func TestRoundsAreShared(t *testing.T) {
 				t.Errorf("caller %d: %v", i, err)
 			}
 		}
-		if err := s.share(act); err != nil || runs.Load() != 3 {
+		if err := s.runShared(act); err != nil || runs.Load() != 3 {
 			t.Errorf("a later call: %v after %d runs", err, runs.Load())
 		}
 	})
 }
 
-// TestRoundsAbandoned checks that a task that ends inside the action fails all that wait for it.
+// TestRoundsAbandoned checks that all waiting callers fail if the goroutine running the action exits.
 func TestRoundsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s rounds
-		go s.share(func() error { time.Sleep(time.Second); return nil })
+		var s syncGroup
+		go s.runShared(func() error { time.Sleep(time.Second); return nil })
 		synctest.Wait()
-		go s.share(func() error { runtime.Goexit(); return nil })
+		go s.runShared(func() error { runtime.Goexit(); return nil })
 		synctest.Wait()
-		err := s.share(func() error { t.Error("not ours to run"); return nil })
+		err := s.runShared(func() error { t.Error("not ours to run"); return nil })
 		if !errors.Is(err, errAbandoned) {
 			t.Errorf("error %v, want errAbandoned", err)
 		}
-		if err := s.share(func() error { return nil }); err != nil {
+		if err := s.runShared(func() error { return nil }); err != nil {
 			t.Errorf("the next call: %v", err)
 		}
 	})

@@ -10,10 +10,10 @@ import (
 	"granary/core/store/block"
 )
 
-// Spool implements block.Spool. Spool files leave the reserve free, even if all open ones grow to a whole
-// block. Open removes those that a killed process left.
+// Spool implements block.Spool. It fails unless the reserve would stay free even if every open spool file
+// grew to a full block. Open removes spool files left by a killed process.
 func (d *Disk) Spool() (block.SpoolFile, error) {
-	f, err := d.unnamed(d.spools.Add(1) * block.SizeMax)
+	f, err := d.createUnlinked(d.spools.Add(1) * block.SizeMax)
 	if err != nil {
 		d.spools.Add(-1)
 		return nil, err
@@ -21,31 +21,32 @@ func (d *Disk) Spool() (block.SpoolFile, error) {
 	return &spoolFile{f, d, time.Now()}, nil
 }
 
-// unnamed creates an unlinked file, if so many bytes are free.
-func (d *Disk) unnamed(free int64) (*os.File, error) {
-	if err := errors.Join(d.refusal(), d.room(free)); err != nil {
+// createUnlinked creates an unlinked temporary file, provided that the given number of bytes is free.
+func (d *Disk) createUnlinked(free int64) (*os.File, error) {
+	if err := errors.Join(d.failureErr(), d.checkFreeSpace(free)); err != nil {
 		return nil, err
 	}
 	path := filepath.Join(d.opts.Root, "tmp", "spool."+strconv.FormatUint(d.temps.Add(1), 10))
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return nil, kind(err)
+		return nil, wrapDiskError(err)
 	}
 	if err := os.Remove(path); err != nil {
-		return nil, errors.Join(kind(err), f.Close())
+		return nil, errors.Join(wrapDiskError(err), f.Close())
 	}
 	return f, nil
 }
 
-// flushEvery is how often a spool file that still grows is handed to the disk. Most end before that. The
-// kernel would write those of all slow uploads at once, and each sync of others would wait for them.
-const flushEvery = 5 * time.Second
+// writebackInterval is how often writeback is started for a spool file that is still growing. Most spool
+// files are closed sooner. Without it, the kernel would write back the files of all slow uploads at once and
+// stall every other sync.
+const writebackInterval = 5 * time.Second
 
-// spoolFile is a file whose errors have the kinds of package block. It is closed once.
+// spoolFile is a temporary file whose errors wrap those of package block. It must be closed exactly once.
 type spoolFile struct {
 	*os.File
 	disk    *Disk
-	flushed time.Time // when it was made, or last handed to the disk
+	flushed time.Time // time of creation or of the last writeback
 }
 
 // Close implements io.Closer.
@@ -58,9 +59,9 @@ func (f *spoolFile) Close() error {
 func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	if err != nil {
-		return n, kind(err)
+		return n, wrapDiskError(err)
 	}
-	if now := time.Now(); now.Sub(f.flushed) >= flushEvery {
+	if now := time.Now(); now.Sub(f.flushed) >= writebackInterval {
 		f.flushed = now
 		beginWriteback(f.File)
 	}

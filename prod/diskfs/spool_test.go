@@ -9,8 +9,8 @@ import (
 	"granary/core/store/block"
 )
 
-// TestSpool: a spool file keeps what is written to it, and has no name that a crash could leave behind. All
-// open ones together leave the reserve free.
+// TestSpool checks that a spool file retains its data and is unlinked, and that open spool files together
+// leave the reserve free.
 func TestSpool(t *testing.T) {
 	m := newMachine(t)
 	_, d, stop := m.open()

@@ -12,11 +12,11 @@ import (
 	"granary/prod/point"
 )
 
-// The durable steps. Each is one operation of the file system between two failpoints, named after it:
-// create, write, sync, rename, folder, remove, each with -before and -after.
+// This file defines the durable steps. Each is one file system operation between two failpoints, named after
+// the step (create, write, sync, rename, folder or remove) with the suffixes -before and -after.
 
-// step does one operation between its failpoints.
-func step(name string, f func() error) error {
+// withFailpoints runs one file system operation between its two failpoints.
+func withFailpoints(name string, f func() error) error {
 	if err := point.Pass("diskfs/" + name + "-before"); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func step(name string, f func() error) error {
 }
 
 func createFile(path string) (f *os.File, err error) {
-	err = step("create", func() error {
+	err = withFailpoints("create", func() error {
 		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
 	})
@@ -35,24 +35,24 @@ func createFile(path string) (f *os.File, err error) {
 }
 
 func writeFile(f *os.File, content io.WriterTo) error {
-	return step("write", func() error {
+	return withFailpoints("write", func() error {
 		_, err := content.WriteTo(f)
 		return err
 	})
 }
 
-func syncFile(f *os.File) error { return step("sync", f.Sync) }
+func syncFile(f *os.File) error { return withFailpoints("sync", f.Sync) }
 
 func renameFile(from, to string) error {
-	return step("rename", func() error { return os.Rename(from, to) })
+	return withFailpoints("rename", func() error { return os.Rename(from, to) })
 }
 
-func syncFolder(path string) error {
-	return step("folder", func() error { return durable.SyncFolder(path) })
+func syncDir(path string) error {
+	return withFailpoints("folder", func() error { return durable.SyncDir(path) })
 }
 
 func removeFile(path string) error {
-	return step("remove", func() error {
+	return withFailpoints("remove", func() error {
 		err := os.Remove(path)
 		if errors.Is(err, os.ErrNotExist) {
 			return nil
@@ -61,21 +61,21 @@ func removeFile(path string) error {
 	})
 }
 
-// outOfSpace reports whether err says that the file system is full, or the user's share of it.
+// outOfSpace reports whether err means that the file system is full or the user's quota is exceeded.
 func outOfSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// kind wraps an error of the file system in block.ErrDiskFull or block.ErrDisk.
-func kind(err error) error {
+// wrapDiskError wraps a file system error in block.ErrDiskFull or block.ErrDisk.
+func wrapDiskError(err error) error {
 	if outOfSpace(err) {
 		return fmt.Errorf("%w: %w", block.ErrDiskFull, err)
 	}
 	return fmt.Errorf("%w: %w", block.ErrDisk, err)
 }
 
-// space returns the size of the file system and what an ordinary user may still take, in bytes.
-func space(path string) (total, free int64, err error) {
+// statSpace returns the size of a file system and the space available to unprivileged users, in bytes.
+func statSpace(path string) (total, free int64, err error) {
 	var s syscall.Statfs_t
 	for {
 		err = syscall.Statfs(path, &s)

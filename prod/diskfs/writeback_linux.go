@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// beginWriteback has the kernel write what has changed of a file, and does not wait. A failure only leaves
-// that for later.
+// beginWriteback starts asynchronous writeback of a file's dirty pages. Errors are ignored, since they only
+// postpone the writeback.
 func beginWriteback(f *os.File) {
 	const write = 2 // SYNC_FILE_RANGE_WRITE, which package syscall lacks
 	_ = syscall.SyncFileRange(int(f.Fd()), 0, 0, write)

@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 )
 
-// Write creates or replaces a private file with this content. When it returns, the content and the name are
-// durable. Between the durable steps it calls step with "created", "synced" and "renamed"; an error of step
-// ends the write.
+// Write atomically creates or replaces a file with mode 0600. When it returns nil, both the content and the
+// directory entry are durable. For fault injection, it calls step with "created", "synced" and "renamed"; an
+// error from step aborts the write.
 //
-// Errors: those of the file system, and of step. The previous file is then unchanged, or after "renamed"
-// replaced.
+// Errors: file system errors and errors from step. The previous file is then unchanged, unless the rename has
+// already happened.
 func Write(path string, content []byte, step func(name string) error) error {
 	temp := path + ".tmp"
 	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -38,13 +38,11 @@ func Write(path string, content []byte, step func(name string) error) error {
 	if err := step("renamed"); err != nil {
 		return err
 	}
-	return SyncFolder(filepath.Dir(path))
+	return SyncDir(filepath.Dir(path))
 }
 
-// SyncFolder makes the names in a folder durable.
-//
-// Errors: those of the file system.
-func SyncFolder(path string) error {
+// SyncDir makes the entries of a directory durable.
+func SyncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestWrite: after an error at any step the file is the old one or the new one, and no other file is left.
+// TestWrite checks that an error at any step leaves either the old or the new file, and no temporary file.
 func TestWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, []byte("old"), 0o644); err != nil {
@@ -39,7 +39,7 @@ func TestWrite(t *testing.T) {
 	if err := Write(filepath.Join(path, "below"), nil, func(string) error { return nil }); err == nil {
 		t.Error("a file below a file")
 	}
-	if err := SyncFolder(filepath.Join(path, "below")); err == nil {
+	if err := SyncDir(filepath.Join(path, "below")); err == nil {
 		t.Error("a folder below a file")
 	}
 }

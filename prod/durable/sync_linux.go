@@ -6,10 +6,8 @@ import (
 	"syscall"
 )
 
-// SyncData makes the content of a file durable, and its size. It spares the disk a file's other facts, such
-// as its time: if the size is as before, that saves a commit of the file system's journal.
-//
-// Errors: those of the file system.
+// SyncData makes a file's content and size durable with fdatasync. It skips other metadata such as the
+// modification time, which saves a journal commit if the size is unchanged.
 func SyncData(f *os.File) error {
 	conn, err := f.SyscallConn()
 	if err != nil {

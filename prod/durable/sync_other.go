@@ -4,7 +4,5 @@ package durable
 
 import "os"
 
-// SyncData makes the content of a file durable, and its size.
-//
-// Errors: those of the file system.
+// SyncData makes a file's content and size durable.
 func SyncData(f *os.File) error { return f.Sync() }

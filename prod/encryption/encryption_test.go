@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestKey: a text is decrypted by its key and context alone, also after a restart, and unless it was changed.
+// TestKey checks that a ciphertext decrypts only with its key and context and only if unmodified, including
+// after a restart.
 func TestKey(t *testing.T) {
 	secret, context := bytes.Repeat([]byte{7}, SecretSize), []byte("here")
 	k := New(secret)
@@ -28,7 +29,7 @@ func TestKey(t *testing.T) {
 			"same key":        {k, encrypted, context, true},
 			"after a restart": {New(secret), encrypted, context, true},
 			"other key":       {New(make([]byte, SecretSize)), encrypted, context, false},
-			"other purpose":   {k.For("another purpose"), encrypted, context, false},
+			"other purpose":   {k.Derive("another purpose"), encrypted, context, false},
 			"other context":   {k, encrypted, []byte("there"), false},
 			"changed":         {k, changed, context, false},
 			"cut":             {k, encrypted[:len(encrypted)-1], context, false},
@@ -46,7 +47,7 @@ func TestKey(t *testing.T) {
 	}
 }
 
-// TestSalts: each start has a salt of its own, and so have every 2^32 texts. What a key remembers of them is
+// TestSalts checks that the salt changes at each start and after 2^32 messages, and that the cipher cache is
 // bounded.
 func TestSalts(t *testing.T) {
 	secret, seen := make([]byte, SecretSize), map[salt]bool{}
@@ -65,13 +66,13 @@ func TestSalts(t *testing.T) {
 	k := New(secret)
 	check(k, true)
 	check(k, false)
-	k.current.Load().texts.Store(textsMax - 1)
+	k.current.Load().messages.Store(messagesMax - 1)
 	check(k, false)
 	check(k, true)
-	for range 2 * saltsMax {
+	for range 2 * cachedSaltsMax {
 		check(New(secret), true)
 	}
-	if n := len(*reader.known.Load()); n == 0 || n > saltsMax {
+	if n := len(*reader.ciphers.Load()); n == 0 || n > cachedSaltsMax {
 		t.Errorf("%d ciphers are remembered", n)
 	}
 }
@@ -123,7 +124,8 @@ func BenchmarkKey(b *testing.B) {
 	}
 }
 
-// TestSeal: only the passphrase opens a sealed text, and a change of any part of it is noticed.
+// TestSeal checks that only the right passphrase decrypts a sealed message, and that any modification is
+// detected.
 func TestSeal(t *testing.T) {
 	const word = "correct horse"
 	text, err := Seal([]byte("secret"), word)
@@ -136,7 +138,7 @@ func TestSeal(t *testing.T) {
 	if _, err := Unseal(text, "wrong horse!"); !errors.Is(err, ErrDecrypt) {
 		t.Errorf("another passphrase: %v", err)
 	}
-	for _, at := range []int{0, len(sealed), len(text) - 1} {
+	for _, at := range []int{0, len(sealedHeader), len(text) - 1} {
 		damaged := bytes.Clone(text)
 		damaged[at] ^= 1
 		if _, err := Unseal(damaged, word); !errors.Is(err, ErrDecrypt) {

@@ -9,22 +9,22 @@ import (
 	"strings"
 )
 
-// ErrKeyFile means that a file holds no keys, or that others can read it.
+// ErrKeyFile means that a key file is empty, malformed or world-readable.
 var ErrKeyFile = errors.New("unusable key file")
 
-// keysMax bounds the keys of one file.
+// keysMax is the maximum number of keys in a key file.
 const keysMax = 16
 
-// NewSecret returns a random key as a line of a key file.
+// NewSecret returns a random master key, formatted as a line of a key file.
 func NewSecret() string {
 	var secret [SecretSize]byte
 	rand.Read(secret[:])
 	return hex.EncodeToString(secret[:])
 }
 
-// ReadKeys reads the master keys in a file, one in each line, the newest first.
+// ReadKeys reads the master keys from a key file, which has one key per line, newest first.
 //
-// Errors: ErrKeyFile; of the file system.
+// Errors: ErrKeyFile, or a file system error.
 func ReadKeys(path string) (keys []*Key, err error) {
 	info, err := os.Stat(path)
 	if err != nil {

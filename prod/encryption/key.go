@@ -1,16 +1,16 @@
-// Package encryption encrypts what a node stores, so that its disks do not show it without a key from
-// elsewhere.
+// Package encryption implements encryption at rest, so that a node's disks cannot be read without a key that
+// is stored elsewhere.
 //
-// There are two kinds of keys. The operator keeps the master key outside the data folder. The data key
-// encrypts the data, and lies in the data folder, encrypted with the master key. So a new master key needs no
-// new data.
+// It uses envelope encryption. The operator keeps the master key outside the data directory. The data key
+// encrypts the data, and is stored in the data directory, encrypted with the master key. Rotating the master
+// key therefore does not rewrite the data.
 //
-// An encrypted text is longer than the plain one by Overhead:
+// A ciphertext is Overhead bytes longer than its plaintext:
 //
-//	salt 8 | nonce 12 | AES-256-GCM of the text | tag 16
+//	salt 8 | nonce 12 | AES-256-GCM of the plaintext | tag 16
 //
-// The salt is random and new at each start, and gives a key of its own by HKDF. Under it the random nonces of
-// 2^32 texts do not collide (NIST SP 800-38D); then a new salt follows.
+// Each start chooses a random salt, from which HKDF derives a subkey. A subkey encrypts at most 2^32
+// messages, so that random nonces do not collide (NIST SP 800-38D); then a new salt is chosen.
 package encryption
 
 import (
@@ -28,65 +28,65 @@ import (
 const (
 	// SecretSize is the length of a key in bytes.
 	SecretSize = 32
-	// Overhead is how much longer an encrypted text is, in bytes.
+	// Overhead is the difference in length between a ciphertext and its plaintext, in bytes.
 	Overhead = saltSize + 12 + 16
 
-	saltSize = 8
-	textsMax = 1 << 32 // texts under one salt
-	// saltsMax is how many salts a Key remembers with their ciphers.
-	saltsMax = 1024
+	saltSize    = 8
+	messagesMax = 1 << 32 // messages encrypted per salt
+	// cachedSaltsMax is the number of salts for which a Key caches the cipher.
+	cachedSaltsMax = 1024
 )
 
-// ErrDecrypt means that a text was encrypted with another key or context, or was changed.
+// ErrDecrypt means that a ciphertext was modified, or was encrypted with a different key or context.
 var ErrDecrypt = errors.New("wrong key, or damaged data")
 
 type salt [saltSize]byte
 
-// Key encrypts and decrypts. Safe for concurrent use.
+// Key is a symmetric key for authenticated encryption. It is safe for concurrent use.
 type Key struct {
 	secret  []byte
-	current atomic.Pointer[writer]
-	lock    sync.Mutex // held while known is replaced
-	known   atomic.Pointer[map[salt]cipher.AEAD]
+	current atomic.Pointer[activeCipher]
+	lock    sync.Mutex // serializes updates of ciphers
+	ciphers atomic.Pointer[map[salt]cipher.AEAD]
 }
 
-// writer is the cipher of new texts.
-type writer struct {
-	salt  salt
-	aead  cipher.AEAD
-	texts atomic.Int64
+// activeCipher is the salt and cipher used for new messages.
+type activeCipher struct {
+	salt     salt
+	aead     cipher.AEAD
+	messages atomic.Int64
 }
 
-// New returns the key of a secret of SecretSize bytes.
+// New returns a Key for a secret of SecretSize bytes.
 func New(secret []byte) *Key {
 	k := &Key{secret: secret}
-	k.known.Store(&map[salt]cipher.AEAD{})
-	k.renew()
+	k.ciphers.Store(&map[salt]cipher.AEAD{})
+	k.rotateSalt()
 	return k
 }
 
-// For returns the key for one purpose, which cannot decrypt texts of another one. That of nil is nil.
-func (k *Key) For(purpose string) *Key {
+// Derive returns an independent subkey for the given purpose. It returns nil if k is nil.
+func (k *Key) Derive(purpose string) *Key {
 	if k == nil {
 		return nil
 	}
-	return New(derive(k.secret, nil, purpose))
+	return New(deriveSecret(k.secret, nil, purpose))
 }
 
-// derive returns another key.
-func derive(secret, salt []byte, purpose string) []byte {
+// deriveSecret derives a secret with HKDF-SHA256.
+func deriveSecret(secret, salt []byte, purpose string) []byte {
 	derived, err := hkdf.Key(sha256.New, secret, salt, purpose, SecretSize)
 	if err != nil {
-		panic(err) // the length is constant
+		panic(err) // unreachable: the length is constant
 	}
 	return derived
 }
 
-// cipherOf returns the cipher that belongs to a salt.
-func (k *Key) cipherOf(s salt) cipher.AEAD {
-	block, err := aes.NewCipher(derive(k.secret, s[:], "granary data"))
+// newCipher returns the AES-GCM cipher for a salt.
+func (k *Key) newCipher(s salt) cipher.AEAD {
+	block, err := aes.NewCipher(deriveSecret(k.secret, s[:], "granary data"))
 	if err != nil {
-		panic(err) // likewise
+		panic(err) // unreachable: the key size is constant
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
@@ -95,65 +95,65 @@ func (k *Key) cipherOf(s salt) cipher.AEAD {
 	return aead
 }
 
-// renew chooses a new salt for the texts from now on.
-func (k *Key) renew() *writer {
-	w := &writer{}
+// rotateSalt chooses a new salt for subsequent messages.
+func (k *Key) rotateSalt() *activeCipher {
+	w := &activeCipher{}
 	rand.Read(w.salt[:])
-	w.aead = k.cipherOf(w.salt)
+	w.aead = k.newCipher(w.salt)
 	k.current.Store(w)
 	return w
 }
 
-// Encrypt appends the encrypted text to dst. Only the same context decrypts it, which is not stored: it binds
-// the text to its place. dst and text must not overlap.
-func (k *Key) Encrypt(dst, text, context []byte) []byte {
+// Encrypt appends the encryption of plaintext to dst. context is authenticated but not stored, and Decrypt
+// needs the same value; it binds the ciphertext to its location. dst and plaintext must not overlap.
+func (k *Key) Encrypt(dst, plaintext, context []byte) []byte {
 	w := k.current.Load()
-	if w.texts.Add(1) > textsMax {
-		w = k.renew()
+	if w.messages.Add(1) > messagesMax {
+		w = k.rotateSalt()
 	}
-	return w.aead.Seal(append(dst, w.salt[:]...), nil, text, context)
+	return w.aead.Seal(append(dst, w.salt[:]...), nil, plaintext, context)
 }
 
-// Decrypt appends the plain text to dst. Both must not overlap.
+// Decrypt appends the decryption of ciphertext to dst. The two must not overlap.
 //
-// Errors: ErrDecrypt, with dst as it was.
-func (k *Key) Decrypt(dst, encrypted, context []byte) ([]byte, error) {
-	if len(encrypted) < Overhead {
+// Errors: ErrDecrypt, in which case dst is returned unchanged.
+func (k *Key) Decrypt(dst, ciphertext, context []byte) ([]byte, error) {
+	if len(ciphertext) < Overhead {
 		return dst, ErrDecrypt
 	}
-	s := salt(encrypted)
-	aead, known := (*k.known.Load())[s]
+	s := salt(ciphertext)
+	aead, known := (*k.ciphers.Load())[s]
 	if !known {
-		aead = k.cipherOf(s)
+		aead = k.newCipher(s)
 	}
-	text, err := aead.Open(dst, nil, encrypted[saltSize:], context)
+	text, err := aead.Open(dst, nil, ciphertext[saltSize:], context)
 	if err != nil {
 		return dst, ErrDecrypt
 	}
 	if !known {
-		k.remember(s, aead)
+		k.cacheCipher(s, aead)
 	}
 	return text, nil
 }
 
-// remember keeps a cipher for later texts.
-func (k *Key) remember(s salt, aead cipher.AEAD) {
+// cacheCipher caches the cipher of a salt for later decryptions.
+func (k *Key) cacheCipher(s salt, aead cipher.AEAD) {
 	k.lock.Lock()
 	defer k.lock.Unlock()
-	next := maps.Clone(*k.known.Load())
-	if len(next) == saltsMax {
+	next := maps.Clone(*k.ciphers.Load())
+	if len(next) == cachedSaltsMax {
 		clear(next)
 	}
 	next[s] = aead
-	k.known.Store(&next)
+	k.ciphers.Store(&next)
 }
 
-// DecryptOrZeros is Decrypt for data whose checksum is verified later. Damaged data becomes as many zeros,
-// which no checksum matches.
-func (k *Key) DecryptOrZeros(dst, encrypted, context []byte) []byte {
-	text, err := k.Decrypt(dst, encrypted, context)
+// DecryptOrZeros is like Decrypt, for data whose checksum is verified later. If decryption fails, it appends
+// zeros of the plaintext's length, so that the checksum fails.
+func (k *Key) DecryptOrZeros(dst, ciphertext, context []byte) []byte {
+	text, err := k.Decrypt(dst, ciphertext, context)
 	if err != nil {
-		return append(text, make([]byte, max(0, len(encrypted)-Overhead))...)
+		return append(text, make([]byte, max(0, len(ciphertext)-Overhead))...)
 	}
 	return text
 }

@@ -7,37 +7,37 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// missing returns the versions of a key that are to be copied, the oldest first.
-func (i *Importer) missing(ctx context.Context, m *Move, p pair) ([]s3client.Version, error) {
+// missingVersions returns the source versions of a key that need to be copied, oldest first.
+func (i *Importer) missingVersions(ctx context.Context, m *Task, p keyVersions) ([]s3client.Version, error) {
 	if len(p.from) == 0 || len(p.to) == 0 {
 		return p.from, nil
 	}
-	newer := m.shared(p) || !i.Replace && p.newer()
+	newer := m.mayBeClientWrite(p) || !i.Replace && p.destinationIsNewer()
 	if newer && len(p.from) == 1 {
 		return nil, nil
 	}
-	n, err := common(ctx, m, p)
+	n, err := commonVersions(ctx, m, p)
 	if err != nil || n == 0 && newer {
 		return nil, err
 	}
 	return p.from[n:], nil
 }
 
-// newer reports whether the object was written on this side after it was written in the source. So was each
-// copy.
-func (p *pair) newer() bool {
+// destinationIsNewer reports whether the key's latest version was written no earlier in the destination than
+// in the source. This is also true of every copy made by the importer.
+func (p *keyVersions) destinationIsNewer() bool {
 	return !p.to[len(p.to)-1].LastModified.Before(p.from[len(p.from)-1].LastModified)
 }
 
-// shared reports whether a client may have written the object on this side.
-func (m *Move) shared(p pair) bool {
+// mayBeClientWrite reports whether a client may have written the key's latest version in the destination.
+func (m *Task) mayBeClientWrite(p keyVersions) bool {
 	return !m.SharedSince.IsZero() && !p.to[len(p.to)-1].LastModified.Before(m.SharedSince)
 }
 
-// common returns how many of the oldest versions in the source are the newest ones on this side. There may be
-// older ones here, which the source has deleted.
-func common(ctx context.Context, m *Move, p pair) (int, error) {
-	for _, same := range []func(context.Context, *Move, *s3client.Version, *s3client.Version) (bool, error){
+// commonVersions returns the largest n such that the n oldest source versions equal the n newest destination
+// versions. The destination may have older versions that the source has since deleted.
+func commonVersions(ctx context.Context, m *Task, p keyVersions) (int, error) {
+	for _, same := range []func(context.Context, *Task, *s3client.Version, *s3client.Version) (bool, error){
 		sameETag, sameContent} {
 		for n := min(len(p.from), len(p.to)); n > 0; n-- {
 			equal := 0
@@ -59,37 +59,37 @@ func common(ctx context.Context, m *Move, p pair) (int, error) {
 }
 
 // sameETag compares two versions by size and ETag.
-func sameETag(ctx context.Context, m *Move, from, to *s3client.Version) (bool, error) {
-	if from.Size != to.Size || from.Marker() != to.Marker() {
+func sameETag(ctx context.Context, m *Task, from, to *s3client.Version) (bool, error) {
+	if from.Size != to.Size || from.IsDeleteMarker() != to.IsDeleteMarker() {
 		return false, nil
 	}
 	etag, err := m.From.ETag(ctx, from)
 	return etag == to.ETag, err
 }
 
-// sameContent reads two versions if their ETags differ. Those of equal content do so if it was uploaded in
-// other parts, or encrypted.
-func sameContent(ctx context.Context, m *Move, from, to *s3client.Version) (bool, error) {
-	if ok, err := sameETag(ctx, m, from, to); ok || err != nil || from.Size != to.Size || from.Marker() ||
-		to.Marker() {
+// sameContent compares two versions by reading them if their ETags differ. Equal content has different ETags
+// if it was encrypted or uploaded with different part sizes.
+func sameContent(ctx context.Context, m *Task, from, to *s3client.Version) (bool, error) {
+	if ok, err := sameETag(ctx, m, from, to); ok || err != nil || from.Size != to.Size || from.IsDeleteMarker() ||
+		to.IsDeleteMarker() {
 		return ok, err
 	}
-	there, err := sum(ctx, m.job, m.From, from, 0, from.Size)
+	sourceSum, err := md5Range(ctx, m.job, m.From, from, 0, from.Size)
 	if err != nil {
 		return false, err
 	}
-	here, err := sum(ctx, m.job, m.To, to, 0, to.Size)
-	return here == there, err
+	destinationSum, err := md5Range(ctx, m.job, m.To, to, 0, to.Size)
+	return destinationSum == sourceSum, err
 }
 
-// compare compares a key on both sides for the receipt.
-func (i *Importer) compare(ctx context.Context, m *Move, p pair, r *Receipt) error {
+// compareKey compares a key's versions in the source and the destination, and adds the result to r.
+func (i *Importer) compareKey(ctx context.Context, m *Task, p keyVersions, r *Report) error {
 	n := 0
 	err := retry(ctx, i.env, func() (err error) {
-		n, err = common(ctx, m, p)
+		n, err = commonVersions(ctx, m, p)
 		return err
 	})
-	if err != nil && !final(err) {
+	if err != nil && !isPermanent(err) {
 		return err
 	}
 	i.job.Add(int64(len(p.from)))
@@ -99,26 +99,26 @@ func (i *Importer) compare(ctx context.Context, m *Move, p pair, r *Receipt) err
 		r.Objects++
 		r.Bytes += v.Size
 	}
-	var why string
+	var reason string
 	switch {
 	case len(p.from) == 0:
-		r.OnlyHere++
+		r.OnlyInDestination++
 		return nil
 	case err != nil:
-		why = err.Error()
+		reason = err.Error()
 	case n == len(p.from):
 		return nil
 	case len(p.to) == 0:
-		why = "not here"
-	case m.shared(p) || p.newer():
-		why = "written here since"
+		reason = "not here"
+	case m.mayBeClientWrite(p) || p.destinationIsNewer():
+		reason = "written here since"
 		r.Newer++
 	default:
-		why = "changed in the source since"
+		reason = "changed in the source since"
 	}
 	r.Different++
 	if len(r.Listed) < listedMax {
-		r.Listed = append(r.Listed, Difference{p.key, cmp.Or(i.why[m.To.Name+"/"+p.key], why)})
+		r.Listed = append(r.Listed, Difference{p.key, cmp.Or(i.errorsByKey[m.To.Name+"/"+p.key], reason)})
 	}
 	return nil
 }

@@ -12,41 +12,42 @@ import (
 	"granary/core/s3/transfer"
 )
 
-// bring copies the versions of a key that are missing.
-func (i *Importer) bring(ctx context.Context, m *Move, p pair) error {
+// syncKey copies the missing versions of a key, with retries.
+func (i *Importer) syncKey(ctx context.Context, m *Task, p keyVersions) error {
 	defer i.uploads.Delete(m.To.Name + "/" + p.key)
-	again := false
+	retrying := false
 	err := retry(ctx, i.env, func() error {
-		if again { // what failed may have been stored nevertheless
+		if retrying { // list again, because a failed request may have taken effect
 			p.to = nil
-			for group, err := range byKey(m.To.list(ctx, p.key, m.versions)) {
+			for group, err := range groupByKey(m.To.list(ctx, p.key, m.versions)) {
 				if err != nil {
 					return err
 				}
 				if group[0].Key == p.key {
 					p.to = group
 				}
-				break // the key itself comes first
+				break // an exact match sorts first
 			}
 		}
-		again = true
-		missing, err := i.missing(ctx, m, p)
+		retrying = true
+		missing, err := i.missingVersions(ctx, m, p)
 		for n := 0; n < len(missing) && err == nil; n++ {
-			err = i.copy(ctx, m, &missing[n], i.condition(p))
+			err = i.copyVersion(ctx, m, &missing[n], i.preconditions(p))
 		}
 		return err
 	})
-	if changed(err) {
-		return nil // the comparison tells on which side
+	if isPreconditionFailed(err) {
+		return nil // the final comparison reports which side changed
 	}
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return i.failed(m, p.key, err)
+	return i.recordFailure(m, p.key, err)
 }
 
-// condition returns the headers by which a copy replaces only what was listed.
-func (i *Importer) condition(p pair) http.Header {
+// preconditions returns the conditional headers that make a copy replace only the version that was listed. It
+// returns nil unless the importer is Shared.
+func (i *Importer) preconditions(p keyVersions) http.Header {
 	switch {
 	case !i.Shared:
 		return nil
@@ -56,16 +57,17 @@ func (i *Importer) condition(p pair) http.Header {
 	return http.Header{"If-Match": {`"` + p.to[0].ETag + `"`}}
 }
 
-// changed reports whether an error says that an object is not as it was listed.
-func changed(err error) bool {
+// isPreconditionFailed reports whether err is a 412 response, meaning that an object changed after it was
+// listed.
+func isPreconditionFailed(err error) bool {
 	var e *s3client.Error
 	return errors.As(err, &e) && e.Status == http.StatusPreconditionFailed
 }
 
-// copy copies a version, or a delete marker.
-func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version, condition http.Header) error {
-	if v.Marker() {
-		i.job.Add(perObject)
+// copyVersion copies an object version or a delete marker.
+func (i *Importer) copyVersion(ctx context.Context, m *Task, v *s3client.Version, condition http.Header) error {
+	if v.IsDeleteMarker() {
+		i.job.Add(objectOverhead)
 		return m.To.Delete(ctx, v.Key, "")
 	}
 	h, part, err := m.From.Describe(ctx, v)
@@ -81,18 +83,19 @@ func (i *Importer) copy(ctx context.Context, m *Move, v *s3client.Version, condi
 		return err
 	})
 	if err == nil {
-		i.job.Add(v.Size + perObject)
+		i.job.Add(v.Size + objectOverhead)
 	}
 	return err
 }
 
-// copyParts copies an object in parts of a size. It goes on in an unfinished upload.
-func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, h, condition http.Header,
+// copyParts copies an object as a multipart upload with the given part size. It resumes an interrupted upload
+// if possible.
+func (i *Importer) copyParts(ctx context.Context, m *Task, v *s3client.Version, h, condition http.Header,
 	size int64) error {
-	up, err := i.resume(ctx, m, v, size)
+	up, err := i.resumeUpload(ctx, m, v, size)
 	if err == nil && up == nil {
 		up = &transfer.Upload{}
-		up.ID, err = m.To.Create(ctx, v.Key, h)
+		up.ID, err = m.To.CreateUpload(ctx, v.Key, h)
 		i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
 	}
 	if err != nil {
@@ -110,28 +113,29 @@ func (i *Importer) copyParts(ctx context.Context, m *Move, v *s3client.Version, 
 			return part, err
 		})
 		if err != nil && stored {
-			return advanced{err}
+			return progressError{err}
 		} else if err != nil {
 			return err
 		}
 		i.job.Add(want)
 	}
-	i.job.Add(perObject)
+	i.job.Add(objectOverhead)
 	err = up.Verify(func() (string, error) { return m.From.ETag(ctx, v) })
 	if errors.Is(err, transfer.ErrStaleParts) {
-		return errors.Join(err, m.To.Abort(ctx, v.Key, up.ID))
+		return errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
 	} else if err != nil {
 		return err
 	}
-	if err = m.To.Complete(ctx, v.Key, up.ID, condition, up.Parts); changed(err) {
-		return m.To.Abort(ctx, v.Key, up.ID)
+	if err = m.To.CompleteUpload(ctx, v.Key, up.ID, condition, up.Parts); isPreconditionFailed(err) {
+		return m.To.AbortUpload(ctx, v.Key, up.ID)
 	}
 	return err
 }
 
-// resume returns an interrupted upload whose first part matches the source object, or nil if there is none.
-func (i *Importer) resume(ctx context.Context, m *Move, v *s3client.Version, size int64) (*transfer.Upload, error) {
-	uploads, err := m.To.Uploads(ctx, v.Key)
+// resumeUpload returns an interrupted upload whose first part matches the source object, or nil if there is none.
+func (i *Importer) resumeUpload(ctx context.Context, m *Task, v *s3client.Version, size int64) (*transfer.Upload,
+	error) {
+	uploads, err := m.To.ListUploads(ctx, v.Key)
 	if i.Shared {
 		own, _ := i.uploads.Load(m.To.Name + "/" + v.Key)
 		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
@@ -140,7 +144,7 @@ func (i *Importer) resume(ctx context.Context, m *Move, v *s3client.Version, siz
 		return nil, err
 	}
 	size = min(size, v.Size)
-	first, err := sum(ctx, m.job, m.From, v, 0, size)
+	first, err := md5Range(ctx, m.job, m.From, v, 0, size)
 	if err != nil {
 		return nil, err
 	}

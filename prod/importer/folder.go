@@ -14,31 +14,33 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// Folder is a folder of files. Their paths are the keys, with slashes.
-type Folder struct {
+// Directory is a Source that reads a local directory tree. The keys are the files' slash-separated relative
+// paths.
+type Directory struct {
 	Root string
-	// Headers returns those of a file, by its key and its first bytes.
+	// Headers returns the HTTP headers for a file, given its key and its first bytes.
 	Headers func(key string, head []byte) http.Header
 }
 
 // KeepsVersions implements Source.
-func (f *Folder) KeepsVersions(context.Context) (bool, error) { return false, nil }
+func (f *Directory) KeepsVersions(context.Context) (bool, error) { return false, nil }
 
-// All implements Source. It follows links to files, and refuses what is neither a file nor a folder.
-func (f *Folder) All(context.Context, bool) iter.Seq2[s3client.Version, error] {
+// All implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
+// file nor a directory.
+func (f *Directory) All(context.Context, bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
-		if err := f.list("", yield); err != nil && err != errEnough {
+		if err := f.listDir("", yield); err != nil && err != errStopListing {
 			yield(s3client.Version{}, err)
 		}
 	}
 }
 
-// errEnough ends a listing that nobody reads any more.
-var errEnough = fmt.Errorf("enough")
+// errStopListing aborts a directory walk after the consumer has stopped iterating.
+var errStopListing = fmt.Errorf("enough")
 
-// list lists the files below a folder, whose key ends with a slash.
-func (f *Folder) list(folder string, yield func(s3client.Version, error) bool) error {
-	entries, err := os.ReadDir(f.path(folder))
+// listDir yields the files below dir, which is empty or ends with a slash.
+func (f *Directory) listDir(dir string, yield func(s3client.Version, error) bool) error {
+	entries, err := os.ReadDir(f.filePath(dir))
 	if err != nil {
 		return err
 	}
@@ -50,67 +52,69 @@ func (f *Folder) list(folder string, yield func(s3client.Version, error) bool) e
 		}
 		names = append(names, name)
 	}
-	slices.Sort(names) // as keys are ordered: a-b before a/b
+	slices.Sort(names) // in key order: a-b before a/b
 	for _, name := range names {
-		key := folder + name
+		key := dir + name
 		if strings.HasSuffix(name, "/") {
-			if err := f.list(key, yield); err != nil {
+			if err := f.listDir(key, yield); err != nil {
 				return err
 			}
 			continue
 		}
-		info, err := os.Stat(f.path(key))
+		info, err := os.Stat(f.filePath(key))
 		if err != nil {
 			return err
 		}
 		if !info.Mode().IsRegular() {
 			return fmt.Errorf("%s is neither a file nor a folder: move it elsewhere, or copy what it leads "+
-				"to to its place", f.path(key))
+				"to to its place", f.filePath(key))
 		}
 		if !yield(s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil) {
-			return errEnough
+			return errStopListing
 		}
 	}
 	return nil
 }
 
-func (f *Folder) path(key string) string { return filepath.Join(f.Root, filepath.FromSlash(key)) }
+func (f *Directory) filePath(key string) string {
+	return filepath.Join(f.Root, filepath.FromSlash(key))
+}
 
-// ETag implements Source. It reads the file.
-func (f *Folder) ETag(ctx context.Context, v *s3client.Version) (string, error) {
+// ETag implements Source. It reads the whole file.
+func (f *Directory) ETag(ctx context.Context, v *s3client.Version) (string, error) {
 	if v.Size <= partSize {
-		return sum(ctx, nil, f, v, 0, v.Size)
+		return md5Range(ctx, nil, f, v, 0, v.Size)
 	}
 	var parts []s3client.Part
-	for off, size := int64(0), partOf(v.Size); off < v.Size; off += size {
-		etag, err := sum(ctx, nil, f, v, off, min(size, v.Size-off))
+	for off, size := int64(0), partSizeFor(v.Size); off < v.Size; off += size {
+		etag, err := md5Range(ctx, nil, f, v, off, min(size, v.Size-off))
 		if err != nil {
 			return "", err
 		}
 		parts = append(parts, s3client.Part{ETag: etag})
 	}
-	return s3client.ETagOf(parts), nil
+	return s3client.MultipartETag(parts), nil
 }
 
-// NoTags implements Source: files have none.
-func (f *Folder) NoTags() bool { return false }
+// NoTags implements Source. It is false because files are known to have no tags.
+func (f *Directory) NoTags() bool { return false }
 
 // Describe implements Source.
-func (f *Folder) Describe(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
+func (f *Directory) Describe(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
 	err = f.Get(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {
 		raw, err := io.ReadAll(head)
 		h = f.Headers(v.Key, raw)
 		return err
 	})
 	if v.Size > partSize {
-		part = partOf(v.Size)
+		part = partSizeFor(v.Size)
 	}
 	return h, part, err
 }
 
 // Get implements Source.
-func (f *Folder) Get(_ context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error {
-	file, err := os.Open(f.path(v.Key))
+func (f *Directory) Get(_ context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error {
+	file, err := os.Open(f.filePath(v.Key))
 	if err != nil {
 		return err
 	}

@@ -14,39 +14,40 @@ import (
 	"granary/core/rt/outbound"
 )
 
-// Bounds of one request to Garage.
+// Limits of a request to Garage's admin API.
 const (
-	garageTimeout   = time.Minute
-	garageAnswerMax = 32 << 20
-	garageKeysMax   = 10_000 // where its list ends
+	garageTimeout     = time.Minute
+	garageResponseMax = 32 << 20
+	garageKeysMax     = 10_000 // Garage truncates its key list at this length
 )
 
-// Garage is the admin API of Garage 2. It is only read.
+// Garage is a read-only client for the admin API of Garage 2.
 type Garage struct {
 	HTTP  outbound.Client
 	URL   string
-	Token string // it needs ListKeys and GetKeyInfo
+	Token string // needs permission for ListKeys and GetKeyInfo
 }
 
-// GarageKey is an access key, as GetKeyInfo describes it.
+// GarageKey is an access key, as returned by GetKeyInfo.
 type GarageKey struct {
 	ID          string `json:"accessKeyId"`
 	Secret      string `json:"secretAccessKey"`
 	Name        string
-	Expiration  time.Time // zero: never
+	Expiration  time.Time // zero if the key never expires
 	Permissions struct{ CreateBucket bool }
 	Buckets     []GarageGrant
 }
 
-// GarageGrant is what a key may do in a bucket.
+// GarageGrant holds an access key's permissions on one bucket.
 type GarageGrant struct {
-	ID string // of the bucket
-	// GlobalAliases are the names of the bucket for all keys, LocalAliases those for this one.
+	ID string // bucket ID
+	// GlobalAliases are the bucket's names for all access keys, and LocalAliases its names for this key only.
 	GlobalAliases, LocalAliases []string
 	Permissions                 struct{ Read, Write, Owner bool }
 }
 
-// BucketID returns the id of the bucket that a name means for this key; empty if it has no such bucket.
+// BucketID resolves a bucket name for this access key, preferring local aliases. It returns "" if the key has
+// no such bucket.
 func (k GarageKey) BucketID(name string) (id string) {
 	for _, b := range k.Buckets {
 		if slices.Contains(b.LocalAliases, name) {
@@ -84,16 +85,16 @@ func (g Garage) get(ctx context.Context, call string, out any) error {
 		return err
 	}
 	r.Header.Set("Authorization", "Bearer "+g.Token)
-	answer, err := g.HTTP.Do(r)
+	resp, err := g.HTTP.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	body := json.NewDecoder(io.LimitReader(answer.Body, garageAnswerMax))
-	if answer.StatusCode != http.StatusOK {
-		var refusal struct{ Message string }
-		_ = body.Decode(&refusal) // else the status must do
-		return fmt.Errorf("%s: %s: %.200q", call, answer.Status, refusal.Message)
+	defer resp.Body.Close()
+	body := json.NewDecoder(io.LimitReader(resp.Body, garageResponseMax))
+	if resp.StatusCode != http.StatusOK {
+		var errorBody struct{ Message string }
+		_ = body.Decode(&errorBody) // on failure, only the status is reported
+		return fmt.Errorf("%s: %s: %.200q", call, resp.Status, errorBody.Message)
 	}
 	return body.Decode(out)
 }

@@ -1,11 +1,13 @@
-// Package importer copies buckets of other S3 stores, and folders, to an S3 endpoint.
+// Package importer copies buckets from other S3 stores, and local directories, to an S3 endpoint.
 //
-// An [Importer] keeps no state of its own. It lists both sides in the order of their keys, and copies what is
-// missing: content, headers, metadata, tags, and all versions if the source keeps them. So it may be killed
-// at any moment, and another run goes on where it was. Large objects go on in their unfinished uploads. At
-// the end it compares both sides again, and says in a [Receipt] what differs.
+// An [Importer] keeps no persistent state. It lists the source and the destination in key order and copies
+// the missing objects with their headers, metadata and tags, including all versions if the source is
+// versioned. It can therefore be killed at any point: the next run continues the import, and resumes the
+// interrupted multipart uploads of large objects. Finally, it compares both sides again and lists the
+// differences in a [Report].
 //
-// What is newer on this side stays as it is, since it was written there meanwhile.
+// An object that is newer in the destination is left unchanged, since a client wrote it there in the
+// meantime.
 package importer
 
 import (
@@ -24,39 +26,40 @@ import (
 )
 
 const (
-	// workers is how many keys are worked on at a time.
+	// workers is the number of keys processed concurrently.
 	workers = 16
-	// perObject is what an object costs beside its content, in bytes of content.
-	perObject = 128 << 10
-	// failuresMax is how many objects may fail for other reasons than a refusal.
+	// objectOverhead is the fixed cost of copying an object, expressed in bytes for progress estimates.
+	objectOverhead = 128 << 10
+	// failuresMax is the number of objects that may fail with transient errors before the import stops.
 	failuresMax = 50
-	// listedMax is how many differences a receipt lists.
+	// listedMax is the maximum number of differences listed in a Report.
 	listedMax = 100
 )
 
 // retryBackoff is the delay before a failed request is retried. The importer gives up once it reaches Max.
 var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
-// RateMin is the lowest rate, in bytes per second. Requests that are slower fail.
+// RateMin is the lowest supported rate limit, in bytes per second. Slower requests would fail.
 const RateMin = workers * 64 << 10
 
-// Move is one bucket to import.
-type Move struct {
+// Task describes the import of one bucket.
+type Task struct {
 	From Source
 	To   *Bucket
-	// SharedSince, if set, is when clients began to write to To, by its clock. What was written since is
-	// never replaced, whatever the clock of the source says.
+	// SharedSince, if set, is the time at which clients started writing to To, by the destination's clock.
+	// Objects written since then are never replaced, regardless of the source's timestamps.
 	SharedSince time.Time
 
-	versions bool // all of them, not only the objects
+	versions bool // copy all versions, not only the latest
 	job      *job.Job
 }
 
-// ErrVersions means that a source keeps versions, and the importer is Shared.
+// ErrVersions means that a versioned source cannot be imported because the importer is Shared.
 var ErrVersions = errors.New("clients would read old versions while they are copied")
 
-// prepare creates a missing bucket, and has it keep versions if the source does.
-func (i *Importer) prepare(ctx context.Context, m *Move) (err error) {
+// prepareBucket creates the destination bucket if it is missing, and enables versioning if the source is
+// versioned.
+func (i *Importer) prepareBucket(ctx context.Context, m *Task) (err error) {
 	if !i.Latest {
 		m.versions, err = m.From.KeepsVersions(ctx)
 	}
@@ -67,72 +70,74 @@ func (i *Importer) prepare(ctx context.Context, m *Move) (err error) {
 		return fmt.Errorf("bucket %s: %w", m.To.Name, ErrVersions)
 	}
 	kept, err := m.To.Versioning(ctx)
-	if s3client.Absent(err) {
+	if s3client.IsNotFound(err) {
 		err = m.To.CreateBucket(ctx)
 	}
-	if err == nil && m.versions && kept != s3client.Enabled {
-		err = m.To.KeepVersions(ctx)
+	if err == nil && m.versions && kept != s3client.VersioningEnabled {
+		err = m.To.EnableVersioning(ctx)
 	}
 	return err
 }
 
-// Receipt is the comparison of a bucket with its source.
-type Receipt struct {
+// Report is the result of comparing an imported bucket with its source.
+type Report struct {
 	Bucket string `json:"bucket"`
-	// Objects and Bytes are what the source has. Each version counts, and each delete marker.
+	// Objects and Bytes are the totals of the source. Every version and delete marker counts as an object.
 	Objects int64 `json:"objects"`
 	Bytes   int64 `json:"bytes"`
-	// Different counts the keys that are not as in the source. Some are listed.
+	// Different counts the keys that differ from the source. Listed has up to listedMax of them.
 	Different int64        `json:"different"`
 	Listed    []Difference `json:"listed,omitempty"`
-	// Newer counts those of them that were written on this side since.
+	// Newer counts the differing keys that are newer in the destination.
 	Newer int64 `json:"newer,omitempty"`
-	// OnlyHere counts keys that the source does not have.
-	OnlyHere int64 `json:"only_here"`
-	// NoTags says that the source does not tell the tags of its objects.
+	// OnlyInDestination counts the keys that the source does not have.
+	OnlyInDestination int64 `json:"only_here"`
+	// NoTags is set if the source's object tags could not be read.
 	NoTags bool `json:"no_tags,omitempty"`
 }
 
-// Difference is a key that is not as in the source.
+// Difference describes a key that differs between the source and the destination.
 type Difference struct {
-	Key string `json:"key"`
-	Why string `json:"why"`
+	Key    string `json:"key"`
+	Reason string `json:"why"`
 }
 
-// Importer copies buckets.
+// Importer copies buckets and verifies the result. Create it with New.
 type Importer struct {
-	Latest  bool // leave out old versions
-	Replace bool // objects that are newer on this side, too
-	// Shared says that clients write to this side meanwhile. Each copy is a conditional write then, so that
-	// it replaces none of theirs. Old versions cannot be copied: clients would read them. Only uploads of
-	// this run are resumed: others may be theirs.
+	Latest  bool // copy only the latest version of each object
+	Replace bool // also replace objects that are newer in the destination
+	// Shared indicates that clients write to the destination during the import. Every copy is then a
+	// conditional write, so that it never replaces a client's object. Old versions cannot be copied, because
+	// clients would read them, and only this run's multipart uploads are resumed, because others may belong
+	// to clients.
 	Shared bool
-	// Prepared, if not nil, runs when all buckets exist, before the first copy.
+	// Prepared, if not nil, is called after all destination buckets exist and before the first copy.
 	Prepared func() error
 
 	env   rt.Env
 	job   *job.Job
 	phase atomic.Pointer[string]
-	// uploads has the upload that this run began for each object in progress, by bucket and key.
+	// uploads maps "bucket/key" to the ID of the multipart upload that this run has in progress.
 	uploads sync.Map
 
-	mu       sync.Mutex
-	failures int
-	why      map[string]string // errors of objects, by bucket and key
+	mu          sync.Mutex
+	failures    int
+	errorsByKey map[string]string // copy errors, by "bucket/key"
 }
 
-// New returns an importer that moves at most rate bytes per second; 0: no limit.
+// New returns an Importer limited to rate bytes per second. Zero means unlimited.
 func New(env rt.Env, rate int64) *Importer {
-	i := &Importer{env: env, job: job.NewRegistry(env).New("import", "objects"), why: map[string]string{}}
+	i := &Importer{env: env, job: job.NewRegistry(env).New("import", "objects"), errorsByKey: map[string]string{}}
 	i.job.SetSpeed(rate)
 	return i
 }
 
-// Run copies all that is missing, and compares both sides. After an error another Run goes on.
-func (i *Importer) Run(ctx context.Context, moves []Move) ([]Receipt, error) {
-	for n := range moves {
-		moves[n].job = i.job
-		if err := i.prepare(ctx, &moves[n]); err != nil {
+// Run copies all missing objects and then compares both sides. After an error, calling Run again continues
+// the import.
+func (i *Importer) Run(ctx context.Context, tasks []Task) ([]Report, error) {
+	for n := range tasks {
+		tasks[n].job = i.job
+		if err := i.prepareBucket(ctx, &tasks[n]); err != nil {
 			return nil, err
 		}
 	}
@@ -142,11 +147,11 @@ func (i *Importer) Run(ctx context.Context, moves []Move) ([]Receipt, error) {
 		}
 	}
 	var objects, cost atomic.Int64
-	i.begin("looking for what is missing", 0)
-	err := walk(ctx, moves, func(ctx context.Context, m *Move, p pair) error {
-		missing, _ := i.missing(ctx, m, p) // an error comes again when the key is copied or compared
+	i.beginPhase("looking for what is missing", 0)
+	err := forEachKey(ctx, tasks, func(ctx context.Context, m *Task, p keyVersions) error {
+		missing, _ := i.missingVersions(ctx, m, p) // an error recurs when the key is copied or compared
 		for _, v := range missing {
-			cost.Add(v.Size + perObject)
+			cost.Add(v.Size + objectOverhead)
 		}
 		objects.Add(int64(len(p.from)))
 		i.job.Add(int64(len(p.from)))
@@ -155,31 +160,31 @@ func (i *Importer) Run(ctx context.Context, moves []Move) ([]Receipt, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.begin("copying", cost.Load())
-	if err := walk(ctx, moves, i.bring); err != nil {
+	i.beginPhase("copying", cost.Load())
+	if err := forEachKey(ctx, tasks, i.syncKey); err != nil {
 		return nil, err
 	}
-	i.begin("comparing", objects.Load())
-	receipts := make([]Receipt, len(moves))
-	for n := range moves {
+	i.beginPhase("comparing", objects.Load())
+	receipts := make([]Report, len(tasks))
+	for n := range tasks {
 		r := &receipts[n]
-		r.Bucket = moves[n].To.Name
-		if err := walk(ctx, moves[n:n+1], func(ctx context.Context, m *Move, p pair) error {
-			return i.compare(ctx, m, p, r)
+		r.Bucket = tasks[n].To.Name
+		if err := forEachKey(ctx, tasks[n:n+1], func(ctx context.Context, m *Task, p keyVersions) error {
+			return i.compareKey(ctx, m, p, r)
 		}); err != nil {
 			return nil, err
 		}
-		r.NoTags = moves[n].From.NoTags()
+		r.NoTags = tasks[n].From.NoTags()
 	}
 	return receipts, nil
 }
 
-func (i *Importer) begin(phase string, total int64) {
+func (i *Importer) beginPhase(phase string, total int64) {
 	i.phase.Store(&phase)
-	i.job.Begin(total)
+	i.job.BeginPass(total)
 }
 
-// Progress says in one line what is done, and how long the rest takes.
+// Progress returns a one-line summary of the current phase, its progress and the estimated time remaining.
 func (i *Importer) Progress() string {
 	phase, s := i.phase.Load(), i.job.State()
 	if phase == nil {
@@ -198,43 +203,44 @@ func (i *Importer) Progress() string {
 	return text
 }
 
-// errStopped means that the import does not go on, since too much fails.
-var errStopped = errors.New("too many objects fail")
+// errTooManyFailures stops an import after more than failuresMax objects have failed.
+var errTooManyFailures = errors.New("too many objects fail")
 
-// failed notes why the copy of a key failed. The others go on, unless there are too many.
-func (i *Importer) failed(m *Move, key string, cause error) error {
+// recordFailure records why a key could not be copied. It returns an error only if too many keys have failed.
+func (i *Importer) recordFailure(m *Task, key string, cause error) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if len(i.why) < listedMax {
-		i.why[m.To.Name+"/"+key] = cause.Error()
+	if len(i.errorsByKey) < listedMax {
+		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
 	}
-	if final(cause) {
+	if isPermanent(cause) {
 		return nil
 	}
 	if i.failures++; i.failures > failuresMax {
-		return fmt.Errorf("%w, the last one: %w", errStopped, cause)
+		return fmt.Errorf("%w, the last one: %w", errTooManyFailures, cause)
 	}
 	return nil
 }
 
-// final reports whether an error stays if the same is tried again.
-func final(err error) bool {
-	return s3client.Refused(err) || s3client.Unsupported(err) || errors.As(err, new(*fs.PathError))
+// isPermanent reports whether retrying would produce the same error.
+func isPermanent(err error) bool {
+	return s3client.IsRejected(err) || s3client.IsUnsupported(err) || errors.As(err, new(*fs.PathError))
 }
 
-// advanced is an error after a part of the work was done.
-type advanced struct{ error }
+// progressError wraps an error that occurred after some progress, which resets the retry backoff.
+type progressError struct{ error }
 
-func (a advanced) Unwrap() error { return a.error }
+func (a progressError) Unwrap() error { return a.error }
 
-// retry calls f until it succeeds, its error is final, or it has failed for minutes without any advance.
+// retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
+// minutes.
 func retry(ctx context.Context, env rt.Env, f func() error) error {
 	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
 		err := f()
-		if errors.As(err, new(advanced)) {
+		if errors.As(err, new(progressError)) {
 			delay = retryBackoff.Min
 		}
-		if err == nil || final(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
+		if err == nil || isPermanent(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}
 	}

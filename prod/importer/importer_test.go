@@ -26,8 +26,8 @@ func versions(letters string, since int) (all []s3client.Version) {
 	return all
 }
 
-// TestMissing: the versions that are missing continue those that are here. What was written here since stays,
-// unless it is to be replaced.
+// TestMissing checks that the versions to copy continue the destination's history, and that newer objects in
+// the destination are kept unless Replace is set.
 func TestMissing(t *testing.T) {
 	for _, tt := range []struct {
 		from, to      string
@@ -46,8 +46,8 @@ func TestMissing(t *testing.T) {
 		{"", "x", 0, "", ""},
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
-			missing, err := (&Importer{Replace: replace}).missing(t.Context(), &Move{From: new(Bucket)},
-				pair{"k", versions(tt.from, 10), versions(tt.to, tt.since)})
+			missing, err := (&Importer{Replace: replace}).missingVersions(t.Context(), &Task{From: new(Bucket)},
+				keyVersions{"k", versions(tt.from, 10), versions(tt.to, tt.since)})
 			got := ""
 			for _, v := range missing {
 				got += v.ETag
@@ -70,7 +70,8 @@ func listing(keys string) iter.Seq2[s3client.Version, error] {
 	}
 }
 
-// TestMerge: each key of both sides comes once, with its versions. A source without order is refused.
+// TestMerge checks that each key of either side is yielded once with its versions, and that an unordered
+// source is rejected.
 func TestMerge(t *testing.T) {
 	for _, tt := range [][3]string{
 		{"a b b d", "b c d d e", "a1-0 b2-1 c0-1 d1-2 e0-1"},
@@ -80,7 +81,7 @@ func TestMerge(t *testing.T) {
 		{"b a", "c", `"a" is listed behind "b": the store does not list keys in their order`},
 	} {
 		var got []string
-		for p, err := range merge(byKey(listing(tt[0])), byKey(listing(tt[1]))) {
+		for p, err := range mergeListings(groupByKey(listing(tt[0])), groupByKey(listing(tt[1]))) {
 			if err != nil {
 				got = []string{err.Error()}
 				break
@@ -93,7 +94,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestFolder: files come in the order of their keys. A link to a folder is refused.
+// TestFolder checks that files are listed in key order, and that a symbolic link to a directory is rejected.
 func TestFolder(t *testing.T) {
 	root := t.TempDir()
 	for _, name := range []string{"a/x", "a-b", "a.b", "a0", "b/c/d"} {
@@ -106,7 +107,7 @@ func TestFolder(t *testing.T) {
 		}
 	}
 	list := func() (keys string, err error) {
-		for v, err := range (&Folder{Root: root}).All(t.Context(), false) {
+		for v, err := range (&Directory{Root: root}).All(t.Context(), false) {
 			if err != nil {
 				return keys, err
 			}
@@ -125,18 +126,19 @@ func TestFolder(t *testing.T) {
 	}
 }
 
-// TestSourceClockAhead: what clients may have written stays, although it looks older. An earlier copy goes.
+// TestSourceClockAhead checks that a possible client write is kept even if its timestamp is older than the
+// source's, while an earlier copy is replaced.
 func TestSourceClockAhead(t *testing.T) {
-	m := &Move{From: new(Bucket), SharedSince: time.Unix(50, 0)}
+	m := &Task{From: new(Bucket), SharedSince: time.Unix(50, 0)}
 	for written, want := range map[int]int{49: 1, 50: 0} {
-		p := pair{"k", versions("a", 100), versions("x", written)}
-		if missing, err := new(Importer).missing(t.Context(), m, p); len(missing) != want || err != nil {
+		p := keyVersions{"k", versions("a", 100), versions("x", written)}
+		if missing, err := new(Importer).missingVersions(t.Context(), m, p); len(missing) != want || err != nil {
 			t.Errorf("written at %d: %v, %v", written, missing, err)
 		}
 	}
 }
 
-// TestUploadOfClient: an upload that may be a client's is not even looked at.
+// TestUploadOfClient checks that a multipart upload that may belong to a client is never inspected.
 func TestUploadOfClient(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("uploads") {
@@ -150,7 +152,7 @@ func TestUploadOfClient(t *testing.T) {
 	i.Shared = true
 	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
 		Secret: "s"}}
-	up, err := i.resume(t.Context(), &Move{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
+	up, err := i.resumeUpload(t.Context(), &Task{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
 	if up != nil || err != nil {
 		t.Errorf("upload %+v, %v", up, err)
 	}

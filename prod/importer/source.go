@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	partMin  = 5 << 20  // S3 accepts no smaller part, but for the last one
-	partSize = 64 << 20 // of objects that have no parts yet
+	partMin  = 5 << 20  // S3's minimum for every part except the last
+	partSize = 64 << 20 // for objects that were not multipart uploads in the source
 	partsMax = 10_000
-	putMax   = 5 << 30 // for one request
+	putMax   = 5 << 30 // maximum size of a single PUT
 )
 
-// Source is a bucket elsewhere, or a folder.
+// Source is the origin of an import: a remote bucket or a local directory.
 type Source interface {
-	// KeepsVersions reports whether there may be old versions.
+	// KeepsVersions reports whether the source may have noncurrent versions.
 	KeepsVersions(context.Context) (bool, error)
-	// All lists the objects in the order of their keys; with versions all of each, the newest first.
+	// All lists the objects in key order. If versions is set, it lists all versions of each key, newest
+	// first.
 	All(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error]
-	// ETag returns the ETag of a copy that is equal.
+	// ETag returns the ETag that an identical copy of the version would have.
 	ETag(context.Context, *s3client.Version) (string, error)
-	// Describe returns the headers of a copy, and the size of its parts; 0: it has none.
+	// Describe returns the headers for a copy of the version, and its part size, which is 0 for a single PUT.
 	Describe(context.Context, *s3client.Version) (h http.Header, part int64, err error)
-	// Get gives n bytes from an offset on to use.
+	// Get calls use with a reader of n bytes of the version, starting at off.
 	Get(ctx context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error
-	// NoTags reports whether the tags of objects are unknown.
+	// NoTags reports whether the source's object tags could not be read.
 	NoTags() bool
 }
 
-// Bucket is a bucket of an S3 store.
+// Bucket is a bucket in an S3 store, used as a source or destination.
 type Bucket struct {
 	s3client.Bucket
 	noTags atomic.Bool
@@ -57,7 +58,7 @@ func (b *Bucket) All(ctx context.Context, versions bool) iter.Seq2[s3client.Vers
 	return b.list(ctx, "", versions)
 }
 
-// list lists what has a prefix.
+// list lists the objects or versions whose keys have the given prefix.
 func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
 		for key, id := "", ""; ; {
@@ -91,25 +92,25 @@ func (b *Bucket) ETag(_ context.Context, v *s3client.Version) (string, error) { 
 // NoTags implements Source.
 func (b *Bucket) NoTags() bool { return b.noTags.Load() }
 
-// kept are the headers that a copy has, beside metadata.
-var kept = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding",
+// copiedHeaders lists the headers that are copied in addition to user metadata.
+var copiedHeaders = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding",
 	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location"}
 
-// Describe implements Source. The copy of an object with parts has the same ones, so that the ETag is equal,
-// unless their sizes are uneven.
+// Describe implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
+// unless its parts differ in size.
 func (b *Bucket) Describe(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
 	_, suffix, _ := strings.Cut(v.ETag, "-")
 	parts, _ := strconv.ParseInt(suffix, 10, 64)
-	look := b.Head
+	head := b.Head
 	if parts > 0 {
-		look = b.HeadPart
+		head = b.HeadPart
 	}
-	all, size, err := look(ctx, v.Key, v.VersionId)
+	all, size, err := head(ctx, v.Key, v.VersionId)
 	if err != nil {
 		return nil, 0, err
 	}
 	h := http.Header{}
-	for _, name := range kept {
+	for _, name := range copiedHeaders {
 		if value := all.Get(name); value != "" && value != "aws-chunked" {
 			h.Set(name, value)
 		}
@@ -123,20 +124,21 @@ func (b *Bucket) Describe(ctx context.Context, v *s3client.Version) (http.Header
 	case parts == 0 && v.Size <= putMax:
 		size = 0
 	case parts == 0 || size < partMin && parts > 1 || size <= 0 || (v.Size+size-1)/size != parts:
-		size = partOf(v.Size)
+		size = partSizeFor(v.Size)
 	}
-	return h, size, b.tag(ctx, v, h)
+	return h, size, b.addTags(ctx, v, h)
 }
 
-// tag adds the tags to the headers of a copy. Many stores do not say in an answer that an object has some.
-func (b *Bucket) tag(ctx context.Context, v *s3client.Version, h http.Header) error {
+// addTags adds a version's tags to the headers of its copy. It always requests them, because many stores omit
+// the tag count from their responses.
+func (b *Bucket) addTags(ctx context.Context, v *s3client.Version, h http.Header) error {
 	if b.noTags.Load() {
 		return nil
 	}
 	tags, err := b.Tags(ctx, v.Key, v.VersionId)
 	var refused *s3client.Error
 	switch {
-	case s3client.Unsupported(err) || errors.As(err, &refused) && refused.Status == http.StatusForbidden:
+	case s3client.IsUnsupported(err) || errors.As(err, &refused) && refused.Status == http.StatusForbidden:
 		b.noTags.Store(true)
 		return nil
 	case err == nil && len(tags) > 0:
@@ -145,13 +147,14 @@ func (b *Bucket) tag(ctx context.Context, v *s3client.Version, h http.Header) er
 	return err
 }
 
-// partOf returns the size of the parts of an object.
-func partOf(size int64) int64 {
+// partSizeFor returns the part size for an object of the given size.
+func partSizeFor(size int64) int64 {
 	return max(partSize, (size+partsMax-1)/partsMax)
 }
 
-// sum returns the MD5 of bytes of a version. It reads them as fast as a job may; nil: without a limit.
-func sum(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n int64) (string, error) {
+// md5Range returns the hexadecimal MD5 of a byte range of a version. Reads are throttled by j unless it is
+// nil.
+func md5Range(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n int64) (string, error) {
 	h := md5.New()
 	err := s.Get(ctx, v, off, n, func(body io.Reader) error {
 		if j != nil {

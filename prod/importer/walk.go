@@ -10,37 +10,39 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// versionsMax bounds the versions of a key.
+// versionsMax is the maximum number of versions per key.
 const versionsMax = 100_000
 
-// pair has the versions of a key on both sides, the oldest first.
-type pair struct {
+// keyVersions holds the versions of one key in the source and in the destination, oldest first.
+type keyVersions struct {
 	key      string
 	from, to []s3client.Version
 }
 
-// walk calls visit for all keys of the buckets, several at a time, until one call fails.
-func walk(ctx context.Context, moves []Move, visit func(context.Context, *Move, pair) error) error {
+// forEachKey calls visit concurrently for every key in the tasks' sources and destinations. It stops at the
+// first error.
+func forEachKey(ctx context.Context, tasks []Task, visit func(context.Context, *Task, keyVersions) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	type work struct {
-		m *Move
-		pair
+		m *Task
+		keyVersions
 	}
 	next := make(chan work)
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			for w := range next {
-				if err := visit(ctx, w.m, w.pair); err != nil {
+				if err := visit(ctx, w.m, w.keyVersions); err != nil {
 					cancel(fmt.Errorf("%s/%s: %w", w.m.To.Name, w.key, err))
 				}
 			}
 		})
 	}
-	for n := range moves {
-		m := &moves[n]
-		for p, err := range merge(byKey(m.From.All(ctx, m.versions)), byKey(m.To.All(ctx, m.versions))) {
+	for n := range tasks {
+		m := &tasks[n]
+		for p, err := range mergeListings(groupByKey(m.From.All(ctx, m.versions)),
+			groupByKey(m.To.All(ctx, m.versions))) {
 			if err != nil {
 				cancel(err)
 			}
@@ -55,8 +57,8 @@ func walk(ctx context.Context, moves []Move, visit func(context.Context, *Move, 
 	return context.Cause(ctx)
 }
 
-// byKey groups a listing by key, the oldest version first.
-func byKey(all iter.Seq2[s3client.Version, error]) iter.Seq2[[]s3client.Version, error] {
+// groupByKey groups a listing by key, with each key's oldest version first.
+func groupByKey(all iter.Seq2[s3client.Version, error]) iter.Seq2[[]s3client.Version, error] {
 	return func(yield func([]s3client.Version, error) bool) {
 		var group []s3client.Version
 		for v, err := range all {
@@ -88,9 +90,9 @@ func byKey(all iter.Seq2[s3client.Version, error]) iter.Seq2[[]s3client.Version,
 	}
 }
 
-// merge joins two listings by key.
-func merge(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[pair, error] {
-	return func(yield func(pair, error) bool) {
+// mergeListings joins the source and destination listings by key.
+func mergeListings(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[keyVersions, error] {
+	return func(yield func(keyVersions, error) bool) {
 		nextFrom, stopFrom := iter.Pull2(from)
 		defer stopFrom()
 		nextTo, stopTo := iter.Pull2(to)
@@ -102,13 +104,13 @@ func merge(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[pair, error]
 				err = errTo
 			}
 			if err != nil {
-				yield(pair{}, err)
+				yield(keyVersions{}, err)
 				return
 			}
 			if a == nil && b == nil {
 				return
 			}
-			var p pair
+			var p keyVersions
 			if b == nil || a != nil && a[0].Key <= b[0].Key {
 				p.key, p.from = a[0].Key, a
 			} else {

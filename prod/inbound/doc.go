@@ -1,15 +1,15 @@
-// Package inbound admits connections to a listener, and finds the clients behind proxies.
+// Package inbound limits the connections of a listener and identifies clients behind reverse proxies.
 //
-// A listener has a number of [Places]. An address gets one more while it holds less than three times as many
-// as are free (dynamic thresholds: Choudhury and Hahne, 1998). So a single address fills three quarters, and
-// there is always a place for the next address. Beyond that, a new connection evicts an idle one: of the
-// address with the most connections, the one that has been idle longest. If there is none, the new connection
-// is closed at once.
+// A [ConnLimiter] has a fixed number of slots. An address may acquire another slot while it holds fewer than
+// three times the number of free slots (dynamic thresholds: Choudhury and Hahne, 1998). A single address can
+// therefore fill at most three quarters of the slots, which leaves capacity for the next address. Above the
+// threshold, a new connection evicts the longest-idle connection of the address with the most connections. If
+// no connection can be evicted, the new one is closed immediately.
 //
-// A connection is idle until the whole header of its first request has come, and between requests. An address
-// is one of IPv4, or a /64 network of IPv6. All clients of a Unix socket are one address.
+// A connection is idle until the header of its first request is complete, and between requests. An address is
+// an IPv4 address or an IPv6 /64 network. All clients of a Unix socket count as one address.
 //
-// [Serve] runs an HTTP server at such a listener.
+// [Serve] runs an HTTP server on a limited [Listener].
 //
-// [Proxies] are believed when they say whom a request is from, by headers or by the PROXY protocol.
+// [Proxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.
 package inbound

@@ -16,32 +16,32 @@ import (
 	"granary/core/rt"
 )
 
-// FieldsMax bounds the header fields of a request. net/http bounds only their bytes, and a short field takes
-// twenty times its size in memory.
+// FieldsMax is the maximum number of header fields in a request. net/http limits only their total size, and a
+// short field occupies twenty times its size in memory.
 const FieldsMax = 256
 
-// errFields ends the reading of a header.
-var errFields = errors.New("too many header fields")
+// errTooManyFields aborts reading a header that exceeds FieldsMax.
+var errTooManyFields = errors.New("too many header fields")
 
-// Serve runs an HTTP server at a Listener, or at a TLS listener over one, as s.Serve does. It tells the
-// places which connections are idle. A header of HTTP/1 is not read on after FieldsMax fields; the handler
-// may still get some more. A TLS handshake may take s.ReadHeaderTimeout.
+// Serve is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
+// ConnLimiter. It stops reading an HTTP/1 header after FieldsMax fields, although the handler may still see
+// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout.
 func Serve(s *http.Server, l net.Listener) error {
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
-		if track(c, state); hook != nil {
+		if trackConnState(c, state); hook != nil {
 			hook(c, state)
 		}
 	}
-	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan accepted),
+	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan acceptResult),
 		log: cmp.Or(s.ErrorLog, log.Default())}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	go h.run()
 	return s.Serve(h)
 }
 
-// track notes whether a connection waits for a header.
-func track(c net.Conn, state http.ConnState) {
+// trackConnState records whether a connection is waiting for a request header.
+func trackConnState(c net.Conn, state http.ConnState) {
 	if state != http.StateActive && state != http.StateIdle {
 		return
 	}
@@ -51,18 +51,18 @@ func track(c net.Conn, state http.ConnState) {
 	}
 }
 
-// httpListener returns connections whose headers are counted. It makes the TLS handshakes itself, since the
-// protocol is known only afterwards.
+// httpListener wraps connections so that their header lines are counted. It performs TLS handshakes itself,
+// because the HTTP version is known only after the handshake.
 type httpListener struct {
 	net.Listener
 	timeout time.Duration
 	log     *log.Logger
-	ready   chan accepted
+	ready   chan acceptResult
 	ctx     context.Context
 	stop    context.CancelFunc
 }
 
-type accepted struct {
+type acceptResult struct {
 	conn net.Conn
 	err  error
 }
@@ -71,17 +71,18 @@ func (l *httpListener) run() {
 	for l.ctx.Err() == nil {
 		c, err := l.Listener.Accept()
 		if secure, ok := c.(*tls.Conn); ok {
-			go l.secure(secure)
+			go l.acceptTLS(secure)
 		} else if err != nil {
-			l.pass(nil, err)
+			l.deliverConn(nil, err)
 		} else {
-			l.pass(&plainConn{Conn: c}, nil)
+			l.deliverConn(&plainConn{Conn: c}, nil)
 		}
 	}
 }
 
-// secure passes a connection on after its handshake. A panic ends only that connection, as in net/http.
-func (l *httpListener) secure(c *tls.Conn) {
+// acceptTLS performs the TLS handshake and delivers the connection to Accept. As in net/http, a panic closes
+// only that connection.
+func (l *httpListener) acceptTLS(c *tls.Conn) {
 	defer func() {
 		v := recover()
 		if _, broken := v.(rt.Broken); broken {
@@ -91,11 +92,11 @@ func (l *httpListener) secure(c *tls.Conn) {
 			c.NetConn().Close()
 		}
 	}()
-	l.pass(l.handshake(c), nil)
+	l.deliverConn(l.handshake(c), nil)
 }
 
-// handshake returns the connection for net/http. That needs the *tls.Conn itself to speak HTTP/2, and to
-// report a failed handshake.
+// handshake performs the TLS handshake and returns the connection for net/http. For HTTP/2 and for a failed
+// handshake it returns c unwrapped, because net/http needs the *tls.Conn in those cases.
 func (l *httpListener) handshake(c *tls.Conn) net.Conn {
 	c.SetDeadline(time.Now().Add(l.timeout))
 	defer c.SetDeadline(time.Time{})
@@ -105,13 +106,13 @@ func (l *httpListener) handshake(c *tls.Conn) net.Conn {
 	if p := c.ConnectionState().NegotiatedProtocol; p != "" && p != "http/1.1" {
 		return c
 	}
-	return &secureConn{Conn: c}
+	return &tlsConn{Conn: c}
 }
 
-// pass hands a result to Accept.
-func (l *httpListener) pass(c net.Conn, err error) {
+// deliverConn passes a connection or an error to Accept.
+func (l *httpListener) deliverConn(c net.Conn, err error) {
 	select {
-	case l.ready <- accepted{c, err}:
+	case l.ready <- acceptResult{c, err}:
 	case <-l.ctx.Done():
 		if c != nil {
 			c.Close()
@@ -129,18 +130,18 @@ func (l *httpListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. It ends the handshakes.
+// Close implements net.Listener. It aborts handshakes in progress.
 func (l *httpListener) Close() error {
 	l.stop()
 	return l.Listener.Close()
 }
 
-// header counts the lines that a connection has brought while it waits for a header.
-type header struct {
-	lines atomic.Int32 // negative: a request is served
+// headerCounter counts the lines read from a connection while it waits for a request header.
+type headerCounter struct {
+	lines atomic.Int32 // negative while a request is being served
 }
 
-func (h *header) await(waits bool) {
+func (h *headerCounter) await(waits bool) {
 	if waits {
 		h.lines.Store(0)
 	} else {
@@ -148,11 +149,12 @@ func (h *header) await(waits bool) {
 	}
 }
 
-// read reads from c. If the server asks for more of a header, all lines so far belong to it.
-func (h *header) read(c net.Conn, p []byte) (int, error) {
+// read reads from c and enforces FieldsMax. The limit is checked before reading: if the server needs more of
+// the header, all lines counted so far are header lines.
+func (h *headerCounter) read(c net.Conn, p []byte) (int, error) {
 	lines := h.lines.Load()
-	if lines > 1+FieldsMax { // with the request line
-		return 0, errFields
+	if lines > 1+FieldsMax { // one extra for the request line
+		return 0, errTooManyFields
 	}
 	n, err := c.Read(p)
 	if lines >= 0 {
@@ -163,19 +165,19 @@ func (h *header) read(c net.Conn, p []byte) (int, error) {
 
 type plainConn struct {
 	net.Conn
-	header
+	headerCounter
 }
 
 // Read implements net.Conn.
 func (c *plainConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
 
-// NetConn serves placeOf.
+// NetConn returns the wrapped connection, for slotOf.
 func (c *plainConn) NetConn() net.Conn { return c.Conn }
 
-type secureConn struct {
+type tlsConn struct {
 	*tls.Conn
-	header
+	headerCounter
 }
 
 // Read implements net.Conn.
-func (c *secureConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
+func (c *tlsConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }

@@ -17,7 +17,8 @@ func (l logLines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestPanicInHandshake: a fault in the search for a certificate is logged, and ends only its connection.
+// TestPanicInHandshake checks that a panic during certificate lookup is logged and closes only that
+// connection.
 func TestPanicInHandshake(t *testing.T) {
 	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { panic("a fault") }})

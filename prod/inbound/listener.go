@@ -9,16 +9,16 @@ import (
 	"granary/prod/socket"
 )
 
-// Listener accepts connections as long as there are places for them, and closes the others. Connections of
-// trusted proxies may begin with a header of the PROXY protocol, version 1 or 2.
+// Listener accepts the connections that Limiter admits and closes the others. Connections from trusted
+// proxies may start with a PROXY protocol header, version 1 or 2.
 type Listener struct {
 	net.Listener
-	Places  *Places
+	Limiter *ConnLimiter
 	Proxies Proxies
 }
 
-// errNoPlace ends a connection whose client may not have one.
-var errNoPlace = errors.New("too many connections of this address")
+// errTooManyConns closes a proxied connection whose client is over its connection limit.
+var errTooManyConns = errors.New("too many connections of this address")
 
 // Accept implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {
@@ -27,68 +27,70 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		place := l.Places.Take(raw)
-		if place == nil {
+		slot := l.Limiter.Acquire(raw)
+		if slot == nil {
 			raw.Close()
 			continue
 		}
 		limitUnsent(raw)
-		c := &conn{Conn: socket.Wrap(raw), place: place}
-		if !l.Proxies.trust(addrOf(raw.RemoteAddr())) {
+		c := &conn{Conn: socket.Wrap(raw), slot: slot}
+		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
 		return proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE),
 			proxyproto.ValidateHeader(func(h *proxyproto.Header) error {
-				if addrOf(h.SourceAddr).IsValid() && !place.Move(h.SourceAddr) {
-					return errNoPlace
+				if addrOf(h.SourceAddr).IsValid() && !slot.Reassign(h.SourceAddr) {
+					return errTooManyConns
 				}
 				return nil
 			})), nil
 	}
 }
 
-// conn is a connection that has a place until it is closed.
+// conn is a connection that holds a Slot until it is closed.
 type conn struct {
 	net.Conn
-	place *Place
+	slot *Slot
 }
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	defer c.place.Free()
+	defer c.slot.Release()
 	return c.Conn.Close()
 }
 
-// SetIdle says whether a new connection may evict one of a Listener. c may wrap that, as a *tls.Conn does.
+// SetIdle marks a connection from a Listener as idle, and therefore evictable, or as active. c may be a
+// wrapper such as *tls.Conn.
 func SetIdle(c net.Conn, idle bool) {
-	if p := placeOf(c); p != nil {
+	if p := slotOf(c); p != nil {
 		p.SetIdle(idle)
 	}
 }
 
-// Held returns how many places the address of a connection holds. c is as for SetIdle.
-func Held(c net.Conn) int {
-	p := placeOf(c)
+// ConnCount returns the number of open connections from the same address as c. c may be a wrapper, as for
+// SetIdle.
+func ConnCount(c net.Conn) int {
+	p := slotOf(c)
 	if p == nil {
 		return 0
 	}
-	p.places.mu.Lock()
-	defer p.places.mu.Unlock()
-	if p.holder == nil {
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
+	if p.owner == nil {
 		return 0
 	}
-	return p.holder.taken
+	return p.owner.open
 }
 
-// placeOf returns the place of a connection; nil if it is not from a Listener.
-func placeOf(c net.Conn) *Place {
+// slotOf returns the Slot of a connection, or nil if the connection is not from a Listener.
+func slotOf(c net.Conn) *Slot {
 	switch c := c.(type) {
 	case *conn:
-		return c.place
+		return c.slot
 	case *proxyproto.Conn:
-		return placeOf(c.Raw())
+		return slotOf(c.Raw())
 	case interface{ NetConn() net.Conn }:
-		return placeOf(c.NetConn())
+		return slotOf(c.NetConn())
 	}
 	return nil
 }

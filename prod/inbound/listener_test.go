@@ -23,7 +23,7 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 	if err != nil {
 		t.Fatal(err)
 	}
-	l = &Listener{Listener: tcp, Places: NewPlaces(Options{Max: most}), Proxies: proxies}
+	l = &Listener{Listener: tcp, Limiter: NewConnLimiter(Options{Max: most}), Proxies: proxies}
 	wait, idle = make(chan bool), make(chan net.Conn, 100)
 	hook := func(c net.Conn, state http.ConnState) {
 		if state == http.StateIdle {
@@ -73,8 +73,8 @@ func ask(t *testing.T, c net.Conn, begin []byte, path string) *http.Response {
 	return resp
 }
 
-// TestPROXY: a trusted proxy may say by both versions of the PROXY protocol whose a connection is, or say
-// nothing. From others the header is no request.
+// TestPROXY checks that a trusted proxy may send either version of the PROXY header, or none, and that the
+// header is an invalid request from any other host.
 func TestPROXY(t *testing.T) {
 	client := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 5}
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
@@ -102,22 +102,22 @@ func TestPROXY(t *testing.T) {
 	}
 }
 
-// TestClientsBehindPROXY: connections through one proxy count for their clients.
+// TestClientsBehindPROXY checks that proxied connections count against the limits of their clients.
 func TestClientsBehindPROXY(t *testing.T) {
 	l, wait, _ := serve(t, 4, netip.MustParsePrefix("127.0.0.1/32"))
 	defer close(wait)
 	for i := range 3 {
 		ask(t, dial(t, l), fmt.Appendf(nil, "PROXY TCP4 192.0.2.%d 192.0.2.9 1 2\r\n", i), "/wait")
 	}
-	l.Places.mu.Lock()
-	defer l.Places.mu.Unlock()
-	if len(l.Places.holders) != 3 {
-		t.Errorf("the connections count for %d addresses, want 3", len(l.Places.holders))
+	l.Limiter.mu.Lock()
+	defer l.Limiter.mu.Unlock()
+	if len(l.Limiter.addrs) != 3 {
+		t.Errorf("the connections count for %d addresses, want 3", len(l.Limiter.addrs))
 	}
 }
 
-// TestListenerCloses: beyond the places of an address, its idle connections are closed, requests stay, and
-// further connections end at once.
+// TestListenerCloses checks that an address over its limit loses its idle connections, keeps its active ones,
+// and has further connections closed immediately.
 func TestListenerCloses(t *testing.T) {
 	l, wait, idle := serve(t, 8)
 	var answers []*http.Response

@@ -12,99 +12,100 @@ import (
 	"granary/core/rt"
 )
 
-// threshold is how many times the free places one address may hold.
-const threshold = 3
+// thresholdFactor limits each address to this multiple of the number of free slots.
+const thresholdFactor = 3
 
-// warnEvery is the least time between two log lines of a listener.
-const warnEvery = time.Minute
+// warnInterval is the minimum interval between a listener's warnings about its connection limit.
+const warnInterval = time.Minute
 
-// Options describe Places.
+// Options configures a ConnLimiter.
 type Options struct {
-	// Listener is its name in the log and in metrics.
+	// Listener is the listener's name in logs and metrics.
 	Listener string
-	// Max is the number of places, at least 1.
+	// Max is the maximum number of connections, at least 1.
 	Max int
-	// Log and Meter tell how many connections are open, and which were closed. nil: nobody.
+	// Log and Meter receive reports of open, evicted and refused connections. Either may be nil.
 	Log   rt.Logger
 	Meter rt.Meter
 }
 
-// Places are the connections that a listener may have at a time. Safe for concurrent use. Every method takes
-// O(log n) for n addresses.
-type Places struct {
+// ConnLimiter limits a listener's concurrent connections, in total and per address. It is safe for concurrent
+// use. Every method takes O(log n) time for n addresses.
+type ConnLimiter struct {
 	opts Options
 
-	mu      sync.Mutex
-	taken   int
-	holders map[netip.Prefix]*holder
-	byCount byCount // the holders with idle connections
-	warned  time.Time
+	mu          sync.Mutex
+	open        int
+	addrs       map[netip.Prefix]*addrState
+	byCount     addrHeap // the addresses that have idle connections
+	lastWarning time.Time
 }
 
-// holder is an address with connections.
-type holder struct {
-	network netip.Prefix
-	taken   int
-	idle    list.List // of *Place, the one that has been idle longest first
-	at      int       // in byCount; -1: not there
+// addrState tracks the open connections of one address.
+type addrState struct {
+	network   netip.Prefix
+	open      int
+	idle      list.List // of *Slot, longest idle first
+	heapIndex int       // index in byCount; -1 if not in the heap
 }
 
-// Place is one connection. It is idle at first.
-type Place struct {
-	places *Places
-	conn   net.Conn
-	holder *holder       // nil: the connection is closed
-	idle   *list.Element // nil: it serves a request
+// Slot represents one admitted connection. A new Slot is idle.
+type Slot struct {
+	limiter *ConnLimiter
+	conn    net.Conn
+	owner   *addrState    // nil once the slot is released
+	idle    *list.Element // nil while the connection serves a request
 }
 
-// NewPlaces returns places that are all free.
-func NewPlaces(o Options) *Places {
-	return &Places{opts: o, holders: map[netip.Prefix]*holder{}}
+// NewConnLimiter returns a limiter with all slots free.
+func NewConnLimiter(o Options) *ConnLimiter {
+	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addrState{}}
 }
 
-// Take returns a place for a connection, or nil if there is none: then the caller closes it. Take may close
-// an idle connection, and later calls this one.
-func (p *Places) Take(conn net.Conn) *Place {
-	place := &Place{places: p, conn: conn}
+// Acquire returns a slot for conn, or nil if none is available, in which case the caller must close conn.
+// Acquire may evict an idle connection, and later calls may evict conn.
+func (p *ConnLimiter) Acquire(conn net.Conn) *Slot {
+	slot := &Slot{limiter: p, conn: conn}
 	p.mu.Lock()
-	evicted, ok := p.admit(place, Network(conn.RemoteAddr()))
+	evicted, ok := p.admitSlot(slot, Network(conn.RemoteAddr()))
 	p.mu.Unlock()
 	evicted.close()
 	if !ok {
 		return nil
 	}
-	return place
+	return slot
 }
 
-// Move gives the place to another address. It reports false if that may not have it; the place is then free.
-func (p *Place) Move(to net.Addr) bool {
-	s := p.places
+// Reassign charges the slot to another address. If that address is over its limit, Reassign releases the slot
+// and returns false.
+func (p *Slot) Reassign(to net.Addr) bool {
+	s := p.limiter
 	s.mu.Lock()
-	if p.holder == nil {
+	if p.owner == nil {
 		s.mu.Unlock()
 		return false
 	}
-	s.remove(p)
-	evicted, ok := s.admit(p, Network(to))
+	s.removeSlot(p)
+	evicted, ok := s.admitSlot(p, Network(to))
 	s.mu.Unlock()
 	evicted.close()
 	return ok
 }
 
-// Free gives the place back. Further calls do nothing.
-func (p *Place) Free() {
-	p.places.mu.Lock()
-	defer p.places.mu.Unlock()
-	if p.holder != nil {
-		p.places.remove(p)
+// Release frees the slot. It is idempotent.
+func (p *Slot) Release() {
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
+	if p.owner != nil {
+		p.limiter.removeSlot(p)
 	}
 }
 
-// SetIdle says whether the connection waits for a request, or serves one.
-func (p *Place) SetIdle(idle bool) {
-	p.places.mu.Lock()
-	defer p.places.mu.Unlock()
-	h := p.holder
+// SetIdle records whether the connection is waiting for a request or serving one.
+func (p *Slot) SetIdle(idle bool) {
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
+	h := p.owner
 	if h == nil || idle == (p.idle != nil) {
 		return
 	}
@@ -114,112 +115,114 @@ func (p *Place) SetIdle(idle bool) {
 		h.idle.Remove(p.idle)
 		p.idle = nil
 	}
-	p.places.sort(h)
+	p.limiter.fixHeap(h)
 }
 
-// close closes the connection of a place that was given to another one; nil: none.
-func (p *Place) close() {
+// close closes the connection of an evicted slot. It is a no-op on a nil slot.
+func (p *Slot) close() {
 	if p != nil {
 		p.conn.Close()
 	}
 }
 
-// admit gives a place to a connection, and returns the idle one that it evicts, nil if none.
-func (p *Places) admit(place *Place, network netip.Prefix) (evicted *Place, ok bool) {
+// admitSlot registers a slot for an address. It returns the idle slot that it evicted, if any.
+func (p *ConnLimiter) admitSlot(slot *Slot, network netip.Prefix) (evicted *Slot, ok bool) {
 	held := 0
-	if h := p.holders[network]; h != nil {
-		held = h.taken
+	if h := p.addrs[network]; h != nil {
+		held = h.open
 	}
-	if held >= threshold*(p.opts.Max-p.taken) {
-		if evicted = p.evictable(network, held); evicted == nil {
-			p.report("connections_refused_total")
+	if held >= thresholdFactor*(p.opts.Max-p.open) {
+		if evicted = p.pickVictim(network, held); evicted == nil {
+			p.reportClosed("connections_refused_total")
 			return nil, false
 		}
-		p.report("connections_evicted_total")
-		p.remove(evicted)
+		p.reportClosed("connections_evicted_total")
+		p.removeSlot(evicted)
 	}
-	p.add(place, network)
+	p.addSlot(slot, network)
 	return evicted, true
 }
 
-// evictable returns the idle connection that a new one may evict, nil if there is none.
-func (p *Places) evictable(network netip.Prefix, held int) *Place {
-	h := p.holders[network]
-	if len(p.byCount) > 0 && p.byCount[0].taken > held {
+// pickVictim returns the idle slot that a new connection from network may evict, or nil.
+func (p *ConnLimiter) pickVictim(network netip.Prefix, held int) *Slot {
+	h := p.addrs[network]
+	if len(p.byCount) > 0 && p.byCount[0].open > held {
 		h = p.byCount[0]
 	}
 	if h == nil || h.idle.Len() == 0 {
 		return nil
 	}
-	return h.idle.Front().Value.(*Place)
+	return h.idle.Front().Value.(*Slot)
 }
 
-func (p *Places) add(place *Place, network netip.Prefix) {
-	h := p.holders[network]
+func (p *ConnLimiter) addSlot(slot *Slot, network netip.Prefix) {
+	h := p.addrs[network]
 	if h == nil {
-		h = &holder{network: network, at: -1}
-		p.holders[network] = h
+		h = &addrState{network: network, heapIndex: -1}
+		p.addrs[network] = h
 	}
-	place.holder, place.idle = h, h.idle.PushBack(place)
-	p.count(h, 1)
+	slot.owner, slot.idle = h, h.idle.PushBack(slot)
+	p.adjustCount(h, 1)
 }
 
-func (p *Places) remove(place *Place) {
-	h := place.holder
-	if place.idle != nil {
-		h.idle.Remove(place.idle)
+func (p *ConnLimiter) removeSlot(slot *Slot) {
+	h := slot.owner
+	if slot.idle != nil {
+		h.idle.Remove(slot.idle)
 	}
-	place.holder, place.idle = nil, nil
-	p.count(h, -1)
-	if h.taken == 0 {
-		delete(p.holders, h.network)
+	slot.owner, slot.idle = nil, nil
+	p.adjustCount(h, -1)
+	if h.open == 0 {
+		delete(p.addrs, h.network)
 	}
 }
 
-// count changes the number of connections of an address.
-func (p *Places) count(h *holder, by int) {
-	h.taken += by
-	p.taken += by
-	p.sort(h)
+// adjustCount changes the connection count of an address by delta.
+func (p *ConnLimiter) adjustCount(h *addrState, delta int) {
+	h.open += delta
+	p.open += delta
+	p.fixHeap(h)
 	if p.opts.Meter != nil {
-		p.opts.Meter.Gauge("connections", float64(p.taken), "listener", p.opts.Listener)
+		p.opts.Meter.Gauge("connections", float64(p.open), "listener", p.opts.Listener)
 	}
 }
 
-// sort puts a holder where it belongs in byCount, after a change.
-func (p *Places) sort(h *holder) {
+// fixHeap updates an address's position in byCount after its connections change.
+func (p *ConnLimiter) fixHeap(h *addrState) {
 	switch {
-	case h.at < 0 && h.idle.Len() > 0:
+	case h.heapIndex < 0 && h.idle.Len() > 0:
 		heap.Push(&p.byCount, h)
-	case h.at >= 0 && h.idle.Len() == 0:
-		heap.Remove(&p.byCount, h.at)
-	case h.at >= 0:
-		heap.Fix(&p.byCount, h.at)
+	case h.heapIndex >= 0 && h.idle.Len() == 0:
+		heap.Remove(&p.byCount, h.heapIndex)
+	case h.heapIndex >= 0:
+		heap.Fix(&p.byCount, h.heapIndex)
 	}
 }
 
-// report counts a connection that was closed. Now and then it logs which address has the most.
-func (p *Places) report(metric string) {
+// reportClosed counts an evicted or refused connection. At most once per warnInterval, it logs the address
+// with the most connections.
+func (p *ConnLimiter) reportClosed(metric string) {
 	if p.opts.Meter != nil {
 		p.opts.Meter.Count(metric, 1, "listener", p.opts.Listener)
 	}
-	if now := time.Now(); p.opts.Log != nil && now.Sub(p.warned) >= warnEvery {
-		p.warned = now
-		most := &holder{}
-		for _, h := range p.holders {
-			if h.taken > most.taken {
-				most = h
+	if now := time.Now(); p.opts.Log != nil && now.Sub(p.lastWarning) >= warnInterval {
+		p.lastWarning = now
+		busiest := &addrState{}
+		for _, h := range p.addrs {
+			if h.open > busiest.open {
+				busiest = h
 			}
 		}
 		p.opts.Log.Warn("too many connections: idle ones are closed, others refused", "listener",
-			p.opts.Listener, "open", p.taken, "max", p.opts.Max, "address", most.network, "held", most.taken)
+			p.opts.Listener, "open", p.open, "max", p.opts.Max, "address", busiest.network, "held", busiest.open)
 	}
 }
 
-// Network returns what counts as the one address of a connection's end, zero if it has none.
-func Network(a net.Addr) netip.Prefix { return limit.Network(addrOf(a)) }
+// Network returns the network that counts as one client address for a, or the zero Prefix if a is not an IP
+// address.
+func Network(a net.Addr) netip.Prefix { return limit.ClientPrefix(addrOf(a)) }
 
-// addrOf returns the address of an IP connection, otherwise the zero one.
+// addrOf returns the IP address of a TCP endpoint, or the zero Addr for other kinds.
 func addrOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.AddrPort().Addr().Unmap()
@@ -227,32 +230,32 @@ func addrOf(a net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// byCount is a heap with the greatest number of connections first.
-type byCount []*holder
+// addrHeap is a max-heap of addresses, ordered by their number of connections.
+type addrHeap []*addrState
 
 // Len implements heap.Interface.
-func (b byCount) Len() int { return len(b) }
+func (b addrHeap) Len() int { return len(b) }
 
 // Less implements heap.Interface.
-func (b byCount) Less(i, j int) bool { return b[i].taken > b[j].taken }
+func (b addrHeap) Less(i, j int) bool { return b[i].open > b[j].open }
 
 // Swap implements heap.Interface.
-func (b byCount) Swap(i, j int) {
+func (b addrHeap) Swap(i, j int) {
 	b[i], b[j] = b[j], b[i]
-	b[i].at, b[j].at = i, j
+	b[i].heapIndex, b[j].heapIndex = i, j
 }
 
 // Push implements heap.Interface.
-func (b *byCount) Push(h any) {
-	h.(*holder).at = len(*b)
-	*b = append(*b, h.(*holder))
+func (b *addrHeap) Push(h any) {
+	h.(*addrState).heapIndex = len(*b)
+	*b = append(*b, h.(*addrState))
 }
 
 // Pop implements heap.Interface.
-func (b *byCount) Pop() any {
+func (b *addrHeap) Pop() any {
 	last := len(*b) - 1
 	h := (*b)[last]
-	(*b)[last], h.at = nil, -1
+	(*b)[last], h.heapIndex = nil, -1
 	*b = (*b)[:last]
 	return h
 }

@@ -30,10 +30,10 @@ func (c *client) Close() error {
 func from(addr string) *client { return &client{from: net.TCPAddr{IP: net.ParseIP(addr)}} }
 
 // take takes n places for connections from an address. Those that get none have no place.
-func take(p *Places, addr string, n int) (list []*client, places []*Place) {
+func take(p *ConnLimiter, addr string, n int) (list []*client, places []*Slot) {
 	for range n {
 		list = append(list, from(addr))
-		places = append(places, p.Take(list[len(list)-1]))
+		places = append(places, p.Acquire(list[len(list)-1]))
 	}
 	return list, places
 }
@@ -47,10 +47,10 @@ func closed(list []*client) (n int) {
 	return n
 }
 
-// TestOneAddressLeavesPlaces: whatever one address opens, others get a quarter of the places, and then those
-// of its idle connections.
-func TestOneAddressLeavesPlaces(t *testing.T) {
-	p := NewPlaces(Options{Max: 16})
+// TestOneAddressCannotTakeAllSlots checks that other addresses always get a quarter of the slots, and can
+// then evict the busiest address's idle connections.
+func TestOneAddressCannotTakeAllSlots(t *testing.T) {
+	p := NewConnLimiter(Options{Max: 16})
 	flood, _ := take(p, "192.0.2.1", 100)
 	if n := closed(flood); n != 88 || closed(flood[:88]) != 88 {
 		t.Errorf("%d of 100 idle connections were closed, want the first 88", n)
@@ -76,10 +76,10 @@ type lines struct {
 
 func (l *lines) Warn(msg string, kv ...any) { l.list = append(l.list, fmt.Sprint(msg, kv)) }
 
-// TestLogNamesTheFlood: when a client gets no place, the log names the address that has the most, once.
-func TestLogNamesTheFlood(t *testing.T) {
+// TestLogNamesBusiestAddress checks that refusing a client logs the address with the most connections, once.
+func TestLogNamesBusiestAddress(t *testing.T) {
 	log := &lines{}
-	p := NewPlaces(Options{Max: 4, Log: log})
+	p := NewConnLimiter(Options{Max: 4, Log: log})
 	for i, n := range []int{3, 1, 1, 1} {
 		_, places := take(p, fmt.Sprint("192.0.2.", i), n)
 		for _, place := range places {
@@ -93,9 +93,10 @@ func TestLogNamesTheFlood(t *testing.T) {
 	}
 }
 
-// TestRequestsAreNotCut: a connection that serves a request stays, and a new one is refused instead.
-func TestRequestsAreNotCut(t *testing.T) {
-	p := NewPlaces(Options{Max: 16})
+// TestActiveConnectionsAreNotEvicted checks that a new connection is refused instead of evicting one that
+// serves a request.
+func TestActiveConnectionsAreNotEvicted(t *testing.T) {
+	p := NewConnLimiter(Options{Max: 16})
 	flood, places := take(p, "192.0.2.1", 12)
 	for _, place := range places {
 		place.SetIdle(false)
@@ -129,13 +130,14 @@ func TestNetwork(t *testing.T) {
 	}
 }
 
-// TestPlacesKeepTheirRules does random things, and compares each decision with all open connections.
-func TestPlacesKeepTheirRules(t *testing.T) {
+// TestLimiterMatchesModel performs random operations and checks each decision against the set of open
+// connections.
+func TestLimiterMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := NewPlaces(Options{Max: rapid.IntRange(1, 12).Draw(t, "max")})
+		p := NewConnLimiter(Options{Max: rapid.IntRange(1, 12).Draw(t, "max")})
 		type open struct {
 			*client
-			place *Place
+			place *Slot
 			idle  int // when it became idle; 0: it serves a request
 		}
 		var all []*open
@@ -152,8 +154,8 @@ func TestPlacesKeepTheirRules(t *testing.T) {
 				o := rapid.SampledFrom(all).Draw(t, "which")
 				switch rapid.IntRange(0, 2).Draw(t, "what") {
 				case 0:
-					o.place.Free()
-					o.place.Free()
+					o.place.Release()
+					o.place.Release()
 					all = slices.DeleteFunc(all, func(x *open) bool { return x == o })
 				case 1:
 					o.place.SetIdle(false)
@@ -168,7 +170,7 @@ func TestPlacesKeepTheirRules(t *testing.T) {
 			}
 			addr := fmt.Sprint("192.0.2.", rapid.IntRange(1, 4).Draw(t, "address"))
 			c, mine, free := from(addr), count(addr), p.opts.Max-len(all)
-			place := p.Take(c)
+			place := p.Acquire(c)
 			var lost *open
 			all = slices.DeleteFunc(all, func(o *open) bool {
 				if o.closed {
@@ -200,8 +202,8 @@ func TestPlacesKeepTheirRules(t *testing.T) {
 			if place != nil {
 				all = append(all, &open{client: c, place: place, idle: now})
 			}
-			if p.taken != len(all) || len(all) > p.opts.Max {
-				t.Fatalf("%d taken of %d, and %d open", p.taken, p.opts.Max, len(all))
+			if p.open != len(all) || len(all) > p.opts.Max {
+				t.Fatalf("%d taken of %d, and %d open", p.open, p.opts.Max, len(all))
 			}
 		}
 	})

@@ -10,7 +10,7 @@ import (
 // Proxies are the networks of trusted proxies.
 type Proxies []netip.Prefix
 
-func (p Proxies) trust(a netip.Addr) bool {
+func (p Proxies) isTrusted(a netip.Addr) bool {
 	for _, network := range p {
 		if network.Contains(a.Unmap().WithZone("")) {
 			return true
@@ -19,25 +19,25 @@ func (p Proxies) trust(a netip.Addr) bool {
 	return false
 }
 
-// Near reports whether the connection of a request is from a trusted proxy, or from this machine.
-func (p Proxies) Near(r *http.Request) bool {
+// IsLocalOrTrusted reports whether a request's connection comes from this machine or from a trusted proxy.
+func (p Proxies) IsLocalOrTrusted(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err != nil || from.Addr().Unmap().IsLoopback() || p.trust(from.Addr())
+	return err != nil || from.Addr().Unmap().IsLoopback() || p.isTrusted(from.Addr())
 }
 
-// SetClient gives a request that a trusted proxy forwards the address of its client, and TLS as the client
-// uses it. The client is the last address in X-Forwarded-For that is no trusted proxy, or else the first
-// proxy. It uses TLS if X-Forwarded-Proto says https. Other requests stay as they are.
+// SetClient sets r.RemoteAddr and r.TLS to describe the original client if the request comes from a trusted
+// proxy. The client is the last address in X-Forwarded-For that is not a trusted proxy, or the first address
+// if all are. It used TLS if X-Forwarded-Proto is https. Other requests are not modified.
 func (p Proxies) SetClient(r *http.Request) {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || !p.trust(from.Addr()) {
+	if err != nil || !p.isTrusted(from.Addr()) {
 		return
 	}
 	hops, scheme := r.Header.Values("X-Forwarded-For"), r.Header.Values("X-Forwarded-Proto")
 	if len(hops) == 0 && len(scheme) == 0 {
 		return
 	}
-	if client := p.client(strings.Join(hops, ",")); client.IsValid() {
+	if client := p.forwardedClient(strings.Join(hops, ",")); client.IsValid() {
 		r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
 	}
 	switch secure := len(scheme) == 1 && strings.EqualFold(scheme[0], "https"); {
@@ -48,9 +48,9 @@ func (p Proxies) SetClient(r *http.Request) {
 	}
 }
 
-// client returns the last address of a list that is no trusted proxy, or else the first one. It does not look
-// beyond what is no address.
-func (p Proxies) client(hops string) (client netip.Addr) {
+// forwardedClient returns the last address in an X-Forwarded-For list that is not a trusted proxy, or the
+// first address if all are. The search stops at a malformed entry.
+func (p Proxies) forwardedClient(hops string) (client netip.Addr) {
 	for more := true; more; {
 		var last string
 		at := strings.LastIndexByte(hops, ',')
@@ -59,14 +59,14 @@ func (p Proxies) client(hops string) (client netip.Addr) {
 		if err != nil {
 			return client
 		}
-		if client = hop; !p.trust(client) {
+		if client = hop; !p.isTrusted(client) {
 			return client
 		}
 	}
 	return client
 }
 
-// parseHop parses an address, with a port or without one.
+// parseHop parses an IP address with an optional port.
 func parseHop(s string) (netip.Addr, error) {
 	if ap, err := netip.ParseAddrPort(s); err == nil {
 		return ap.Addr().Unmap(), nil

@@ -69,11 +69,11 @@ func FuzzClient(f *testing.F) {
 			if err != nil {
 				break
 			}
-			if want = hop; !proxies.trust(hop) {
+			if want = hop; !proxies.isTrusted(hop) {
 				break
 			}
 		}
-		if got := proxies.client(hops); got != want {
+		if got := proxies.forwardedClient(hops); got != want {
 			t.Errorf("client(%q) = %v, want %v", hops, got, want)
 		}
 	})

@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// unsentMax is how much of an answer the kernel takes before it can be sent, in bytes. By default that is
-	// up to 4 MB. Thousands of slow clients would use up the kernel's memory for TCP, and it would drop the
-	// packets of all.
+	// unsentMax limits the unsent response data that the kernel buffers per connection, in bytes. With the
+	// default of up to 4 MB, thousands of slow clients would exhaust the kernel's TCP memory, and it would
+	// drop packets on all connections.
 	unsentMax = 128 << 10
 	// optionUnsent is TCP_NOTSENT_LOWAT, which package syscall lacks.
 	optionUnsent = 25
 )
 
-// limitUnsent sets unsentMax for a TCP connection: those of a Multipath TCP listener do not inherit it. If it
-// fails, the connection is merely as others are.
+// limitUnsent applies unsentMax to a TCP connection. It is set per connection because connections of a
+// Multipath TCP listener do not inherit it. Errors are ignored, which leaves the kernel's default.
 func limitUnsent(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {

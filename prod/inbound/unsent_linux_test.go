@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestUnsent: the kernel keeps little of what a client has not taken.
-func TestUnsent(t *testing.T) {
+// TestUnsentDataIsLimited checks that the kernel buffers little data for a client that does not read.
+func TestUnsentDataIsLimited(t *testing.T) {
 	l, _, idle := serve(t, 4)
 	ask(t, dial(t, l), nil, "/")
 	raw, err := (<-idle).(*plainConn).Conn.(*conn).Conn.(syscall.Conn).SyscallConn()

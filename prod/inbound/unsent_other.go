@@ -4,5 +4,5 @@ package inbound
 
 import "net"
 
-// limitUnsent does nothing: only Linux is known to need it.
+// limitUnsent is a no-op: only Linux is known to need the limit.
 func limitUnsent(net.Conn) {}

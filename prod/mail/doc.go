@@ -2,7 +2,7 @@
 // cryptography. See docs/how-to/mail.md.
 //
 // A [Server] serves listeners over a store. The store needs a [Vault], and on a node a [Gateway], which takes
-// its requests to the node's endpoints. [Import] copies an account of another IMAP server.
+// its requests to the node's endpoints. [Importer] copies an account of another IMAP server.
 //
 // The rules, which the tests cite:
 //

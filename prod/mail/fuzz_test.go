@@ -21,16 +21,16 @@ func FuzzEnvelope(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, address string) {
-		var d delivery
+		var d localDelivery
 		if err := d.Mail(address, nil); err != nil {
 			var e *smtp.SMTPError
 			if !errors.As(err, &e) || e.Code/100 != 5 || len(e.Message) > 400 ||
-				strings.ContainsAny(e.Message, "\r\n") || d.envelope().from != "" {
+				strings.ContainsAny(e.Message, "\r\n") || d.currentEnvelope().from != "" {
 				t.Fatalf("%q: %q", address, err)
 			}
 			return
 		}
-		field := quoted(d.envelope().from)
+		field := quoteAddress(d.currentEnvelope().from)
 		if len(address) > pathMax || strings.ContainsFunc(address+" "+field, unicode.IsControl) {
 			t.Fatalf("%q is let in, as %q", address, field)
 		}
@@ -38,7 +38,7 @@ func FuzzEnvelope(f *testing.F) {
 			return
 		}
 		address += "@example.org" // only the local part is quoted
-		got, err := netmail.ParseAddress("<" + quoted(address) + ">")
+		got, err := netmail.ParseAddress("<" + quoteAddress(address) + ">")
 		if err != nil || got.Address != address {
 			t.Fatalf("%q comes back as %v, %v", address, got, err)
 		}

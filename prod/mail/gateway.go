@@ -20,29 +20,29 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Gateway takes the requests of a mail store to the endpoints of its node, without a socket. It signs them
-// with the present secret of the access key admin.MailKey, so that key can be rotated at any time. All fields
-// must be set. Safe for concurrent use.
+// Gateway is an in-process HTTP client that routes a mail store's requests to the node's S3 and K2V handlers.
+// It signs each request with the current secret of the access key admin.MailKey, so the key can be rotated at
+// any time. All fields must be set. It is safe for concurrent use.
 type Gateway struct {
 	Env     rt.Env
 	Keys    *bucket.Store
-	Ready   func() error // why the node cannot serve
+	Ready   func() error // returns an error while the node cannot serve requests
 	Region  string
 	S3, K2V http.Handler
 }
 
-// Through returns the configuration of a store whose requests go to a Gateway. way is the Gateway, or leads
-// to one.
-func Through(env rt.Env, way outbound.Client) mail.Config {
-	return mail.Config{Vault: NewVault(env), // no key: the Gateway signs
-		K2V: client.Client{HTTP: way, Endpoint: "http://" + k2v.Service, Now: env.Wall},
-		S3:  s3client.Bucket{Env: env, HTTP: way, Endpoint: "http://s3"}}
+// StoreConfig returns the configuration of a mail store that sends its requests through gateway, which must
+// be a Gateway or forward to one.
+func StoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
+	return mail.Config{Vault: NewVault(env), // no credentials, because the Gateway signs the requests
+		K2V: client.Client{HTTP: gateway, Endpoint: "http://" + k2v.Service, Now: env.Wall},
+		S3:  s3client.Bucket{Env: env, HTTP: gateway, Endpoint: "http://s3"}}
 }
 
-// CreateKey creates the access key of mail, unless it exists. A lock of the cluster lets one node do that. If
-// two hold the lock, the later secret wins and both use it.
+// CreateKey creates the mail server's access key if it does not exist. A cluster-wide lock serializes
+// creation. Should two nodes both hold the lock, the later secret wins and both use it.
 func (g *Gateway) CreateKey(ctx context.Context) error {
-	if _, err := g.key(ctx); !errors.Is(err, bucket.ErrNoSuchKey) {
+	if _, err := g.accessKey(ctx); !errors.Is(err, bucket.ErrNoSuchKey) {
 		return err
 	}
 	release, err := g.Keys.Lock(ctx, "mail key")
@@ -50,15 +50,15 @@ func (g *Gateway) CreateKey(ctx context.Context) error {
 		return err
 	}
 	defer release()
-	if _, err = g.key(ctx); errors.Is(err, bucket.ErrNoSuchKey) {
+	if _, err = g.accessKey(ctx); errors.Is(err, bucket.ErrNoSuchKey) {
 		_, err = g.Keys.PutKey(ctx, bucket.Key{ID: admin.MailKey, Secret: rand.Text() + rand.Text(),
 			Name: "mail server", CreateBuckets: true})
 	}
 	return err
 }
 
-// key returns the access key of mail.
-func (g *Gateway) key(ctx context.Context) (bucket.Key, error) {
+// accessKey returns the mail server's access key.
+func (g *Gateway) accessKey(ctx context.Context) (bucket.Key, error) {
 	if err := g.Ready(); err != nil {
 		return bucket.Key{}, err
 	}
@@ -69,10 +69,10 @@ func (g *Gateway) key(ctx context.Context) (bucket.Key, error) {
 	return k, err
 }
 
-// Do implements outbound.Client. The request's host is k2v or s3. The body of the answer is streamed.
+// Do implements outbound.Client. The request's host must be k2v or s3. The response body is streamed.
 func (g *Gateway) Do(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	if err := g.sign(r); err != nil {
+	if err := g.signRequest(r); err != nil {
 		r.Body.Close()
 		return nil, err
 	}
@@ -81,16 +81,16 @@ func (g *Gateway) Do(r *http.Request) (*http.Response, error) {
 		endpoint = g.K2V
 	}
 	body, pipe := io.Pipe()
-	w := &response{PipeWriter: pipe, header: http.Header{}, head: make(chan *http.Response, 1)}
-	g.Env.Spawn("mail request", func() { w.serve(endpoint, r) })
-	answer := <-w.head
-	answer.Body = body
-	return answer, nil
+	w := &pipeResponse{PipeWriter: pipe, header: http.Header{}, head: make(chan *http.Response, 1)}
+	g.Env.Spawn("mail request", func() { w.runHandler(endpoint, r) })
+	resp := <-w.head
+	resp.Body = body
+	return resp, nil
 }
 
-// sign signs a request, in place of any signature that it has.
-func (g *Gateway) sign(r *http.Request) error {
-	k, err := g.key(r.Context())
+// signRequest signs a request with the mail access key, replacing any existing signature.
+func (g *Gateway) signRequest(r *http.Request) error {
+	k, err := g.accessKey(r.Context())
 	if err != nil {
 		return err
 	}
@@ -102,16 +102,16 @@ func (g *Gateway) sign(r *http.Request) error {
 	return err
 }
 
-// response is an http.ResponseWriter whose body goes into a pipe.
-type response struct {
+// pipeResponse is an http.ResponseWriter that streams the response body into a pipe.
+type pipeResponse struct {
 	*io.PipeWriter
 	header http.Header
-	head   chan *http.Response // gets one
+	head   chan *http.Response // receives the status and headers once
 	sent   bool
 }
 
-// serve lets an endpoint answer a request. An answer that the endpoint aborts ends with an error.
-func (w *response) serve(endpoint http.Handler, r *http.Request) {
+// runHandler passes a request to an endpoint. If the handler aborts the response, reading the body fails.
+func (w *pipeResponse) runHandler(endpoint http.Handler, r *http.Request) {
 	stop := context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
 	defer func() {
 		stop()
@@ -131,26 +131,26 @@ func (w *response) serve(endpoint http.Handler, r *http.Request) {
 }
 
 // Header implements http.ResponseWriter.
-func (w *response) Header() http.Header { return w.header }
+func (w *pipeResponse) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *response) WriteHeader(status int) {
+func (w *pipeResponse) WriteHeader(status int) {
 	if w.sent {
 		return
 	}
 	w.sent = true
-	answer := &http.Response{StatusCode: status, Header: http.Header{}, ContentLength: -1}
+	resp := &http.Response{StatusCode: status, Header: http.Header{}, ContentLength: -1}
 	for name, values := range w.header {
-		answer.Header[http.CanonicalHeaderKey(name)] = values
+		resp.Header[http.CanonicalHeaderKey(name)] = values
 	}
-	if n, err := strconv.ParseInt(answer.Header.Get("Content-Length"), 10, 64); err == nil {
-		answer.ContentLength = n
+	if n, err := strconv.ParseInt(resp.Header.Get("Content-Length"), 10, 64); err == nil {
+		resp.ContentLength = n
 	}
-	w.head <- answer
+	w.head <- resp
 }
 
 // Write implements http.ResponseWriter.
-func (w *response) Write(p []byte) (int, error) {
+func (w *pipeResponse) Write(p []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	return w.PipeWriter.Write(p)
 }

@@ -17,13 +17,14 @@ import (
 	"granary/prod/config"
 )
 
-// handshakeMax bounds a TLS handshake.
-const handshakeMax = 30 * time.Second
+// handshakeTimeout is the time limit for a TLS handshake.
+const handshakeTimeout = 30 * time.Second
 
-// longAgo is a deadline that has passed.
-var longAgo = time.Unix(1, 0)
+// expiredDeadline is a time in the past, used as a deadline to interrupt blocked I/O.
+var expiredDeadline = time.Unix(1, 0)
 
-// acceptIMAP serves the connections of a listener until it is closed. With implicit they begin with TLS.
+// acceptIMAP serves IMAP on a listener until it is closed. If implicit is true, connections start with a TLS
+// handshake.
 func (s *Server) acceptIMAP(l net.Listener, implicit bool) error {
 	for {
 		raw, err := l.Accept()
@@ -51,20 +52,20 @@ func (s *Server) serveIMAP(ctx context.Context, c *imapConn, implicit bool) erro
 
 func (s *Server) loginIMAP(ctx context.Context, c imap.Conn, address, password string) (
 	*mail.Account, error) {
-	return s.login(ctx, config.IMAP, c.(*imapConn).conn, address, password)
+	return s.logIn(ctx, config.IMAP, c.(*imapConn).conn, address, password)
 }
 
 // imapConn implements imap.Conn.
 type imapConn struct {
 	conn       net.Conn    // a *tls.Conn after StartTLS
-	in         io.Reader   // conn, or the decompressor over it
-	tls        *tls.Config // nil: no certificate, or TLS is on
+	in         io.Reader   // conn, or a decompressor reading from conn
+	tls        *tls.Config // nil if there is no certificate or TLS is already active
 	compressed bool
 }
 
 // Read implements imap.Conn.
 func (c *imapConn) Read(ctx context.Context, p []byte) (n int, err error) {
-	err = until(ctx, c.conn.SetReadDeadline, func() (err error) {
+	err = runCancelable(ctx, c.conn.SetReadDeadline, func() (err error) {
 		n, err = c.in.Read(p)
 		return err
 	})
@@ -74,22 +75,23 @@ func (c *imapConn) Read(ctx context.Context, p []byte) (n int, err error) {
 // Write implements imap.Conn.
 func (c *imapConn) Write(ctx context.Context, p []byte) error {
 	if c.compressed {
-		p = deflate(p)
+		p = deflateBlocks(p)
 	}
-	return until(ctx, c.conn.SetWriteDeadline, func() error {
+	return runCancelable(ctx, c.conn.SetWriteDeadline, func() error {
 		_, err := c.conn.Write(p)
 		return err
 	})
 }
 
-// until runs a transfer, and interrupts it by a deadline when ctx ends.
-func until(ctx context.Context, setDeadline func(time.Time) error, transfer func() error) error {
+// runCancelable runs a blocking read or write, and interrupts it by expiring the connection's deadline when
+// ctx is done.
+func runCancelable(ctx context.Context, setDeadline func(time.Time) error, transfer func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
-		setDeadline(longAgo)
+		setDeadline(expiredDeadline)
 		close(interrupted)
 	})
 	err := transfer()
@@ -105,10 +107,10 @@ func until(ctx context.Context, setDeadline func(time.Time) error, transfer func
 }
 
 // Remote implements imap.Conn.
-func (c *imapConn) Remote() netip.Addr { return addrOf(c.conn) }
+func (c *imapConn) Remote() netip.Addr { return remoteIP(c.conn) }
 
 // Secure implements imap.Conn.
-func (c *imapConn) Secure() bool { return secure(c.conn) }
+func (c *imapConn) Secure() bool { return isSecureConn(c.conn) }
 
 // CanStartTLS implements imap.Conn.
 func (c *imapConn) CanStartTLS() bool { return c.tls != nil }
@@ -117,7 +119,7 @@ func (c *imapConn) CanStartTLS() bool { return c.tls != nil }
 func (c *imapConn) StartTLS(ctx context.Context) error {
 	conn := tls.Server(c.conn, c.tls)
 	c.conn, c.in, c.tls = conn, conn, nil
-	conn.SetDeadline(time.Now().Add(handshakeMax))
+	conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	defer conn.SetDeadline(time.Time{})
 	return conn.HandshakeContext(ctx)
 }
@@ -128,19 +130,20 @@ func (c *imapConn) Compress(ahead []byte) {
 	c.in = newInflater(io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), c.conn))
 }
 
-// compressors are shared by all connections, since one takes most of a megabyte.
+// compressors is a pool shared by all connections, because each flate.Writer takes almost a megabyte.
 var compressors = sync.Pool{New: func() any {
-	w, _ := flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	w, _ := flate.NewWriter(nil, flate.BestSpeed) // cannot fail for a valid level
 	return w
 }}
 
-// deflate returns blocks of a DEFLATE stream that refer to nothing before them, and end at a byte.
-func deflate(p []byte) []byte {
+// deflateBlocks compresses p into self-contained DEFLATE blocks that end on a byte boundary, so the results
+// of successive calls form one valid stream.
+func deflateBlocks(p []byte) []byte {
 	out := bytes.NewBuffer(make([]byte, 0, len(p)/2+64))
 	w := compressors.Get().(*flate.Writer)
 	defer compressors.Put(w)
 	w.Reset(out)
-	w.Write(p) // a bytes.Buffer does not fail
+	w.Write(p) // writing to a bytes.Buffer cannot fail
 	w.Flush()
 	return out.Bytes()
 }

@@ -28,8 +28,9 @@ func codeOf(err error) string {
 	return fmt.Sprint(err)
 }
 
-// TestRule1: from another machine a password is accepted only after TLS has begun, in either way.
-func TestRule1(t *testing.T) {
+// TestRemotePasswordRequiresTLS checks rule 1: a remote client's password is accepted only over implicit TLS
+// or after STARTTLS.
+func TestRemotePasswordRequiresTLS(t *testing.T) {
 	r := newRig(t, nil)
 	if err := imapclient.New(r.dial(config.IMAP, far), nil).Login(alice, password).Wait(); err == nil {
 		t.Error("IMAP took a password without TLS")
@@ -53,9 +54,10 @@ func TestRule1(t *testing.T) {
 	r.smtp(tls.Client(r.dial(config.Submissions, far), r.trust), "EHLO").say(plain(alice, password), 235)
 }
 
-// TestRule2: after ten wrong passwords an address cannot try another one, at any protocol. Other addresses
-// can, and so can other users on this machine. The audit hears of each attempt.
-func TestRule2(t *testing.T) {
+// TestFailedLoginsLimitedPerClient checks rule 2: after ten wrong passwords, a client IP address is blocked
+// on every protocol, while other addresses and other local users are not. Every attempt is recorded in the
+// audit log.
+func TestFailedLoginsLimitedPerClient(t *testing.T) {
 	entries := make(chan audit.Entry, 100)
 	r := newRig(t, func(c *mail.Config) { c.Audit = func(e audit.Entry) { entries <- e } })
 	login := func(from, user, password, want string, status int) {
@@ -86,8 +88,9 @@ func TestRule2(t *testing.T) {
 	login("192.0.2.2", alice, password, "<nil>", 200)
 }
 
-// TestEviction: connections that never log in do not push out one that has.
-func TestEviction(t *testing.T) {
+// TestLoggedInConnIsNotEvicted checks that unauthenticated connections cannot evict an authenticated
+// connection.
+func TestLoggedInConnIsNotEvicted(t *testing.T) {
 	r := newRig(t, nil)
 	addr := r.listen(config.IMAP, near, 4)
 	c := imapclient.New(r.connect(addr), nil)
@@ -106,8 +109,8 @@ func TestEviction(t *testing.T) {
 	}
 }
 
-// until reads lines up to one with a prefix, and returns them.
-func until(t *testing.T, in *bufio.Reader, prefix string) string {
+// runCancelable reads lines up to one with a prefix, and returns them.
+func runCancelable(t *testing.T, in *bufio.Reader, prefix string) string {
 	t.Helper()
 	var text strings.Builder
 	for {
@@ -126,12 +129,12 @@ func compressed(r *rig) (net.Conn, *bufio.Reader) {
 	c := r.dial(config.IMAP, near)
 	in := bufio.NewReader(c)
 	fmt.Fprintf(c, "a LOGIN %s %s\r\nb COMPRESS DEFLATE\r\n", alice, password)
-	until(r.T, in, "b OK")
+	runCancelable(r.T, in, "b OK")
 	return c, bufio.NewReader(flate.NewReader(in))
 }
 
-// TestCompress: another decompressor reads the answers as one stream, while connections share compressors.
-// Commands may end by zlib's partial flush.
+// TestCompress checks that an independent decompressor reads the responses as one stream although connections
+// share compressors, and that commands may end with zlib's partial flush.
 func TestCompress(t *testing.T) {
 	r := newRig(t, nil)
 	text := "Subject: long\r\n\r\n" + strings.Repeat("the same line again\r\n", 10_000)
@@ -144,24 +147,24 @@ func TestCompress(t *testing.T) {
 	} {
 		fmt.Fprint(w, "s SELECT INBOX\r\nf FETCH 1 BODY.PEEK[]\r\n")
 		w.Flush()
-		if !strings.Contains(until(t, in, "f OK"), text) {
+		if !strings.Contains(runCancelable(t, in, "f OK"), text) {
 			t.Error("the message is not in the answer")
 		}
 		io.WriteString(partial, noop.deflated)
-		until(t, partialIn, noop.tag+" OK")
+		runCancelable(t, partialIn, noop.tag+" OK")
 	}
 }
 
-// TestStop: a server that stops says goodbye to clients that wait.
-func TestStop(t *testing.T) {
+// TestStopSendsBye checks that a stopping server notifies its waiting clients.
+func TestStopSendsBye(t *testing.T) {
 	r := newRig(t, nil)
 	c, lmtp := r.dial(config.IMAP, near), r.smtp(r.dial(config.LMTP, near), "LHLO")
 	in := bufio.NewReader(c)
 	fmt.Fprintf(c, "a LOGIN %s %s\r\nb SELECT INBOX\r\nc IDLE\r\n", alice, password)
-	until(t, in, "+")
+	runCancelable(t, in, "+")
 	if err := r.server.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
-	until(t, in, "* BYE")
+	runCancelable(t, in, "* BYE")
 	lmtp.want(421)
 }

@@ -11,67 +11,71 @@ import (
 	"granary/core/mail"
 )
 
-// A batch of an import has up to batchMessages, and ends after batchBytes.
+// An import batch ends after batchMessages messages or once it reaches batchBytes.
 const (
 	batchMessages = 200
 	batchBytes    = 16 << 20
 )
 
-// Import copies the mailboxes of a Source into an account, with dates, flags and subscriptions. It adds only
-// the messages that a mailbox lacks, so it can be repeated. It changes and deletes no message.
-type Import struct {
-	From       *Source
+// Importer copies the mailboxes of an ImportSource into an account, preserving dates, flags and
+// subscriptions. It adds only missing messages and never changes or deletes any, so it is safe to run
+// repeatedly.
+type Importer struct {
+	From       *ImportSource
 	To         *mail.Account
-	MessageMax int64 // of the store
-	// Copied counts the messages, for a display of progress.
+	MessageMax int64 // the destination store's maximum message size
+	// Copied counts the messages copied so far, for progress reporting.
 	Copied atomic.Int64
 }
 
-// Receipt says what became of a mailbox of the source.
-type Receipt struct {
+// ImportResult reports the outcome of importing one source mailbox.
+type ImportResult struct {
 	Source   string `json:"source"`
 	Mailbox  string `json:"mailbox"`
-	Messages int    `json:"messages"` // at the source
-	Present  int    `json:"present"`  // were here already
+	Messages int    `json:"messages"` // number of messages in the source mailbox
+	Present  int    `json:"present"`  // number already in the destination
 	Copied   int    `json:"copied"`
-	Bytes    int64  `json:"bytes"` // of those copied
-	// Faults say why the others were not copied.
-	Faults []string `json:"faults,omitempty"`
+	Bytes    int64  `json:"bytes"` // total size of the copied messages
+	// Errors explains why the remaining messages were not copied.
+	Errors []string `json:"faults,omitempty"`
 }
 
-// Run imports all mailboxes. The fault of one is in its receipt, and the others go on.
-func (im *Import) Run(ctx context.Context) (all []Receipt, err error) {
-	boxes, err := im.From.mailboxes()
+// Run imports all mailboxes. A failure in one mailbox is recorded in its result and does not stop the others.
+func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
+	boxes, err := im.From.listMailboxes()
 	if err != nil {
 		return nil, fmt.Errorf("list the mailboxes of the source: %w", err)
 	}
 	for _, box := range boxes {
-		r := Receipt{Source: box.there, Mailbox: box.here}
-		if err := im.mailbox(ctx, box, &r); err != nil {
-			r.Faults = append(r.Faults, err.Error())
+		r := ImportResult{Source: box.sourceName, Mailbox: box.localName}
+		if err := im.importMailbox(ctx, box, &r); err != nil {
+			r.Errors = append(r.Errors, err.Error())
 		}
 		all = append(all, r)
 	}
 	return all, ctx.Err()
 }
 
-// target finds or creates the mailbox for one of the source. A mailbox with a special use goes to ours of
-// that use, such as "Sent Items" to Sent.
-func (im *Import) target(ctx context.Context, box sourceMailbox) (mail.Info, error) {
-	have, err := im.To.Mailboxes(ctx)
+// ensureMailbox finds or creates the destination for a source mailbox. A special-use mailbox maps to the
+// local mailbox with the same attribute, such as "Sent Items" to Sent.
+func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.MailboxInfo, error) {
+	existing, err := im.To.Mailboxes(ctx)
 	if err != nil {
-		return mail.Info{}, err
+		return mail.MailboxInfo{}, err
 	}
-	have = slices.DeleteFunc(have, func(i mail.Info) bool { return i.UIDValidity == 0 })
-	at := slices.IndexFunc(have, func(i mail.Info) bool { return box.use != "" && i.Use == box.use })
+	existing = slices.DeleteFunc(existing, func(i mail.MailboxInfo) bool { return i.UIDValidity == 0 })
+	at := slices.IndexFunc(existing, func(i mail.MailboxInfo) bool {
+		return box.specialUse != "" &&
+			i.SpecialUse == box.specialUse
+	})
 	if at < 0 {
-		at = slices.IndexFunc(have, func(i mail.Info) bool { return i.Name == box.here })
+		at = slices.IndexFunc(existing, func(i mail.MailboxInfo) bool { return i.Name == box.localName })
 	}
-	var info mail.Info
+	var info mail.MailboxInfo
 	if at >= 0 {
-		info = have[at]
+		info = existing[at]
 		box.subscribed = box.subscribed || info.Subscribed
-	} else if info, err = im.To.Create(ctx, box.here, box.use); err != nil {
+	} else if info, err = im.To.Create(ctx, box.localName, box.specialUse); err != nil {
 		return info, err
 	}
 	if info.Subscribed != box.subscribed {
@@ -80,37 +84,37 @@ func (im *Import) target(ctx context.Context, box sourceMailbox) (mail.Info, err
 	return info, err
 }
 
-// outline is what a list tells of a message, here and at the source.
-type outline struct{ seconds, size int64 }
+// dateAndSize is a message's internal date and size, which both servers can list without reading its content.
+type dateAndSize struct{ seconds, size int64 }
 
-func (m sourceMessage) outline() outline { return outline{m.date.Unix(), m.size} }
+func (m sourceMessage) dateAndSize() dateAndSize { return dateAndSize{m.date.Unix(), m.size} }
 
-// mailbox imports one mailbox.
-func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) error {
-	list, count, err := im.From.open(box.there)
+// importMailbox copies the missing messages of one source mailbox and records the outcome in r.
+func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *ImportResult) error {
+	list, count, err := im.From.listMessages(box.sourceName)
 	if err != nil {
 		return err
 	}
 	if r.Messages = max(count, len(list)); len(list) < count {
-		r.Faults = append(r.Faults, fmt.Sprintf("the source has listed only %d of its %d messages", len(list),
+		r.Errors = append(r.Errors, fmt.Sprintf("the source has listed only %d of its %d messages", len(list),
 			count))
 	}
-	info, err := im.target(ctx, box)
+	info, err := im.ensureMailbox(ctx, box)
 	if err != nil {
 		return err
 	}
 	r.Mailbox = info.Name
-	views, err := im.To.Status(ctx, []mail.Info{info})
+	views, err := im.To.Status(ctx, []mail.MailboxInfo{info})
 	if err != nil {
 		return err
 	}
-	have := holdings{account: im.To, unread: map[outline][]mail.BlobID{}, sums: map[content]int{}}
+	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{}, sums: map[fingerprint]int{}}
 	for _, m := range views[0].Messages.All() {
-		o := outline{m.Date().Unix(), int64(m.Size)}
-		have.unread[o] = append(have.unread[o], m.Blob)
+		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
+		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
 	}
 	listed := len(list)
-	if list, err = have.mayLack(ctx, views[0].Messages.Slice(), list); err != nil {
+	if list, err = existing.filterCandidates(ctx, views[0].Messages.Slice(), list); err != nil {
 		return err
 	}
 	r.Present = listed - len(list)
@@ -119,7 +123,7 @@ func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) er
 		for ; n < min(len(list), batchMessages) && size < batchBytes; n++ {
 			size += list[n].size
 		}
-		if err := im.batch(ctx, list[:n], &have, r); err != nil {
+		if err := im.importBatch(ctx, list[:n], &existing, r); err != nil {
 			return err
 		}
 		list = list[n:]
@@ -127,69 +131,72 @@ func (im *Import) mailbox(ctx context.Context, box sourceMailbox, r *Receipt) er
 	return nil
 }
 
-// batch copies those of some messages that the mailbox lacks.
-func (im *Import) batch(ctx context.Context, list []sourceMessage, have *holdings, r *Receipt) error {
-	bodies, err := im.From.read(list, im.MessageMax+1)
+// importBatch downloads the listed messages and appends any that the destination mailbox does not have.
+func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, existing *existingMessages,
+	r *ImportResult) error {
+	bodies, err := im.From.fetchMessages(list, im.MessageMax+1)
 	if err != nil {
 		return err
 	}
-	var fresh []mail.NewMessage
+	var missing []mail.NewMessage
 	var size int64
 	for _, m := range list {
 		body := bodies[m.uid]
-		present, err := have.match(ctx, outline{m.date.Unix(), int64(len(body))}, body)
+		present, err := existing.consumeMatch(ctx, dateAndSize{m.date.Unix(), int64(len(body))}, body)
 		switch {
 		case err != nil:
 			return err
 		case body == nil:
-			r.Faults = append(r.Faults, fmt.Sprintf("UID %d: the source did not send it", m.uid))
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not send it", m.uid))
 		case int64(len(body)) > im.MessageMax:
-			r.Faults = append(r.Faults, fmt.Sprintf("UID %d: longer than mail.message_max", m.uid))
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: longer than mail.message_max", m.uid))
 		case present:
 			r.Present++
 		default:
-			fresh = append(fresh, mail.NewMessage{Bytes: body, Flags: m.flags, Date: m.date})
+			missing = append(missing, mail.NewMessage{Bytes: body, Flags: m.flags, Date: m.date})
 			size += int64(len(body))
 		}
 	}
-	if len(fresh) == 0 {
+	if len(missing) == 0 {
 		return nil
 	}
-	if _, _, err := im.To.Append(ctx, r.Mailbox, fresh...); err != nil {
+	if _, _, err := im.To.Append(ctx, r.Mailbox, missing...); err != nil {
 		return err
 	}
-	r.Copied, r.Bytes = r.Copied+len(fresh), r.Bytes+size
-	im.Copied.Add(int64(len(fresh)))
+	r.Copied, r.Bytes = r.Copied+len(missing), r.Bytes+size
+	im.Copied.Add(int64(len(missing)))
 	return nil
 }
 
-// holdings are the messages that a mailbox had before the import.
-type holdings struct {
-	account *mail.Account
-	unread  map[outline][]mail.BlobID
-	sums    map[content]int // of those that were read, and not matched yet
+// existingMessages indexes the messages that the destination mailbox held before the import, for duplicate
+// detection.
+type existingMessages struct {
+	account  *mail.Account
+	unhashed map[dateAndSize][]mail.BlobID
+	sums     map[fingerprint]int // counts of the hashed messages not yet matched
 }
 
-// content identifies a message.
-type content struct {
-	outline
+// fingerprint identifies a message by its date, size and SHA-256.
+type fingerprint struct {
+	dateAndSize
 	sum [sha256.Size]byte
 }
 
-// mayLack leaves out the messages whose outline and Message-ID the mailbox has as often as the source. So a
-// repeated import fetches little. The outline alone is not enough: an earlier move may have given all
-// messages one date.
-func (h *holdings) mayLack(ctx context.Context, here []mail.Message, there []sourceMessage) (
+// filterCandidates returns the source messages that may be missing locally, so that a repeated import
+// downloads little. It drops a message if its date, size and Message-ID occur at least as often locally as in
+// the source. Date and size alone are not enough, because an earlier migration may have given all messages
+// the same date.
+func (h *existingMessages) filterCandidates(ctx context.Context, local []mail.Message, remote []sourceMessage) (
 	[]sourceMessage, error) {
 	type label struct {
-		outline
+		dateAndSize
 		id string
 	}
 	lacking := map[label]int{}
-	for _, m := range there {
-		lacking[label{m.outline(), m.id}]++
+	for _, m := range remote {
+		lacking[label{m.dateAndSize(), m.id}]++
 	}
-	for part := range slices.Chunk(here, 1000) {
+	for part := range slices.Chunk(local, 1000) {
 		blobs := make([]mail.BlobID, len(part))
 		for i, m := range part {
 			blobs[i] = m.Blob
@@ -200,18 +207,19 @@ func (h *holdings) mayLack(ctx context.Context, here []mail.Message, there []sou
 		}
 		for i, s := range summaries {
 			if s != nil {
-				lacking[label{outline{part[i].Date().Unix(), s.Size}, messageID(s.Header)}]--
+				lacking[label{dateAndSize{part[i].Date().Unix(), s.Size}, messageID(s.Header)}]--
 			}
 		}
 	}
-	return slices.DeleteFunc(there, func(m sourceMessage) bool {
-		return m.id != "" && lacking[label{m.outline(), m.id}] <= 0
+	return slices.DeleteFunc(remote, func(m sourceMessage) bool {
+		return m.id != "" && lacking[label{m.dateAndSize(), m.id}] <= 0
 	}), nil
 }
 
-// match reports whether the mailbox has a message with these bytes and this date. Each matches once.
-func (h *holdings) match(ctx context.Context, o outline, body []byte) (bool, error) {
-	for blobs := range slices.Chunk(h.unread[o], batchMessages) {
+// consumeMatch reports whether the destination mailbox has a message with the same date and content. Each
+// existing message matches at most once.
+func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body []byte) (bool, error) {
+	for blobs := range slices.Chunk(h.unhashed[o], batchMessages) {
 		summaries, err := h.account.Summaries(ctx, blobs)
 		if err != nil {
 			return false, err
@@ -224,11 +232,11 @@ func (h *holdings) match(ctx context.Context, o outline, body []byte) (bool, err
 			if err := h.account.Read(ctx, s, 0, s.Size, sum); err != nil {
 				return false, err
 			}
-			h.sums[content{o, [sha256.Size]byte(sum.Sum(nil))}]++
+			h.sums[fingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
 		}
 	}
-	delete(h.unread, o)
-	c := content{o, sha256.Sum256(body)}
+	delete(h.unhashed, o)
+	c := fingerprint{o, sha256.Sum256(body)}
 	if h.sums[c] == 0 {
 		return false, nil
 	}

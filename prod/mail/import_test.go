@@ -72,8 +72,9 @@ func contents(c *imapclient.Client, mailbox string) (list []string) {
 	return list
 }
 
-// TestImport: mailboxes arrive with dates, flags and subscriptions. A second import adds only what is new,
-// also among messages of one date and size. A message that is too big is named, and stops no other.
+// TestImport checks that mailboxes are imported with dates, flags and subscriptions, and that a second import
+// adds only new messages, even among messages with the same date and size. An oversized message is reported
+// and does not stop the import.
 func TestImport(t *testing.T) {
 	r := newRig(t, nil)
 	addr, old := oldServer(t)
@@ -92,9 +93,9 @@ func TestImport(t *testing.T) {
 		account := must(r.store.Login(t.Context(), alice, password))
 		defer account.Close()
 		var got []string
-		im := mail.Import{From: source, To: account, MessageMax: messageMax}
+		im := mail.Importer{From: source, To: account, MessageMax: messageMax}
 		for _, one := range must(im.Run(t.Context())) {
-			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Faults))
+			got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Errors))
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("receipts (-want +got):\n%s", diff)
@@ -127,8 +128,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestImportMissesNothing: a message is not taken for another one of its date and size. A source that lists
-// fewer messages than it has is named.
+// TestImportMissesNothing checks that a message is not mistaken for another with the same date and size, and
+// that an incomplete listing from the source is reported.
 func TestImportMissesNothing(t *testing.T) {
 	r := newRig(t, nil)
 	addr, old := oldServer(t)
@@ -150,12 +151,12 @@ func TestImportMissesNothing(t *testing.T) {
 		w.Close()
 		must(w.Wait())
 	}
-	im := mail.Import{To: account, MessageMax: messageMax,
+	im := mail.Importer{To: account, MessageMax: messageMax,
 		From: must(mail.OpenSource(t.Context(), must(mail.ParseSource("imap://"+addr)), "old", "secret"))}
 	defer im.From.Close()
 	var got []string
 	for _, one := range must(im.Run(t.Context())) {
-		got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Faults))
+		got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Errors))
 	}
 	want := []string{"Hiding 2 1 0 [the source has listed only 1 of its 2 messages]", "INBOX 1 0 1 []",
 		"Junk 1 0 1 []", "Sent 1 1 0 []"}
@@ -164,7 +165,8 @@ func TestImportMissesNothing(t *testing.T) {
 	}
 }
 
-// TestImportSpecialUse: a mailbox with a special use goes to ours of that use, whatever its name is.
+// TestImportSpecialUse checks that a special-use mailbox maps to the local mailbox with the same attribute,
+// regardless of its name.
 func TestImportSpecialUse(t *testing.T) {
 	r := newRig(t, nil)
 	from := must(r.store.Login(t.Context(), bob, password))
@@ -177,7 +179,7 @@ func TestImportSpecialUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := must(mail.ParseSource("imap://" + r.listen(config.IMAP, near, 16)))
-	im := mail.Import{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to,
+	im := mail.Importer{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to,
 		MessageMax: messageMax}
 	defer im.From.Close()
 	if receipts := must(im.Run(t.Context())); len(messagesOf(r.imap(alice), "Sent")) != 1 {

@@ -9,31 +9,32 @@ import (
 
 var errDeflate = errors.New("the compressed stream is corrupt")
 
-// windowSize is how far a match may reach back.
+// windowSize is the maximum distance of a DEFLATE back-reference.
 const windowSize = 32 << 10
 
-// inflater decompresses DEFLATE (RFC 1951). It returns the data of each block at its end, and waits for no
-// bit beyond. mbsync and Mutt need that: they end commands by zlib's partial flush, and then wait for the
-// answer. The standard library holds such data back, and klauspost/compress reads up to ten bits ahead.
+// inflater is a DEFLATE (RFC 1951) decompressor that returns each block's data as soon as the block ends,
+// without reading any further bits. mbsync and Mutt require this, because they end a command with zlib's
+// partial flush and then wait for the response. The standard library withholds such data, and
+// klauspost/compress reads up to ten bits ahead.
 type inflater struct {
-	in    *bufio.Reader
-	bits  uint // read from in but not used yet; the next one is the lowest
-	count int  // of those
-	err   error
+	in      *bufio.Reader
+	bits    uint // buffered input bits, least significant first
+	numBits int  // number of valid bits in bits
+	err     error
 
-	final               bool   // the current block is the last
-	literals, distances *code  // of the current block; nil between blocks, and in a stored one
-	stored              int    // bytes that are left of a stored block
-	length, distance    int    // what is left of a match
-	written             int64  // bytes since the start
-	window              []byte // the last windowSize of them, as a ring
+	final               bool         // the current block is the last
+	literals, distances *huffmanCode // codes of the current block; nil between blocks and in a stored block
+	stored              int          // bytes remaining in a stored block
+	length, distance    int          // remainder of the current back-reference
+	written             int64        // total bytes of output
+	window              []byte       // ring buffer of the last windowSize output bytes
 }
 
 func newInflater(in io.Reader) *inflater {
 	return &inflater{in: bufio.NewReader(in), window: make([]byte, windowSize)}
 }
 
-// Read implements io.Reader. After an error, every call returns that error.
+// Read implements io.Reader. After an error, all further calls return that error.
 func (f *inflater) Read(p []byte) (n int, err error) {
 	for n < len(p) && f.err == nil {
 		var b int
@@ -42,11 +43,11 @@ func (f *inflater) Read(p []byte) (n int, err error) {
 			b = int(f.window[(f.written-int64(f.distance))%windowSize])
 			f.length--
 		case f.stored > 0:
-			b = f.take(8)
+			b = f.readBits(8)
 			f.stored--
 		case f.literals != nil:
-			if b = f.symbol(f.literals); b > 255 {
-				f.match(b)
+			if b = f.readSymbol(f.literals); b > 255 {
+				f.readMatch(b)
 				continue
 			}
 		case n > 0: // a block has ended
@@ -63,41 +64,41 @@ func (f *inflater) Read(p []byte) (n int, err error) {
 	return n, f.err
 }
 
-// fail records the first error. Then take returns zeros.
+// fail records err unless an error is already recorded. Afterwards, readBits returns zero.
 func (f *inflater) fail(err error) {
 	if f.err == nil {
 		f.err = err
 	}
 }
 
-// take returns the next n bits as a number; n <= 16.
-func (f *inflater) take(n int) int {
-	for ; f.count < n && f.err == nil; f.count += 8 {
+// readBits consumes the next n bits, where n <= 16, and returns them as a number.
+func (f *inflater) readBits(n int) int {
+	for ; f.numBits < n && f.err == nil; f.numBits += 8 {
 		b, err := f.in.ReadByte()
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		f.bits, f.err = f.bits|uint(b)<<f.count, err
+		f.bits, f.err = f.bits|uint(b)<<f.numBits, err
 	}
 	if f.err != nil {
 		return 0
 	}
 	value := f.bits & (1<<n - 1)
-	f.bits, f.count = f.bits>>n, f.count-n
+	f.bits, f.numBits = f.bits>>n, f.numBits-n
 	return int(value)
 }
 
-// beginBlock reads the header of a block (§3.2.3).
+// beginBlock reads a block header (RFC 1951 §3.2.3).
 func (f *inflater) beginBlock() {
 	if f.final {
 		f.fail(io.EOF)
 		return
 	}
-	f.final = f.take(1) == 1
-	switch f.take(2) {
+	f.final = f.readBits(1) == 1
+	switch f.readBits(2) {
 	case 0:
-		f.take(f.count) // up to the end of the byte
-		if f.stored = f.take(16); f.stored^f.take(16) != 0xffff {
+		f.readBits(f.numBits) // skip to the next byte boundary
+		if f.stored = f.readBits(16); f.stored^f.readBits(16) != 0xffff {
 			f.fail(errDeflate)
 		}
 	case 1:
@@ -109,8 +110,9 @@ func (f *inflater) beginBlock() {
 	}
 }
 
-// match reads the length and the distance that begin with a symbol, or ends the block (§3.2.5).
-func (f *inflater) match(symbol int) {
+// readMatch handles a literal/length symbol above 255. It either ends the block or reads the length and
+// distance of a back-reference (RFC 1951 §3.2.5).
+func (f *inflater) readMatch(symbol int) {
 	switch {
 	case symbol == 256:
 		f.literals, f.distances = nil, nil
@@ -120,42 +122,43 @@ func (f *inflater) match(symbol int) {
 	case symbol > 285:
 		f.fail(errDeflate)
 	default:
-		f.length = 3 + f.number(symbol-257, 4)
+		f.length = 3 + f.readExtraBits(symbol-257, 4)
 	}
-	f.distance = 1 + f.number(f.symbol(f.distances), 2)
+	f.distance = 1 + f.readExtraBits(f.readSymbol(f.distances), 2)
 	if int64(f.distance) > min(f.written, windowSize) {
 		f.fail(errDeflate)
 	}
 }
 
-// number reads the extra bits of a symbol. After the first two groups, each group of symbols has one more.
-func (f *inflater) number(symbol, group int) int {
+// readExtraBits returns the value of a length or distance symbol, consuming its extra bits. The first two
+// groups of symbols have no extra bits, and each later group has one more than the previous group.
+func (f *inflater) readExtraBits(symbol, group int) int {
 	if symbol < 2*group {
 		return symbol
 	}
 	extra := symbol/group - 1
-	return (group+symbol%group)<<extra + f.take(extra)
+	return (group+symbol%group)<<extra + f.readBits(extra)
 }
 
-// readCodes reads the Huffman codes of a block (§3.2.7).
+// readCodes reads a block's dynamic Huffman codes (RFC 1951 §3.2.7).
 func (f *inflater) readCodes() {
-	literals, distances, given := 257+f.take(5), 1+f.take(5), 4+f.take(4)
+	literals, distances, given := 257+f.readBits(5), 1+f.readBits(5), 4+f.readBits(4)
 	order := []int{16, 17, 18, 0, 8, 7, 9, 6, 10, 5, 11, 4, 12, 3, 13, 2, 14, 1, 15}
 	first := make([]int, len(order))
 	for _, symbol := range order[:given] {
-		first[symbol] = f.take(3)
+		first[symbol] = f.readBits(3)
 	}
 	var lengths []int
-	for c := newCode(first); len(lengths) < literals+distances && f.err == nil; {
-		switch symbol := f.symbol(c); {
+	for c := newHuffmanCode(first); len(lengths) < literals+distances && f.err == nil; {
+		switch symbol := f.readSymbol(c); {
 		case symbol < 16:
 			lengths = append(lengths, symbol)
 		case symbol == 17:
-			lengths = append(lengths, repeat(0, 3+f.take(3))...)
+			lengths = append(lengths, repeatLength(0, 3+f.readBits(3))...)
 		case symbol == 18:
-			lengths = append(lengths, repeat(0, 11+f.take(7))...)
+			lengths = append(lengths, repeatLength(0, 11+f.readBits(7))...)
 		case len(lengths) > 0:
-			lengths = append(lengths, repeat(lengths[len(lengths)-1], 3+f.take(2))...)
+			lengths = append(lengths, repeatLength(lengths[len(lengths)-1], 3+f.readBits(2))...)
 		default:
 			f.fail(errDeflate)
 		}
@@ -164,22 +167,24 @@ func (f *inflater) readCodes() {
 		f.fail(errDeflate)
 		return
 	}
-	f.literals, f.distances = newCode(lengths[:literals]), newCode(lengths[literals:])
+	f.literals, f.distances = newHuffmanCode(lengths[:literals]), newHuffmanCode(lengths[literals:])
 }
 
-func repeat(length, times int) []int { return slices.Repeat([]int{length}, times) }
+func repeatLength(length, times int) []int { return slices.Repeat([]int{length}, times) }
 
-// code is a canonical Huffman code (§3.2.2): for each length in bits, its symbols in order.
-type code [16][]uint16
+// huffmanCode is a canonical Huffman code (RFC 1951 §3.2.2). Element n lists, in order, the symbols with an
+// n-bit code word.
+type huffmanCode [16][]uint16
 
 var (
-	fixedLiterals  = newCode(slices.Concat(repeat(8, 144), repeat(9, 112), repeat(7, 24), repeat(8, 8)))
-	fixedDistances = newCode(repeat(5, 30))
+	fixedLiterals = newHuffmanCode(slices.Concat(repeatLength(8, 144), repeatLength(9, 112), repeatLength(7, 24),
+		repeatLength(8, 8)))
+	fixedDistances = newHuffmanCode(repeatLength(5, 30))
 )
 
-// newCode takes the length of each symbol; 0: the symbol is not used.
-func newCode(lengths []int) *code {
-	c := new(code)
+// newHuffmanCode builds a code from the code length of each symbol. A zero length marks an unused symbol.
+func newHuffmanCode(lengths []int) *huffmanCode {
+	c := new(huffmanCode)
 	for symbol, length := range lengths {
 		if length > 0 {
 			c[length] = append(c[length], uint16(symbol))
@@ -188,14 +193,14 @@ func newCode(lengths []int) *code {
 	return c
 }
 
-// symbol reads one symbol of a code, bit by bit.
-func (f *inflater) symbol(c *code) int {
-	rank := 0 // of the bits so far, among the words of their length
+// readSymbol decodes one Huffman symbol, one bit at a time.
+func (f *inflater) readSymbol(c *huffmanCode) int {
+	rank := 0 // rank of the bits read so far among the code words of that length
 	for _, symbols := range c[1:] {
-		if f.count > 0 { // take, without its cost
-			rank, f.bits, f.count = rank<<1|int(f.bits&1), f.bits>>1, f.count-1
+		if f.numBits > 0 { // inlined fast path of readBits(1)
+			rank, f.bits, f.numBits = rank<<1|int(f.bits&1), f.bits>>1, f.numBits-1
 		} else {
-			rank = rank<<1 | f.take(1)
+			rank = rank<<1 | f.readBits(1)
 		}
 		if rank < len(symbols) {
 			return int(symbols[rank])

@@ -17,8 +17,8 @@ const partialFlush = "" +
 	"9c452559f660d7de6fbe0f26c3e19fec345bdf2f8da30264416509b2a4b20259515983aca96c4036" +
 	"54b6205b2a3b901d950ea4a352734c9f73ab68f927c551ca4f29ae52feea17"
 
-// The client sends nothing more until it has the answers.
-func TestInflaterWaitsForNothingBeyondABlock(t *testing.T) {
+// The client sends no more data until it has received the responses, so reading ahead would block.
+func TestInflaterDoesNotReadAhead(t *testing.T) {
 	var want []byte
 	for i := 1; i <= 13; i++ {
 		want = fmt.Appendf(want, "%d UID FETCH %[1]d (INTERNALDATE BODY.PEEK[])\r\n", i)
@@ -42,8 +42,8 @@ func deflated(data []byte, level int) []byte {
 	return out.Bytes()
 }
 
-// All kinds of blocks, and matches of every length and from the whole window.
-func TestInflaterUndoesEveryLevel(t *testing.T) {
+// The test covers all block types, and back-references of every length and across the whole window.
+func TestInflaterDecodesEveryLevel(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	data := []byte("a")
 	for len(data) < 200_000 {

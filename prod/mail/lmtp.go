@@ -14,18 +14,19 @@ import (
 	"granary/prod/inbound"
 )
 
-// newLMTP returns the server of LMTP (RFC 2033). It takes lines of any length, since a refusal would bounce
-// mail that the MTA has accepted.
+// newLMTP returns the LMTP server (RFC 2033). It accepts lines of any length, because a rejection would
+// bounce mail that the MTA has already accepted.
 func (s *Server) newLMTP() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
-		via := "from " + addressLiteral(addrOf(c.Conn())) + " by " + s.Host + " with LMTP"
-		return &lmtpSession{delivery: delivery{server: s, via: via}, conn: c.Conn()}, nil
+		via := "from " + addressLiteral(remoteIP(c.Conn())) + " by " + s.Host + " with LMTP"
+		return &lmtpSession{localDelivery: localDelivery{server: s, via: via}, conn: c.Conn()}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server
 }
 
-// lmtpListener accepts only clients that may deliver. It reads nothing from others.
+// lmtpListener accepts only clients that are allowed to deliver mail. It rejects other clients without
+// reading from them.
 type lmtpListener struct {
 	net.Listener
 	server *Server
@@ -35,10 +36,10 @@ type lmtpListener struct {
 func (l lmtpListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
-		if err != nil || local(c) {
+		if err != nil || isLocalConn(c) {
 			return c, err
 		}
-		from := addrOf(c)
+		from := remoteIP(c)
 		if slices.ContainsFunc(l.server.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {
 			return c, nil
 		}
@@ -48,7 +49,7 @@ func (l lmtpListener) Accept() (net.Conn, error) {
 	}
 }
 
-// addressLiteral returns the address of a client as SMTP writes it (RFC 5321 §4.1.3).
+// addressLiteral formats a client's IP address as an SMTP address literal (RFC 5321 §4.1.3).
 func addressLiteral(a netip.Addr) string {
 	switch {
 	case a.Is4():
@@ -59,34 +60,35 @@ func addressLiteral(a netip.Addr) string {
 	return "localhost"
 }
 
-// lmtpSession implements smtp.LMTPSession. New connections do not evict it during a transaction.
+// lmtpSession implements smtp.LMTPSession. During a transaction, its connection cannot be evicted to make
+// room for new connections.
 type lmtpSession struct {
-	delivery
+	localDelivery
 	conn net.Conn
 }
 
 // Mail implements smtp.Session.
 func (l *lmtpSession) Mail(from string, o *smtp.MailOptions) error {
 	inbound.SetIdle(l.conn, false)
-	return l.delivery.Mail(from, o)
+	return l.localDelivery.Mail(from, o)
 }
 
 // Reset implements smtp.Session.
 func (l *lmtpSession) Reset() {
 	inbound.SetIdle(l.conn, true)
-	l.delivery.Reset()
+	l.localDelivery.Reset()
 }
 
 // LMTPData implements smtp.LMTPSession.
 func (l *lmtpSession) LMTPData(r io.Reader, status smtp.StatusCollector) error {
-	s, e := l.server, l.envelope()
-	return s.reply(s.receive(limit.Client{}, r, func(ctx context.Context, message []byte) error {
-		return s.deliver(ctx, e, message, func(i int, err error) { status.SetStatus(e.to[i].address, err) })
+	s, e := l.server, l.currentEnvelope()
+	return s.toSMTPError(s.receiveMessage(limit.Client{}, r, func(ctx context.Context, message []byte) error {
+		return s.deliverToAll(ctx, e, message, func(i int, err error) { status.SetStatus(e.to[i].address, err) })
 	}))
 }
 
-// Data implements smtp.Session. go-smtp calls LMTPData instead.
-func (l *lmtpSession) Data(io.Reader) error { return refusal(451, 3, 0, "this is an LMTP server") }
+// Data implements smtp.Session. It is unused, because go-smtp calls LMTPData for LMTP.
+func (l *lmtpSession) Data(io.Reader) error { return smtpError(451, 3, 0, "this is an LMTP server") }
 
 // Logout implements smtp.Session.
 func (l *lmtpSession) Logout() error { return nil }

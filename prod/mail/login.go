@@ -20,25 +20,26 @@ import (
 )
 
 const (
-	// A client may send failuresMax wrong passwords at once. One is forgiven after each failureCost.
-	failuresMax = 10
-	failureCost = time.Minute
-	// accountFailuresMax is the same limit for one account, from all addresses together.
+	// A client may send a burst of failuresMax wrong passwords, and then one per failureInterval.
+	failuresMax     = 10
+	failureInterval = time.Minute
+	// accountFailuresMax is the burst of wrong passwords allowed for one account, summed over all client
+	// addresses.
 	accountFailuresMax = 50
-	// familiarMax is how many addresses are remembered for each account.
-	familiarMax = 16
-	// addressMax is the length of the longest mail address (RFC 5321 §4.5.3.1).
+	// knownNetworksMax is the number of client networks remembered per account.
+	knownNetworksMax = 16
+	// addressMax is the maximum length of an email address (RFC 5321 §4.5.3.1).
 	addressMax = 254
 )
 
-// errGuessing refuses a login without looking at its password.
-var errGuessing = errors.New("too many wrong passwords: wait a minute")
+// errTooManyFailures means that a login was rate limited without checking its password.
+var errTooManyFailures = errors.New("too many wrong passwords: wait a minute")
 
-// login logs a user in on a connection, and tells the audit. From then on new connections do not evict this
-// one.
+// logIn authenticates a user on a connection and records the attempt in the audit log. After a successful
+// login, the connection cannot be evicted to make room for new connections.
 //
-// Errors: mail.ErrPassword; after all others the client should try later.
-func (s *Server) login(ctx context.Context, protocol string, c net.Conn, address, password string) (
+// Errors: mail.ErrPassword. Any other error is temporary.
+func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address, password string) (
 	*mail.Account, error) {
 	claimed := address[:min(len(address), addressMax)]
 	account, err := s.checkPassword(ctx, c, address, password)
@@ -49,7 +50,7 @@ func (s *Server) login(ctx context.Context, protocol string, c net.Conn, address
 		inbound.SetIdle(c, false)
 	case errors.Is(err, mail.ErrPassword):
 		e.Status, e.Error = http.StatusUnauthorized, "WrongPassword"
-	case errors.Is(err, errGuessing):
+	case errors.Is(err, errTooManyFailures):
 		e.Status, e.Error = http.StatusTooManyRequests, "TooManyFailures"
 	default:
 		e.Status, e.Error = http.StatusServiceUnavailable, "Unavailable"
@@ -60,58 +61,58 @@ func (s *Server) login(ctx context.Context, protocol string, c net.Conn, address
 	return account, err
 }
 
-// checkPassword logs a user in, within the limits for wrong passwords.
+// checkPassword authenticates a user, subject to the per-client and per-account limits on failed logins.
 func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, password string) (
 	account *mail.Account, err error) {
 	network := inbound.Network(c.RemoteAddr()).String()
 	verify := func(client string) (err error) {
-		account, err = s.Store.Login(limit.With(ctx, limit.Client{Address: client}), address, password)
+		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, password)
 		return err
 	}
-	if local(c) {
-		err = s.tryLocal(ctx, address, verify)
+	if isLocalConn(c) {
+		err = s.checkLocalPassword(ctx, address, verify)
 		return account, err
 	}
-	err = s.guesses.try(ctx, network, func() error {
-		user, _, err := s.identify(limit.With(ctx, limit.Client{Address: network}), address)
+	err = s.clientLimiter.attemptLogin(ctx, network, func() error {
+		user, _, err := s.failureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
 		switch {
 		case err != nil:
 			return err
-		case s.familiar.has(user, network):
+		case s.knownNetworks.isKnown(user, network):
 			err = verify(network)
 		default:
-			err = s.accountGuesses.try(ctx, user, func() error { return verify(network) })
+			err = s.accountLimiter.attemptLogin(ctx, user, func() error { return verify(network) })
 		}
 		if err == nil {
-			s.familiar.add(user, network)
+			s.knownNetworks.recordLogin(user, network)
 		}
 		return err
 	})
 	return account, err
 }
 
-// tryLocal verifies a password that arrived over loopback, such as from webmail. Each account counts as a
-// client, so that users cannot lock each other out. All addresses without an account share one client's part
-// of the queue for password checks, which they would otherwise fill.
-func (s *Server) tryLocal(ctx context.Context, address string, verify func(client string) error) error {
-	user, exists, err := s.identify(ctx, address)
+// checkLocalPassword verifies a password received from the same machine, for example from webmail. Each
+// account is rate limited as a separate client, so users cannot lock each other out. All nonexistent
+// addresses share a single client's portion of the password hashing queue, which they could otherwise fill.
+func (s *Server) checkLocalPassword(ctx context.Context, address string, verify func(client string) error) error {
+	user, exists, err := s.failureKey(ctx, address)
 	if err != nil {
 		return err
 	}
-	return s.guesses.try(ctx, "local "+user, func() error {
+	return s.clientLimiter.attemptLogin(ctx, "local "+user, func() error {
 		if exists {
 			return verify("local " + user)
 		}
-		if err := verify("local, unknown addresses"); !errors.Is(err, errLoginsWait) {
+		if err := verify("local, unknown addresses"); !errors.Is(err, errLoginQueueFull) {
 			return err
 		}
-		return mail.ErrPassword // the same answer as an existing account gives meanwhile
+		return mail.ErrPassword // the same result that an existing account would get at this point
 	})
 }
 
-// identify returns the name under which the wrong passwords for a mail address are counted. An address
-// without an account has one too, so that the limits do not reveal which accounts exist.
-func (s *Server) identify(ctx context.Context, address string) (user string, exists bool, err error) {
+// failureKey returns the key under which failed logins for an email address are counted. Nonexistent
+// addresses also get a key, so that rate limiting does not reveal which accounts exist.
+func (s *Server) failureKey(ctx context.Context, address string) (user string, exists bool, err error) {
 	if err = s.Prepare(ctx); err == nil {
 		user, err = s.Store.UserID(ctx, address)
 	}
@@ -121,53 +122,54 @@ func (s *Server) identify(ctx context.Context, address string) (user string, exi
 	return user, true, err
 }
 
-// familiarNetworks remembers the networks from which each user last logged in. They are exempt from the limit
-// of the account, so that guessing cannot lock out the user's own devices. Safe for concurrent use.
-type familiarNetworks struct {
+// knownNetworks records the networks from which each user most recently logged in. They are exempt from the
+// per-account limit, so that password guessing cannot lock out the user's own devices. It is safe for
+// concurrent use.
+type knownNetworks struct {
 	mu     sync.Mutex
-	byUser map[string][]string // the latest comes last
+	byUser map[string][]string // most recent last
 }
 
-func (f *familiarNetworks) has(user, network string) bool {
+func (f *knownNetworks) isKnown(user, network string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Contains(f.byUser[user], network)
 }
 
-func (f *familiarNetworks) add(user, network string) {
+func (f *knownNetworks) recordLogin(user, network string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.byUser == nil {
 		f.byUser = map[string][]string{}
 	}
 	list := append(slices.DeleteFunc(f.byUser[user], func(n string) bool { return n == network }), network)
-	f.byUser[user] = list[max(0, len(list)-familiarMax):]
+	f.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
 }
 
-// guesses limits the wrong passwords of each client. Safe for concurrent use.
-type guesses struct {
+// loginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
+type loginLimiter struct {
 	failures *limit.Limiter
 	mu       sync.Mutex
-	turns    map[string]*turns // of the clients that are logging in
+	clients  map[string]*clientLogins // clients with a login in progress
 }
 
-// turns lets a client have failuresMax passwords checked at a time.
-type turns struct {
+// clientLogins limits one client to failuresMax concurrent password checks.
+type clientLogins struct {
 	running chan struct{}
-	logins  int // that run or wait
+	logins  int // running or waiting
 }
 
-// newGuesses returns a limit of burst wrong passwords at once, and then one in each failureCost.
-func newGuesses(env rt.Env, burst int) *guesses {
-	return &guesses{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureCost),
-		turns: map[string]*turns{}}
+// newLoginLimiter returns a limiter that allows a burst of failed logins, and then one per failureInterval.
+func newLoginLimiter(env rt.Env, burst int) *loginLimiter {
+	return &loginLimiter{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureInterval),
+		clients: map[string]*clientLogins{}}
 }
 
-// try runs the check of a password, unless the client has sent too many wrong ones. Checks that run at the
-// same time are all counted, so the client waits longer afterwards.
-func (g *guesses) try(ctx context.Context, client string, check func() error) error {
-	t := g.count(client, 1)
-	defer g.count(client, -1)
+// attemptLogin runs a password check unless the client has exceeded its limit of failures. Concurrent checks
+// are all counted, so they lengthen the client's subsequent wait.
+func (g *loginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
+	t := g.addLogins(client, 1)
+	defer g.addLogins(client, -1)
 	select {
 	case t.running <- struct{}{}:
 		defer func() { <-t.running }()
@@ -175,27 +177,28 @@ func (g *guesses) try(ctx context.Context, client string, check func() error) er
 		return ctx.Err()
 	}
 	if _, ok := g.failures.Reserve(client, 0, 0); !ok {
-		return errGuessing
+		return errTooManyFailures
 	}
 	err := check()
-	// A password that the store remembers needs no place in the queue. So a full queue refutes a guess, too.
-	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginsWait) {
-		g.failures.Reserve(client, int(failureCost.Seconds()), math.MaxInt64)
+	// A correct, cached password bypasses the hashing queue, so a full queue also reveals a wrong guess and
+	// counts as a failure.
+	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginQueueFull) {
+		g.failures.Reserve(client, int(failureInterval.Seconds()), math.MaxInt64)
 	}
 	return err
 }
 
-// count adds to the logins of a client, and returns its turns.
-func (g *guesses) count(client string, logins int) *turns {
+// addLogins adjusts the number of a client's logins in progress and returns the client's state.
+func (g *loginLimiter) addLogins(client string, logins int) *clientLogins {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.turns[client]
+	t := g.clients[client]
 	if t == nil {
-		t = &turns{running: make(chan struct{}, failuresMax)}
-		g.turns[client] = t
+		t = &clientLogins{running: make(chan struct{}, failuresMax)}
+		g.clients[client] = t
 	}
 	if t.logins += logins; t.logins == 0 {
-		delete(g.turns, client)
+		delete(g.clients, client)
 	}
 	return t
 }

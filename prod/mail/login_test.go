@@ -16,9 +16,10 @@ func (r *rig) tryLogin(from, user, password string, code int) {
 	r.smtp(c, "EHLO").say(plain(user, password), code)
 }
 
-// TestRule2InventedAddresses: over loopback, all addresses without an account are one client of the queue for
-// password checks, so they get half of it at most (TestRule6Logins). Each account is a client of its own.
-func TestRule2InventedAddresses(t *testing.T) {
+// TestUnknownAddressesShareLoginQueue checks rule 2 over loopback: all nonexistent addresses count as one
+// client of the password hashing queue, so they get at most half of it (see TestPasswordHashingIsBounded).
+// Each existing account is a separate client.
+func TestUnknownAddressesShareLoginQueue(t *testing.T) {
 	r := newRig(t, nil)
 	clients := map[any]int{}
 	for _, user := range []string{"a@example.org", "b@example.org", "no address", alice, bob} {
@@ -30,9 +31,10 @@ func TestRule2InventedAddresses(t *testing.T) {
 	}
 }
 
-// TestRule2Account: guesses from many addresses are limited for the account, whether it exists or not. That
-// locks out neither other accounts, nor loopback, nor an address from which the user has logged in.
-func TestRule2Account(t *testing.T) {
+// TestFailedLoginsLimitedPerAccount checks rule 2: guesses from many IP addresses are limited per account,
+// whether or not it exists. The limit does not affect other accounts, loopback, or an IP address from which
+// the user has logged in before.
+func TestFailedLoginsLimitedPerAccount(t *testing.T) {
 	r := newRig(t, nil)
 	r.tryLogin(far, alice, password, 235)
 	for n, user := range []string{alice, "nobody@example.org"} {

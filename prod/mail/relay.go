@@ -17,39 +17,41 @@ import (
 	"granary/prod/config"
 )
 
-// relayMax is how long a relay may take for a command. Clients of submission wait five minutes.
-const relayMax = time.Minute
+// relayTimeout is the timeout for one command to the relay. It is well below the five minutes that submission
+// clients wait.
+const relayTimeout = time.Minute
 
-// relayedMax bounds the transactions at the relay, which also takes mail from others. One user gets half.
-const relayedMax = 32
+// relayTransactionsMax limits concurrent transactions at the relay, which also serves other senders. One user
+// can use at most half of them.
+const relayTransactionsMax = 32
 
-// Relay is the SMTP server that takes the messages of users.
+// Relay is the upstream SMTP server to which users' outgoing messages are forwarded.
 type Relay struct {
-	// URL is smtp://host:port, which needs STARTTLS beyond loopback, or smtps://host:port. It may have a
-	// user.
+	// URL is smtp://host:port, which requires STARTTLS except on loopback, or smtps://host:port. It may
+	// include a user name.
 	URL      *url.URL
-	Password string // of that user
+	Password string // password of the URL's user
 }
 
-// dial connects and logs in. host is the name of this server.
+// dial connects and authenticates to the relay. host is this server's name for EHLO.
 func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.URL.Host)
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	verified := &tls.Config{ServerName: r.URL.Hostname(), MinVersion: tls.VersionTLS12}
+	tlsConfig := &tls.Config{ServerName: r.URL.Hostname(), MinVersion: tls.VersionTLS12}
 	var c *smtp.Client
 	switch {
 	case r.URL.Scheme == "smtps":
-		c = smtp.NewClient(tls.Client(conn, verified))
+		c = smtp.NewClient(tls.Client(conn, tlsConfig))
 	case config.IsLoopback(r.URL.Host):
 		c = smtp.NewClient(conn)
 	default:
-		c, err = smtp.NewClientStartTLS(conn, verified)
+		c, err = smtp.NewClientStartTLS(conn, tlsConfig)
 	}
 	if err == nil {
-		c.CommandTimeout, c.SubmissionTimeout = relayMax, storeMax
+		c.CommandTimeout, c.SubmissionTimeout = relayTimeout, storeTimeout
 		err = c.Hello(host)
 	}
 	if user := r.URL.User.Username(); err == nil && user != "" {
@@ -65,16 +67,16 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 	return c, err
 }
 
-// relaying is a transaction at a relay. The user gets the relay's own answers to sender, recipients and
-// message.
-type relaying struct {
+// relayTransaction forwards one submission to the relay. The relay's replies to MAIL, RCPT and DATA are
+// passed through to the user.
+type relayTransaction struct {
 	*Relay
 	host   string
-	places *limit.Semaphore
-	client atomic.Pointer[relayClient] // nil outside of a transaction
+	slots  *limit.Semaphore
+	client atomic.Pointer[relayClient] // nil outside a transaction
 }
 
-// relayClient is a connection to the relay, with its place.
+// relayClient is a connection to the relay, together with the function that releases its transaction slot.
 type relayClient struct {
 	*smtp.Client
 	release func()
@@ -82,26 +84,26 @@ type relayClient struct {
 
 var errNoTransaction = errors.New("the transaction at the relay has ended")
 
-func (r *relaying) begin(ctx context.Context, user, from string, o *smtp.MailOptions) error {
-	r.end()
+func (r *relayTransaction) begin(ctx context.Context, user, from string, o *smtp.MailOptions) error {
+	r.abort()
 	client := limit.Client{Credential: user}
-	if !r.places.TryShare(client, 1) {
-		return refusal(452, 4, 5, "too many messages are being sent: try again")
+	if !r.slots.TryAcquireShare(client, 1) {
+		return smtpError(452, 4, 5, "too many messages are being sent: try again")
 	}
-	release := func() { r.places.Release(client, 1) }
+	release := func() { r.slots.Release(client, 1) }
 	c, err := r.dial(ctx, r.host)
-	if err != nil { // not wrapped: a refusal of our login is no reason to refuse the message for good
+	if err != nil { // not wrapped, so that the relay rejecting our login does not bounce the message
 		release()
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
 	r.client.Store(&relayClient{c, release})
-	if err = c.Mail(quoted(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8}); err != nil {
-		r.end()
+	if err = c.Mail(quoteAddress(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8}); err != nil {
+		r.abort()
 	}
 	return err
 }
 
-func (r *relaying) add(to string) error {
+func (r *relayTransaction) addRecipient(to string) error {
 	c := r.client.Load()
 	if c == nil {
 		return errNoTransaction
@@ -109,17 +111,17 @@ func (r *relaying) add(to string) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
-	return c.Rcpt(quoted(to), nil)
+	return c.Rcpt(quoteAddress(to), nil)
 }
 
-func (r *relaying) send(message []byte) error {
+func (r *relayTransaction) sendMessage(message []byte) error {
 	c := r.client.Swap(nil)
 	if c == nil {
 		return errNoTransaction
 	}
 	defer c.release()
 	defer c.Close()
-	defer time.AfterFunc(clientMax, func() { c.Close() }).Stop() // go-smtp writes without a deadline
+	defer time.AfterFunc(clientTimeout, func() { c.Close() }).Stop() // go-smtp sets no write deadline
 	w, err := c.Data()
 	if err != nil {
 		return err
@@ -130,12 +132,12 @@ func (r *relaying) send(message []byte) error {
 	if err := w.Close(); err != nil {
 		return err
 	}
-	c.Quit() // the relay has the message, whatever it answers
+	c.Quit() // the relay has accepted the message, so ignore errors
 	return nil
 }
 
-// end abandons the transaction, if there is one.
-func (r *relaying) end() {
+// abort abandons the current relay transaction, if there is one.
+func (r *relayTransaction) abort() {
 	if c := r.client.Swap(nil); c != nil {
 		c.Close()
 		c.release()

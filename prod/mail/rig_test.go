@@ -52,7 +52,7 @@ type quick struct {
 	observe func(context.Context) // is called for each password; may be nil
 }
 
-func (q quick) Stretch(ctx context.Context, password string, salt []byte) ([]byte, error) {
+func (q quick) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
 	if q.observe != nil {
 		q.observe(ctx)
 	}
@@ -71,14 +71,14 @@ type rig struct {
 	stretchedFor atomic.Value // the limit.Client of the latest password check
 }
 
-func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.Of(ctx)) }
+func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.ClientFrom(ctx)) }
 
 // importMailKey creates the access key of mail, with a known secret.
 func importMailKey(t *testing.T, d *daemon.Daemon) daemon.Credentials {
 	key := daemon.Credentials{KeyID: admin.MailKey, Secret: "secret-of-the-mail-key"}
 	socket := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
-			return net.Dial("unix", filepath.Join(d.Data(), "admin.sock"))
+			return net.Dial("unix", filepath.Join(d.DataDir(), "admin.sock"))
 		}}}
 	resp := must(socket.Post("http://node/v1/keys/import", "application/json", strings.NewReader(
 		`{"id":"`+key.KeyID+`","secret":"`+key.Secret+`","create_buckets":true}`)))
@@ -164,7 +164,7 @@ func (r *rig) listen(protocol, from string, places int) string {
 	l := disguised{must(net.Listen("tcp", "127.0.0.1:0")),
 		net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))}
 	r.server.Serve(protocol, &inbound.Listener{Listener: l,
-		Places: inbound.NewPlaces(inbound.Options{Max: places})})
+		Limiter: inbound.NewConnLimiter(inbound.Options{Max: places})})
 	return l.Addr().String()
 }
 

@@ -19,49 +19,50 @@ import (
 	"granary/prod/config"
 )
 
-// acceptPause is the wait after a listener has failed to accept, such as for lack of file descriptors.
-const acceptPause = 100 * time.Millisecond
+// acceptRetryDelay is the delay after a failed Accept, for example when file descriptors are exhausted.
+const acceptRetryDelay = 100 * time.Millisecond
 
-// Config says what a Server serves. Env and Store must be set.
+// Config configures a Server. Env and Store are required.
 type Config struct {
 	Env   rt.Env
 	Store *mail.Store
-	// Host is the name of the server in greetings.
+	// Host is the server's host name, used in greetings.
 	Host string
-	// Version is told to IMAP users who ask.
+	// Version is returned by the IMAP ID command.
 	Version string
-	// TLS has the certificate. Nil: there is none, and only clients on this machine can log in.
+	// TLS provides the server certificate. If it is nil, only clients on the same machine can log in.
 	TLS *tls.Config
-	// LMTPFrom are the networks beyond this machine that may deliver.
+	// LMTPFrom lists the networks, besides this machine, that may deliver mail over LMTP.
 	LMTPFrom []netip.Prefix
-	// Relay takes the messages that users send. Nil: they can write to users of this store only.
+	// Relay receives the messages that users submit. If it is nil, users can send only to other users of this
+	// store.
 	Relay *Relay
-	// Audit takes an entry for each login. Nil: nobody does.
+	// Audit, if not nil, receives an audit log entry for each login attempt.
 	Audit audit.Sink
-	// Prepare runs before each login and each look-up of a recipient. Nil: nothing does.
+	// Prepare, if not nil, is called before each login and each recipient lookup.
 	Prepare func(context.Context) error
 }
 
-// Server serves the mail of a store. Safe for concurrent use.
+// Server serves a mail store over IMAP, LMTP and SMTP submission. It is safe for concurrent use.
 type Server struct {
 	Config
-	imap       *imap.Server
-	lmtp       *smtp.Server
-	submission *smtp.Server
-	guesses    *guesses         // by client
-	memory     *limit.Semaphore // for messages in hand, in bytes
-	relayed    *limit.Semaphore // transactions at the relay
+	imap          *imap.Server
+	lmtp          *smtp.Server
+	submission    *smtp.Server
+	clientLimiter *loginLimiter    // failed logins per client
+	memory        *limit.Semaphore // budget for messages in transit, in bytes
+	relaySlots    *limit.Semaphore // concurrent relay transactions
 
-	sessions   *rt.Group // the listeners, and the connections of IMAP
-	background *rt.Group // the work of the store
+	sessions   *rt.Group // accept loops and IMAP connections
+	background *rt.Group // the store's background maintenance
 	stopping   context.Context
 	stop       context.CancelFunc
 
-	accountGuesses *guesses // by account, for other machines
-	familiar       familiarNetworks
+	accountLimiter *loginLimiter // failed remote logins per account
+	knownNetworks  knownNetworks
 }
 
-// New returns a Server, and starts the background work of its store. Stop must follow.
+// New returns a Server and starts its store's background maintenance. The caller must eventually call Stop.
 func New(c Config) *Server {
 	if c.Prepare == nil {
 		c.Prepare = func(context.Context) error { return nil }
@@ -69,8 +70,9 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, guesses: newGuesses(c.Env, failuresMax),
-		accountGuesses: newGuesses(c.Env, accountFailuresMax), relayed: limit.NewSemaphore(c.Env, relayedMax),
+	s := &Server{Config: c, clientLimiter: newLoginLimiter(c.Env, failuresMax),
+		accountLimiter: newLoginLimiter(c.Env, accountFailuresMax), relaySlots: limit.NewSemaphore(c.Env,
+			relayTransactionsMax),
 		memory:     limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())
@@ -81,11 +83,12 @@ func New(c Config) *Server {
 	return s
 }
 
-// Serve serves a protocol of package config at a listener, in the background. Stop closes the listener.
+// Serve starts serving a protocol on a listener in the background. protocol is one of the mail protocol
+// constants in package config. Stop closes the listener.
 func (s *Server) Serve(protocol string, l net.Listener) {
 	context.AfterFunc(s.stopping, func() { l.Close() })
 	s.sessions.Go(protocol, func(ctx context.Context) error {
-		l := patient{l, s}
+		l := retryListener{l, s}
 		switch protocol {
 		case config.LMTP:
 			return s.lmtp.Serve(smtpListener{lmtpListener{l, s}, s.stopping})
@@ -98,31 +101,31 @@ func (s *Server) Serve(protocol string, l net.Listener) {
 	})
 }
 
-// patient is a listener whose Accept fails only when it is closed.
-type patient struct {
+// retryListener is a listener that retries failed Accept calls until it is closed or the server stops.
+type retryListener struct {
 	net.Listener
 	server *Server
 }
 
 // Accept implements net.Listener.
-func (l patient) Accept() (net.Conn, error) {
+func (l retryListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return c, err
 		}
 		l.server.Env.Warn("a mail connection was not accepted", "err", err)
-		if err := l.server.Env.Sleep(l.server.stopping, acceptPause); err != nil {
+		if err := l.server.Env.Sleep(l.server.stopping, acceptRetryDelay); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// Stop accepts nothing more, and says goodbye to the clients. Messages that have arrived whole are delivered,
-// until ctx ends. Stop reports an error if that cut something.
+// Stop closes the listeners and disconnects clients gracefully. Messages that were received completely are
+// still delivered until ctx is done. Stop returns an error if ctx expired first.
 func (s *Server) Stop(ctx context.Context) error {
 	s.stop()
-	s.sessions.Wait() // its errors are those of closed listeners
+	s.sessions.Wait() // fails only because the listeners were closed
 	s.lmtp.Shutdown(ctx)
 	s.submission.Shutdown(ctx)
 	err := ctx.Err()
@@ -134,19 +137,21 @@ func (s *Server) Stop(ctx context.Context) error {
 	return nil
 }
 
-// addrOf returns the address of a client; zero at a Unix socket.
-func addrOf(c net.Conn) netip.Addr {
+// remoteIP returns the client's IP address, or the zero Addr for a Unix socket.
+func remoteIP(c net.Conn) netip.Addr {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap().WithZone("")
 	}
 	return netip.Addr{}
 }
 
-// local reports whether a client is on this machine.
-func local(c net.Conn) bool { return c.RemoteAddr().Network() == "unix" || addrOf(c).IsLoopback() }
+// isLocalConn reports whether the client is on this machine.
+func isLocalConn(c net.Conn) bool {
+	return c.RemoteAddr().Network() == "unix" || remoteIP(c).IsLoopback()
+}
 
-// secure reports whether a password may be sent on a connection.
-func secure(c net.Conn) bool {
+// isSecureConn reports whether a connection may carry passwords, which requires TLS or a local client.
+func isSecureConn(c net.Conn) bool {
 	_, encrypted := c.(*tls.Conn)
-	return encrypted || local(c)
+	return encrypted || isLocalConn(c)
 }

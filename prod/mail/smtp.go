@@ -19,30 +19,31 @@ import (
 )
 
 const (
-	// recipientsMax is how many recipients a message may have (RFC 5321 §4.5.3.1.8).
+	// recipientsMax is the maximum number of recipients per message (RFC 5321 §4.5.3.1.8).
 	recipientsMax = 100
-	// clientMax is how long a client may take for a command, or for a message.
-	clientMax = 10 * time.Minute
-	// storeMax is how long the store may take for a command.
-	storeMax = 2 * time.Minute
-	// The memory for messages in hand holds memoryMessages of the longest, and has at least memoryMin bytes.
+	// clientTimeout is how long a client may take to send a command or a message.
+	clientTimeout = 10 * time.Minute
+	// storeTimeout is the timeout for the store operations of one command.
+	storeTimeout = 2 * time.Minute
+	// The memory budget for messages in transit fits memoryMessages messages of the maximum size, and is at
+	// least memoryMin bytes.
 	memoryMessages = 4
 	memoryMin      = 64 << 20
-	// memoryStep is how much of it a message takes at a time, in bytes.
+	// memoryStep is the unit in which an incoming message reserves memory from the budget, in bytes.
 	memoryStep = 32 << 10
 )
 
-// newSMTP returns what LMTP and submission have in common.
+// newSMTP returns an SMTP server with the settings shared by LMTP and submission.
 func (s *Server) newSMTP(backend smtp.BackendFunc) *smtp.Server {
 	server := smtp.NewServer(backend)
 	server.Domain, server.ErrorLog = s.Host, log.New(smtpLog{s.Env}, "", 0)
 	server.MaxRecipients, server.MaxMessageBytes = recipientsMax, s.Store.MessageMax()
-	server.ReadTimeout, server.WriteTimeout = clientMax, time.Minute
+	server.ReadTimeout, server.WriteTimeout = clientTimeout, time.Minute
 	server.EnableSMTPUTF8 = true
 	return server
 }
 
-// smtpLog takes the log of go-smtp: mostly connections that broke.
+// smtpLog forwards go-smtp's log output, which mostly reports broken connections, to the node's logger.
 type smtpLog struct{ rt.Logger }
 
 // Write implements io.Writer.
@@ -55,7 +56,7 @@ func (l smtpLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// smtpListener accepts smtpConns.
+// smtpListener wraps each accepted connection in an smtpConn.
 type smtpListener struct {
 	net.Listener
 	stopping context.Context
@@ -70,16 +71,16 @@ func (l smtpListener) Accept() (net.Conn, error) {
 	return &smtpConn{c, l.stopping}, nil
 }
 
-// smtpConn is a connection that reads nothing once the server stops, but can still answer.
+// smtpConn is a connection whose reads fail once the server is stopping, while replies can still be written.
 type smtpConn struct {
 	net.Conn
 	stopping context.Context
 }
 
-// Read implements net.Conn. It never returns io.EOF, which go-smtp takes for the end of a BDAT chunk. TLS
-// above it still does, if the client ends that in order.
+// Read implements net.Conn. It never returns io.EOF, which go-smtp would treat as the end of a BDAT chunk. A
+// TLS layer above it still returns io.EOF if the client closes TLS cleanly.
 func (c *smtpConn) Read(p []byte) (n int, err error) {
-	err = until(c.stopping, c.SetReadDeadline, func() (err error) {
+	err = runCancelable(c.stopping, c.SetReadDeadline, func() (err error) {
 		n, err = c.Conn.Read(p)
 		return err
 	})
@@ -89,52 +90,55 @@ func (c *smtpConn) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// NetConn returns the connection below, for inbound.SetIdle.
+// NetConn returns the underlying connection, for inbound.SetIdle.
 func (c *smtpConn) NetConn() net.Conn { return c.Conn }
 
-// refusal returns an answer of SMTP. subject and detail end its enhanced code (RFC 3463).
-func refusal(code, subject, detail int, format string, args ...any) *smtp.SMTPError {
+// smtpError returns an SMTP error reply. subject and detail are the last two components of its enhanced
+// status code (RFC 3463).
+func smtpError(code, subject, detail int, format string, args ...any) *smtp.SMTPError {
 	return &smtp.SMTPError{Code: code, EnhancedCode: smtp.EnhancedCode{code / 100, subject, detail},
 		Message: fmt.Sprintf(format, args...)}
 }
 
-// reply returns the answer to the result of a command. Every error must pass it: go-smtp answers others than
-// its own with 554, and the message bounces.
-func (s *Server) reply(err error) error {
-	var answer *smtp.SMTPError
+// toSMTPError converts a command's error to an SMTP reply. Every error must pass through it, because go-smtp
+// answers any other error type with 554, which bounces the message.
+func (s *Server) toSMTPError(err error) error {
+	var smtpErr *smtp.SMTPError
 	if err == nil {
 		return nil
 	}
-	if errors.As(err, &answer) {
-		return answer
+	if errors.As(err, &smtpErr) {
+		return smtpErr
 	}
-	code, status := mail.Reply(err)
+	code, status := mail.SMTPReply(err)
 	for _, kind := range []error{mail.ErrNoUser, mail.ErrTooBig, mail.ErrQuota} {
 		if errors.Is(err, kind) {
-			return refusal(code, status[1], status[2], "%v", kind)
+			return smtpError(code, status[1], status[2], "%v", kind)
 		}
 	}
 	s.Env.Warn("a message was not accepted; its sender will try again", "err", err)
-	return refusal(code, status[1], status[2], "the message cannot be accepted now: try again later")
+	return smtpError(code, status[1], status[2], "the message cannot be accepted now: try again later")
 }
 
-// ask runs the work of a command as a task of the node, where a broken invariant is noticed.
-func (s *Server) ask(f func(context.Context) error) error {
-	ctx, cancel := s.Env.WithTimeout(s.Env.Background(), storeMax)
+// runCommand runs a command's work as a task of the node, so that a broken invariant is detected, and limits
+// it to storeTimeout.
+func (s *Server) runCommand(f func(context.Context) error) error {
+	ctx, cancel := s.Env.WithTimeout(s.Env.Background(), storeTimeout)
 	defer cancel()
 	g := rt.NewGroup(s.Env, ctx)
 	g.Go("mail command", f)
 	return g.Wait()
 }
 
-// receive reads a message, and gives it to use. Its memory counts against the share of a client meanwhile.
-func (s *Server) receive(client limit.Client, r io.Reader, use func(context.Context, []byte) error) error {
+// receiveMessage reads a message into memory and passes it to handle. Until handle returns, the message
+// counts against the client's share of the memory budget.
+func (s *Server) receiveMessage(client limit.Client, r io.Reader, handle func(context.Context, []byte) error) error {
 	var pieces [][]byte
 	defer func() { s.memory.Release(client, int64(len(pieces))*memoryStep) }()
 	var err error
 	for err == nil {
-		if !s.memory.TryShare(client, memoryStep) {
-			return refusal(452, 3, 1, "too many messages are arriving: try again later")
+		if !s.memory.TryAcquireShare(client, memoryStep) {
+			return smtpError(452, 3, 1, "too many messages are arriving: try again later")
 		}
 		piece := make([]byte, 0, memoryStep)
 		for len(piece) < memoryStep && err == nil {
@@ -146,11 +150,11 @@ func (s *Server) receive(client limit.Client, r io.Reader, use func(context.Cont
 	}
 	switch {
 	case errors.Is(err, smtp.ErrTooLongLine):
-		return refusal(554, 6, 0, "a line of the message is too long")
+		return smtpError(554, 6, 0, "a line of the message is too long")
 	case err != io.EOF:
 		return err
 	}
 	message := bytes.Join(pieces, nil)
 	clear(pieces)
-	return s.ask(func(ctx context.Context) error { return use(ctx, message) })
+	return s.runCommand(func(ctx context.Context) error { return handle(ctx, message) })
 }

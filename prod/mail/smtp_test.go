@@ -41,7 +41,8 @@ func (r *rig) wantInbox(user string, want ...string) {
 	}
 }
 
-// TestLMTP: each recipient has an answer and a copy of its own. Lines may be long.
+// TestLMTP checks that each recipient gets a separate reply and a separate copy, and that long lines are
+// accepted.
 func TestLMTP(t *testing.T) {
 	r := newRig(t, nil)
 	if err := r.store.SetQuota(t.Context(), bob, 1000); err != nil {
@@ -55,8 +56,9 @@ func TestLMTP(t *testing.T) {
 	r.wantInbox(bob, delivered("", bob, byLMTP, note))
 }
 
-// TestSenders: Return-Path has the sender as it was given, also a long one, and never one that was refused.
-func TestSenders(t *testing.T) {
+// TestReturnPathMatchesSender checks that Return-Path holds the sender as given, even if it is long, and
+// never a rejected sender.
+func TestReturnPathMatchesSender(t *testing.T) {
 	r := newRig(t, nil)
 	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
 	const quoted = `"carol > dave"@example.net`
@@ -71,8 +73,9 @@ func TestSenders(t *testing.T) {
 	r.wantInbox(bob, delivered(long, bob, byLMTP, note))
 }
 
-// TestRule3: a mail server on another machine delivers only from a network that is named.
-func TestRule3(t *testing.T) {
+// TestLMTPAcceptsOnlyConfiguredNetworks checks rule 3: a remote mail server can deliver only from a
+// configured network.
+func TestLMTPAcceptsOnlyConfiguredNetworks(t *testing.T) {
 	r := newRig(t, func(c *mail.Config) { c.LMTPFrom = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")} })
 	r.smtp(r.dial(config.LMTP, "10.0.0.7"), "LHLO").send("", alice, note, 250)
 	l := newTalk(t, r.dial(config.LMTP, far))
@@ -82,8 +85,9 @@ func TestRule3(t *testing.T) {
 	}
 }
 
-// TestRule4: only an unknown recipient and a message that is too big are refused for good.
-func TestRule4(t *testing.T) {
+// TestOnlyPermanentErrorsBounce checks rule 4: only an unknown recipient or an oversized message is rejected
+// permanently.
+func TestOnlyPermanentErrorsBounce(t *testing.T) {
 	r := newRig(t, nil)
 	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
 	l.send("", alice, note+strings.Repeat("a line\r\n", messageMax/8), 552)
@@ -111,8 +115,9 @@ func TestRule4(t *testing.T) {
 	r.wantInbox(alice, delivered("", alice, byLMTP, note))
 }
 
-// TestRule5: a user must log in, and own the sender and the author. Without a relay, users reach each other.
-func TestRule5(t *testing.T) {
+// TestSubmissionRequiresOwnAddress checks rule 5: a user must authenticate and own both the envelope sender
+// and the From address. Without a relay, users can still send to each other.
+func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	r := newRig(t, nil)
 	if err := r.store.AddAlias(t.Context(), alice, "info@example.org"); err != nil {
 		t.Fatal(err)
@@ -185,7 +190,8 @@ func (r *relay) Data(in io.Reader) error {
 	return err
 }
 
-// TestRelay: the relay gets what users send, and users get its answers. A fault of the relay bounces nothing.
+// TestRelay checks that submitted messages reach the relay, that its replies reach the user, and that a relay
+// failure does not bounce mail.
 func TestRelay(t *testing.T) {
 	got, secrets := make(chan string, 1), make(chan string, 1)
 	far := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) {
@@ -229,9 +235,9 @@ func TestRelay(t *testing.T) {
 	s.say("MAIL FROM:<"+alice+">", 451)
 }
 
-// TestRule5Originators: a user cannot name others in Sender or Resent-From, nor vouch for a message by
-// Authentication-Results.
-func TestRule5Originators(t *testing.T) {
+// TestSubmissionRejectsForgedOriginators checks rule 5: a user cannot put other people's addresses in Sender
+// or Resent-From, or forge Authentication-Results.
+func TestSubmissionRejectsForgedOriginators(t *testing.T) {
 	r := newRig(t, nil)
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
 	s.say(plain(alice, password), 235)

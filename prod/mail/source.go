@@ -22,14 +22,14 @@ import (
 	"granary/prod/config"
 )
 
-// Source is an account at another IMAP server. It is only read: no flag changes there.
-type Source struct {
+// ImportSource is an account on another IMAP server. Access is read-only and changes no flags there.
+type ImportSource struct {
 	client *imapclient.Client
 	stop   func() bool
 }
 
-// ParseSource checks the URL of a source, and adds the usual port. imaps:// begins with TLS; imap:// needs
-// STARTTLS beyond loopback.
+// ParseSource validates the URL of an import source and adds the default port. imaps:// uses implicit TLS,
+// and imap:// requires STARTTLS except on loopback.
 func ParseSource(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != config.IMAP && u.Scheme != config.IMAPS || u.Hostname() == "" ||
@@ -39,13 +39,14 @@ func ParseSource(text string) (*url.URL, error) {
 	if _, has := u.User.Password(); has {
 		return nil, errors.New("leave the password out, since others can see a command line")
 	}
-	usual := map[string]string{config.IMAP: "143", config.IMAPS: "993"}
-	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), usual[u.Scheme]))
+	defaultPorts := map[string]string{config.IMAP: "143", config.IMAPS: "993"}
+	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
 	return u, nil
 }
 
-// OpenSource logs in at a URL of ParseSource. The connection lasts until Close, or until ctx ends.
-func OpenSource(ctx context.Context, u *url.URL, user, password string) (*Source, error) {
+// OpenSource connects and logs in to a URL returned by ParseSource. The connection stays open until Close is
+// called or ctx is done.
+func OpenSource(ctx context.Context, u *url.URL, user, password string) (*ImportSource, error) {
 	dial := imapclient.DialStartTLS
 	if u.Scheme == config.IMAPS {
 		dial = imapclient.DialTLS
@@ -56,39 +57,40 @@ func OpenSource(ctx context.Context, u *url.URL, user, password string) (*Source
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", u.Host, err)
 	}
-	s := &Source{c, context.AfterFunc(ctx, func() { c.Close() })}
+	s := &ImportSource{c, context.AfterFunc(ctx, func() { c.Close() })}
 	if err := c.Login(user, password).Wait(); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("log in at %s as %s: %w", u.Host, user, err)
 	}
-	// The client writes names as IMAP4rev2 does once the server offers that, although it was not enabled.
+	// If the server advertises IMAP4rev2, the client library encodes mailbox names for it even though it was
+	// never enabled. Hide the capability.
 	if caps := c.Caps(); caps.Has(imap.CapIMAP4rev1) {
 		delete(caps, imap.CapIMAP4rev2)
 	}
 	return s, nil
 }
 
-// Close ends the connection.
-func (s *Source) Close() {
+// Close closes the connection.
+func (s *ImportSource) Close() {
 	s.stop()
 	s.client.Close()
 }
 
-// sourceMailbox is a mailbox of a Source.
+// sourceMailbox describes a mailbox of an ImportSource.
 type sourceMailbox struct {
-	there      string // its name
-	here       string // its name with our separator, without the prefix of the namespace
-	use        string
+	sourceName string // name on the source server
+	localName  string // name with the local delimiter and without the namespace prefix
+	specialUse string
 	subscribed bool
 }
 
-// uses are the special uses that an import keeps (RFC 6154).
-var uses = []imap.MailboxAttr{imap.MailboxAttrArchive, imap.MailboxAttrDrafts, imap.MailboxAttrJunk,
+// specialUses lists the special-use attributes that an import preserves (RFC 6154).
+var specialUses = []imap.MailboxAttr{imap.MailboxAttrArchive, imap.MailboxAttrDrafts, imap.MailboxAttrJunk,
 	imap.MailboxAttrSent, imap.MailboxAttrTrash}
 
-// mailboxes lists the mailboxes that can have messages, by name. If the server lacks LIST-EXTENDED, all count
-// as subscribed.
-func (s *Source) mailboxes() (list []sourceMailbox, err error) {
+// listMailboxes returns the selectable mailboxes, sorted by local name. If the server does not support
+// LIST-EXTENDED, all are treated as subscribed.
+func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 	caps, prefix := s.client.Caps(), ""
 	if caps.Has(imap.CapNamespace) {
 		spaces, err := s.client.Namespace().Wait()
@@ -107,18 +109,19 @@ func (s *Source) mailboxes() (list []sourceMailbox, err error) {
 		if has(imap.MailboxAttrNoSelect) || has(imap.MailboxAttrNonExistent) {
 			continue
 		}
-		m := sourceMailbox{there: l.Mailbox, here: localName(strings.TrimPrefix(l.Mailbox, prefix), l.Delim),
+		m := sourceMailbox{sourceName: l.Mailbox, localName: localName(strings.TrimPrefix(l.Mailbox, prefix), l.Delim),
 			subscribed: !extended || has(imap.MailboxAttrSubscribed)}
-		if i := slices.IndexFunc(uses, has); i >= 0 {
-			m.use = string(uses[i])
+		if i := slices.IndexFunc(specialUses, has); i >= 0 {
+			m.specialUse = string(specialUses[i])
 		}
 		list = append(list, m)
 	}
-	slices.SortFunc(list, func(a, b sourceMailbox) int { return cmp.Compare(a.here, b.here) })
+	slices.SortFunc(list, func(a, b sourceMailbox) int { return cmp.Compare(a.localName, b.localName) })
 	return list, err
 }
 
-// localName gives a name our separator. That character becomes a hyphen where it separates nothing.
+// localName converts a mailbox name to the local hierarchy delimiter. Where the local delimiter occurs as an
+// ordinary character, it is replaced by a hyphen.
 func localName(name string, separator rune) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -131,16 +134,17 @@ func localName(name string, separator rune) string {
 	}, name)
 }
 
-// sourceMessage is a message of the open mailbox of a Source.
+// sourceMessage describes a message in the selected mailbox of an ImportSource.
 type sourceMessage struct {
 	uid   imap.UID
-	size  int64 // as the server tells it; some only estimate it
+	size  int64 // as reported by the server; may be an estimate
 	date  time.Time
 	flags mail.Flags
-	id    string // of messageID
+	id    string // the Message-ID, or empty
 }
 
-// messageID returns the field Message-ID of a header; empty if it has none, or is malformed.
+// messageID returns the Message-ID field of a header, or "" if the field is missing or the header is
+// malformed.
 func messageID(header []byte) string {
 	m, err := netmail.ReadMessage(bytes.NewReader(header))
 	if err != nil {
@@ -149,8 +153,9 @@ func messageID(header []byte) string {
 	return m.Header.Get("Message-Id")
 }
 
-// open opens a mailbox, and lists its messages in order. count is how many the server says that it has.
-func (s *Source) open(name string) (list []sourceMessage, count int, err error) {
+// listMessages selects a mailbox read-only and lists its messages in UID order. count is the number of
+// messages that the server reported.
+func (s *ImportSource) listMessages(name string) (list []sourceMessage, count int, err error) {
 	box, err := s.client.Select(name, &imap.SelectOptions{ReadOnly: true}).Wait()
 	if err != nil || box.NumMessages == 0 {
 		return nil, 0, err
@@ -173,7 +178,7 @@ func (s *Source) open(name string) (list []sourceMessage, count int, err error) 
 				flags = append(flags, string(f))
 			}
 		}
-		if !m.InternalDate.IsZero() { // else it only tells of flags that another client has changed
+		if !m.InternalDate.IsZero() { // skip unsolicited flag updates caused by other clients
 			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...),
 				id})
 		}
@@ -182,8 +187,9 @@ func (s *Source) open(name string) (list []sourceMessage, count int, err error) 
 	return list, int(box.NumMessages), fetch.Close()
 }
 
-// read returns the bytes of messages, each cut after most bytes. Those that were expunged are absent.
-func (s *Source) read(list []sourceMessage, most int64) (map[imap.UID][]byte, error) {
+// fetchMessages downloads messages, truncating each at maxSize bytes. Expunged messages are absent from the
+// result.
+func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[imap.UID][]byte, error) {
 	var uids imap.UIDSet
 	for _, m := range list {
 		uids.AddNum(m.uid)
@@ -192,7 +198,7 @@ func (s *Source) read(list []sourceMessage, most int64) (map[imap.UID][]byte, er
 		BodySection: []*imap.FetchItemBodySection{{Peek: true}}})
 	found := map[imap.UID][]byte{}
 	for m := fetch.Next(); m != nil; m = fetch.Next() {
-		uid, body, err := readMessage(m, most)
+		uid, body, err := readMessage(m, maxSize)
 		if err != nil {
 			return nil, errors.Join(err, fetch.Close())
 		}
@@ -203,15 +209,15 @@ func (s *Source) read(list []sourceMessage, most int64) (map[imap.UID][]byte, er
 	return found, fetch.Close()
 }
 
-// readMessage reads one answer of FETCH. body is nil if it has none.
-func readMessage(m *imapclient.FetchMessageData, most int64) (uid imap.UID, body []byte, err error) {
+// readMessage reads one FETCH response. body is nil if the response has no body section.
+func readMessage(m *imapclient.FetchMessageData, maxSize int64) (uid imap.UID, body []byte, err error) {
 	for item := m.Next(); item != nil && err == nil; item = m.Next() {
 		switch item := item.(type) {
 		case imapclient.FetchItemDataUID:
 			uid = item.UID
 		case imapclient.FetchItemDataBodySection:
 			if item.Literal != nil {
-				body = make([]byte, min(item.Literal.Size(), most))
+				body = make([]byte, min(item.Literal.Size(), maxSize))
 				_, err = io.ReadFull(item.Literal, body)
 			}
 		}

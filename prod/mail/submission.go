@@ -20,49 +20,51 @@ import (
 	"granary/prod/config"
 )
 
-// lineMax bounds a line of submission, in bytes. Strangers can send one.
+// lineMax is the maximum length of a line on the submission port, in bytes. It also applies to
+// unauthenticated clients.
 const lineMax = 64 << 10
 
-// headerMax bounds the header of a submitted message, in bytes. Parsing takes twenty times as much.
+// headerMax is the maximum header size of a submitted message, in bytes. Parsing uses twenty times as much
+// memory.
 const headerMax = 256 << 10
 
-// newSubmission returns the server of message submission (RFC 6409).
+// newSubmission returns the message submission server (RFC 6409).
 func (s *Server) newSubmission() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
-		via := "by " + s.Host + " with ESMTPA" // where a user is concerns no recipient
-		return &submission{server: s, conn: c.Conn(), local: delivery{server: s, via: via},
-			relay: relaying{Relay: s.Relay, host: s.Host, places: s.relayed}}, nil
+		via := "by " + s.Host + " with ESMTPA" // omit the user's IP address for privacy
+		return &submissionSession{server: s, conn: c.Conn(), local: localDelivery{server: s, via: via},
+			relay: relayTransaction{Relay: s.Relay, host: s.Host, slots: s.relaySlots}}, nil
 	})
 	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
-	server.AllowInsecureAuth = true // the session knows whether its client is on this machine
+	server.AllowInsecureAuth = true // the session enforces TLS itself, exempting local clients
 	return server
 }
 
-// submission implements smtp.AuthSession.
-type submission struct {
+// submissionSession implements smtp.AuthSession.
+type submissionSession struct {
 	server   *Server
 	conn     net.Conn
-	account  *mail.Account // nil until the login
+	account  *mail.Account // nil before login
 	password string
-	local    delivery // without a relay
-	relay    relaying
+	local    localDelivery // used if no relay is configured
+	relay    relayTransaction
 }
 
 // AuthMechanisms implements smtp.AuthSession.
-func (u *submission) AuthMechanisms() []string {
-	if !secure(u.conn) {
+func (u *submissionSession) AuthMechanisms() []string {
+	if !isSecureConn(u.conn) {
 		return nil
 	}
 	return []string{sasl.Plain, sasl.Login}
 }
 
 // Auth implements smtp.AuthSession.
-func (u *submission) Auth(mechanism string) (sasl.Server, error) {
+func (u *submissionSession) Auth(mechanism string) (sasl.Server, error) {
 	switch {
-	case !secure(u.conn):
-		return nil, refusal(538, 7, 11, "a password needs TLS")
+	case !isSecureConn(u.conn):
+		return nil, smtpError(538, 7, 11, "a password needs TLS")
 	case mechanism == sasl.Login:
-		return &saslLogin{login: u.login}, nil
+		return &saslLogin{login: u.logIn}, nil
 	case mechanism != sasl.Plain:
 		return nil, smtp.ErrAuthUnknownMechanism
 	}
@@ -70,26 +72,26 @@ func (u *submission) Auth(mechanism string) (sasl.Server, error) {
 		if identity != "" && identity != address {
 			return smtp.ErrAuthFailed
 		}
-		return u.login(address, password)
+		return u.logIn(address, password)
 	}), nil
 }
 
-func (u *submission) login(address, password string) error {
-	err := u.server.ask(func(ctx context.Context) (err error) {
-		u.account, err = u.server.login(ctx, config.Submission, u.conn, address, password)
+func (u *submissionSession) logIn(address, password string) error {
+	err := u.server.runCommand(func(ctx context.Context) (err error) {
+		u.account, err = u.server.logIn(ctx, config.Submission, u.conn, address, password)
 		return err
 	})
 	switch {
 	case errors.Is(err, mail.ErrPassword):
 		return smtp.ErrAuthFailed
 	case err != nil:
-		return refusal(454, 7, 0, "the password cannot be checked now: try again later")
+		return smtpError(454, 7, 0, "the password cannot be checked now: try again later")
 	}
 	u.password = password
 	return nil
 }
 
-// saslLogin is the mechanism LOGIN, the only one of some clients.
+// saslLogin implements the SASL LOGIN mechanism, the only one that some clients support.
 type saslLogin struct {
 	login   func(address, password string) error
 	address []byte
@@ -107,20 +109,20 @@ func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err erro
 	return []byte("Password:"), false, nil
 }
 
-// checkLogin refuses a client without a login, or whose password was removed since.
-func (u *submission) checkLogin() error {
-	if u.account == nil || !u.account.Valid(u.password) {
-		return refusal(530, 7, 0, "log in first")
+// checkLogin rejects a client that has not authenticated or whose password has since been revoked.
+func (u *submissionSession) checkLogin() error {
+	if u.account == nil || !u.account.PasswordValid(u.password) {
+		return smtpError(530, 7, 0, "log in first")
 	}
 	return nil
 }
 
-// Mail implements smtp.Session. The sender is empty in receipts.
-func (u *submission) Mail(from string, o *smtp.MailOptions) error {
+// Mail implements smtp.Session. An empty sender is allowed, because read receipts use it.
+func (u *submissionSession) Mail(from string, o *smtp.MailOptions) error {
 	if err := u.checkLogin(); err != nil {
 		return err
 	}
-	err := u.server.ask(func(ctx context.Context) error {
+	err := u.server.runCommand(func(ctx context.Context) error {
 		if from != "" {
 			if err := u.checkOwner(ctx, from); err != nil {
 				return err
@@ -131,53 +133,53 @@ func (u *submission) Mail(from string, o *smtp.MailOptions) error {
 		}
 		return u.relay.begin(ctx, u.account.Address(), from, o)
 	})
-	return u.server.reply(err)
+	return u.server.toSMTPError(err)
 }
 
-// checkOwner refuses an address that is not the user's.
-func (u *submission) checkOwner(ctx context.Context, address string) error {
+// checkOwner rejects an address that does not belong to the authenticated user.
+func (u *submissionSession) checkOwner(ctx context.Context, address string) error {
 	if err := checkAddress(address); err != nil {
 		return err
 	}
-	owns, err := u.account.Owns(ctx, address)
+	owns, err := u.account.OwnsAddress(ctx, address)
 	if err == nil && !owns {
-		return refusal(550, 7, 1, "%+q is not an address of yours", address)
+		return smtpError(550, 7, 1, "%+q is not an address of yours", address)
 	}
 	return err
 }
 
 // Rcpt implements smtp.Session.
-func (u *submission) Rcpt(to string, o *smtp.RcptOptions) error {
+func (u *submissionSession) Rcpt(to string, o *smtp.RcptOptions) error {
 	if u.relay.Relay == nil {
 		return u.local.Rcpt(to, o)
 	}
-	return u.server.reply(u.relay.add(to))
+	return u.server.toSMTPError(u.relay.addRecipient(to))
 }
 
-// Data implements smtp.Session. SMTP has one answer for all recipients: after a failure some may have the
-// message.
-func (u *submission) Data(r io.Reader) error {
-	s, e := u.server, u.local.envelope()
+// Data implements smtp.Session. SMTP has a single reply for all recipients, so after a failure some of them
+// may have received the message.
+func (u *submissionSession) Data(r io.Reader) error {
+	s, e := u.server, u.local.currentEnvelope()
 	client := limit.Client{Credential: u.account.Address()}
-	return s.reply(s.receive(client, r, func(ctx context.Context, message []byte) error {
+	return s.toSMTPError(s.receiveMessage(client, r, func(ctx context.Context, message []byte) error {
 		if err := u.checkLogin(); err != nil {
 			return err
 		}
-		if err := u.checkAuthors(ctx, message); err != nil {
+		if err := u.checkOriginators(ctx, message); err != nil {
 			return err
 		}
 		message = dropAuthenticationResults(message)
 		if u.relay.Relay != nil {
-			return u.relay.send(message)
+			return u.relay.sendMessage(message)
 		}
-		answers := make([]error, len(e.to))
-		err := s.deliver(ctx, e, message, func(i int, err error) { answers[i] = err })
-		return cmp.Or(err, cmp.Or(answers...))
+		results := make([]error, len(e.to))
+		err := s.deliverToAll(ctx, e, message, func(i int, err error) { results[i] = err })
+		return cmp.Or(err, cmp.Or(results...))
 	}))
 }
 
-// dropAuthenticationResults removes the fields Authentication-Results, with which a user could pretend that
-// this server has verified the message (RFC 8601 §5). It changes the message in place.
+// dropAuthenticationResults removes all Authentication-Results fields, which a user could forge to claim that
+// this server verified the message (RFC 8601 §5). It modifies message in place.
 func dropAuthenticationResults(message []byte) []byte {
 	kept, read := 0, 0
 	for f := range coremime.Fields(message) {
@@ -189,18 +191,18 @@ func dropAuthenticationResults(message []byte) []byte {
 	return append(message[:kept], message[read:]...)
 }
 
-// checkAuthors refuses a message unless its originatorFields have only addresses of the user. A relay would
-// sign it.
-func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
+// checkOriginators rejects a message unless all addresses in its originatorFields belong to the user.
+// Otherwise a relay would sign a forged message.
+func (u *submissionSession) checkOriginators(ctx context.Context, message []byte) error {
 	if hasLoneCR(message) {
-		return refusal(550, 6, 0, "the message has a CR without an LF")
+		return smtpError(550, 6, 0, "the message has a CR without an LF")
 	}
 	if coremime.HeaderSize(message) > headerMax {
-		return refusal(552, 3, 4, "the header of the message has more than %d bytes", headerMax)
+		return smtpError(552, 3, 4, "the header of the message has more than %d bytes", headerMax)
 	}
-	list := authors(message)
+	list := originatorAddresses(message)
 	if len(list) == 0 || len(list) > recipientsMax {
-		return refusal(550, 6, 0, "the message needs one field From, and a valid address in each of %s",
+		return smtpError(550, 6, 0, "the message needs one field From, and a valid address in each of %s",
 			strings.Join(originatorFields, ", "))
 	}
 	for _, author := range list {
@@ -211,19 +213,20 @@ func (u *submission) checkAuthors(ctx context.Context, message []byte) error {
 	return nil
 }
 
-// hasLoneCR reports whether a message has a CR without an LF (RFC 5321 §2.3.8). Another program might end a
-// line there, and find a second field From, or a second message.
+// hasLoneCR reports whether a message contains a CR that is not followed by LF (RFC 5321 §2.3.8). Other
+// software might treat it as a line ending and find a second From field or a second message.
 func hasLoneCR(message []byte) bool {
 	return bytes.Count(message, []byte("\r")) != bytes.Count(message, []byte("\r\n"))
 }
 
-// originatorFields name who wrote or sent a message (RFC 5322 §3.6.2, §3.6.6). Mail programs show them all.
+// originatorFields lists the header fields that identify a message's author or sender (RFC 5322 §3.6.2,
+// §3.6.6). Mail clients display all of them.
 var originatorFields = []string{"From", "Sender", "Resent-From", "Resent-Sender"}
 
-// authors returns the addresses in the originatorFields of a message without a lone CR. It returns none
-// unless there is exactly one field From and all these fields parse. It accepts no header in which another
-// program might find further ones.
-func authors(message []byte) []*netmail.Address {
+// originatorAddresses returns the addresses in the originatorFields of a message that has no bare CR. It
+// returns nil unless there is exactly one From field and all originator fields parse. It also returns nil for
+// a header in which other software might find additional originator fields.
+func originatorAddresses(message []byte) []*netmail.Address {
 	m, err := netmail.ReadMessage(bytes.NewReader(message))
 	if err != nil || len(m.Header["From"]) != 1 {
 		return nil
@@ -233,7 +236,8 @@ func authors(message []byte) []*netmail.Address {
 			return nil
 		}
 	}
-	anyCharset := func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // of display names
+	// the charset of display names is irrelevant
+	anyCharset := func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	parser := netmail.AddressParser{WordDecoder: &mime.WordDecoder{CharsetReader: anyCharset}}
 	var all []*netmail.Address
 	for _, name := range originatorFields {
@@ -249,14 +253,14 @@ func authors(message []byte) []*netmail.Address {
 }
 
 // Reset implements smtp.Session.
-func (u *submission) Reset() {
+func (u *submissionSession) Reset() {
 	u.local.Reset()
-	u.relay.end()
+	u.relay.abort()
 }
 
 // Logout implements smtp.Session.
-func (u *submission) Logout() error {
-	u.relay.end()
+func (u *submissionSession) Logout() error {
+	u.relay.abort()
 	if u.account != nil {
 		u.account.Close()
 	}

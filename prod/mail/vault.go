@@ -16,35 +16,36 @@ import (
 	"granary/core/rt"
 )
 
-// Parameters of Argon2id, the second choice of RFC 9106. Stored passwords depend on them.
+// Argon2id parameters: the second recommended option of RFC 9106. Changing them invalidates all stored
+// passwords.
 const (
-	stretchPasses = 3
-	stretchKiB    = 64 << 10
-	stretchLanes  = 4
+	argonPasses    = 3
+	argonMemoryKiB = 64 << 10
+	argonLanes     = 4
 )
 
 const (
 	keySize = 32
-	// runningMax passwords are stretched at a time, and waitingMax more may wait.
-	runningMax = 4
-	waitingMax = 100
+	// At most hashConcurrency passwords are hashed at a time, and at most hashQueueMax more may wait.
+	hashConcurrency = 4
+	hashQueueMax    = 100
 )
 
-// errLoginsWait refuses a login that would wait too long.
-var errLoginsWait = errors.New("too many logins wait")
+// errLoginQueueFull means that a login was rejected because the password hashing queue is full.
+var errLoginQueueFull = errors.New("too many logins wait")
 
-// Vault implements mail.Vault: HPKE (RFC 9180) with MLKEM768-X25519, Argon2id and AES-256-GCM.
+// Vault implements mail.Vault with HPKE (RFC 9180) over MLKEM768-X25519, Argon2id and AES-256-GCM.
 type Vault struct {
-	admitted *limit.Semaphore // running and waiting
+	admitted *limit.Semaphore // running plus queued password hashes
 	running  *limit.Semaphore
 }
 
-// NewVault returns a Vault. A process needs one.
+// NewVault returns a Vault. A process needs only one.
 func NewVault(env rt.Env) *Vault {
-	return &Vault{limit.NewSemaphore(env, runningMax+waitingMax), limit.NewSemaphore(env, runningMax)}
+	return &Vault{limit.NewSemaphore(env, hashConcurrency+hashQueueMax), limit.NewSemaphore(env, hashConcurrency)}
 }
 
-// privateKey derives the key pair of a root.
+// privateKey derives the HPKE key pair from a user's root key.
 func privateKey(root []byte) (hpke.PrivateKey, error) {
 	seed, err := hkdf.Key(sha256.New, root, nil, "granary mail key pair", keySize)
 	if err != nil {
@@ -80,19 +81,19 @@ func (*Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
 	return hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), info, wrapped)
 }
 
-// Stretch implements mail.Vault. The client of ctx (package fair) gets half of the queue at most, and clients
-// take turns.
-func (v *Vault) Stretch(ctx context.Context, password string, salt []byte) ([]byte, error) {
-	client := limit.Of(ctx)
-	if !v.admitted.TryShare(client, 1) {
-		return nil, errLoginsWait
+// DeriveKey implements mail.Vault. The client identified by ctx (see package limit) can occupy at most half
+// of the queue, and clients are served in turn.
+func (v *Vault) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
+	client := limit.ClientFrom(ctx)
+	if !v.admitted.TryAcquireShare(client, 1) {
+		return nil, errLoginQueueFull
 	}
 	defer v.admitted.Release(client, 1)
 	if err := v.running.Acquire(ctx, client); err != nil {
 		return nil, err
 	}
 	defer v.running.Release(client, 1)
-	return argon2.IDKey([]byte(password), salt, stretchPasses, stretchKiB, stretchLanes, keySize), nil
+	return argon2.IDKey([]byte(password), salt, argonPasses, argonMemoryKiB, argonLanes, keySize), nil
 }
 
 // Cipher implements mail.Vault.

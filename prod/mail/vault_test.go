@@ -20,8 +20,8 @@ import (
 	"granary/prod/sched"
 )
 
-// TestVault: a key is unwrapped only with its root and its info. What follows from a root and from a password
-// never changes, since stored mail depends on it.
+// TestVault checks that unwrapping a key requires the right root key and info, and that keys derived from
+// root keys and passwords never change, because stored mail depends on them.
 func TestVault(t *testing.T) {
 	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
 	root, key, info := bytes.Repeat([]byte{1}, keySize), bytes.Repeat([]byte{2}, keySize), []byte("info")
@@ -43,41 +43,41 @@ func TestVault(t *testing.T) {
 		}
 	}
 	// The reference implementation of Argon2 gives the same.
-	stretched, err := v.Stretch(t.Context(), "password", []byte("0123456789abcdef"))
+	stretched, err := v.DeriveKey(t.Context(), "password", []byte("0123456789abcdef"))
 	if err != nil || hex.EncodeToString(stretched) !=
 		"b8a64b68dea6b88ca8c8862be706aac37cbecda0db7bd68b48f8fa2e7feb6f3e" {
 		t.Errorf("stretched %x: %v", stretched, err)
 	}
 }
 
-// TestRule6Logins: while four passwords are stretched no fifth is. One client fills half of the queue, and
-// another one can still wait.
-func TestRule6Logins(t *testing.T) {
+// TestPasswordHashingIsBounded checks rule 6: at most four passwords are hashed at a time, and when one
+// client fills half of the queue, another client can still queue.
+func TestPasswordHashingIsBounded(t *testing.T) {
 	v := NewVault(sched.New(rt.NodeID{}, sched.Options{}))
-	for range runningMax {
+	for range hashConcurrency {
 		v.running.TryAcquire(limit.Client{})
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	greedy := limit.Client{Address: "greedy"}
-	v.admitted.TryShare(greedy, (runningMax+waitingMax)/2)
-	for client, want := range map[limit.Client]error{greedy: errLoginsWait,
+	v.admitted.TryAcquireShare(greedy, (hashConcurrency+hashQueueMax)/2)
+	for client, want := range map[limit.Client]error{greedy: errLoginQueueFull,
 		{Address: "other"}: context.Canceled} {
-		if _, err := v.Stretch(limit.With(ended, client), "password", nil); !errors.Is(err, want) {
+		if _, err := v.DeriveKey(limit.WithClient(ended, client), "password", nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", client.Address, err, want)
 		}
 	}
 }
 
-// TestRule2AtOnce: guesses that come at once are limited, too. A guess counts even if it finds the queue
-// full, since a password that the store remembers would have passed.
-func TestRule2AtOnce(t *testing.T) {
-	for _, failure := range []error{mail.ErrPassword, errLoginsWait} {
+// TestConcurrentFailedLoginsAreLimited checks rule 2 for concurrent guesses. A guess counts even if it finds
+// the queue full, because a correct, cached password would have succeeded.
+func TestConcurrentFailedLoginsAreLimited(t *testing.T) {
+	for _, failure := range []error{mail.ErrPassword, errLoginQueueFull} {
 		synctest.Test(t, func(t *testing.T) {
 			var tried atomic.Int64
-			g, answer := newGuesses(sched.New(rt.NodeID{}, sched.Options{}), failuresMax), make(chan struct{})
+			g, answer := newLoginLimiter(sched.New(rt.NodeID{}, sched.Options{}), failuresMax), make(chan struct{})
 			for range 100 {
-				go g.try(t.Context(), "client", func() error {
+				go g.attemptLogin(t.Context(), "client", func() error {
 					tried.Add(1)
 					<-answer
 					return failure
@@ -86,23 +86,24 @@ func TestRule2AtOnce(t *testing.T) {
 			synctest.Wait()
 			close(answer)
 			synctest.Wait()
-			if n := tried.Load(); n < failuresMax || n >= 2*failuresMax || len(g.turns) > 0 {
-				t.Errorf("%v: %d guesses were tried, and %d clients are kept", failure, n, len(g.turns))
+			if n := tried.Load(); n < failuresMax || n >= 2*failuresMax || len(g.clients) > 0 {
+				t.Errorf("%v: %d guesses were tried, and %d clients are kept", failure, n, len(g.clients))
 			}
 		})
 	}
 }
 
-// TestRule6Messages: a message for which no memory is left is put off, and all memory comes back.
-func TestRule6Messages(t *testing.T) {
+// TestMessageMemoryIsBounded checks rule 6: a message is deferred when the memory budget is exhausted, and
+// all memory is released afterwards.
+func TestMessageMemoryIsBounded(t *testing.T) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
 	s := &Server{Config: Config{Env: env}, memory: limit.NewSemaphore(env, 5*memoryStep)}
 	message := func() io.Reader { return strings.NewReader(strings.Repeat("x", 2*memoryStep+1)) }
 	second := func(context.Context, []byte) error {
-		return s.receive(limit.Client{}, message(), func(context.Context, []byte) error { return nil })
+		return s.receiveMessage(limit.Client{}, message(), func(context.Context, []byte) error { return nil })
 	}
 	var answer *smtp.SMTPError
-	if err := s.receive(limit.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
+	if err := s.receiveMessage(limit.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
 		t.Errorf("two at a time: %v", err)
 	}
 	if err := second(nil, nil); err != nil || s.memory.InUse() != 0 {
@@ -123,7 +124,7 @@ func FuzzAuthors(f *testing.F) {
 	f.Add("From: A <a@example.org>,\r\n b@example.org\r\nTo: c@example.org\r\n\r\nFrom: d@example.org\r\n")
 	f.Add("From : a@example.org\nFrom: b@example.org\n\n")
 	f.Fuzz(func(t *testing.T, message string) {
-		if hasLoneCR([]byte(message)) || len(authors([]byte(message))) == 0 {
+		if hasLoneCR([]byte(message)) || len(originatorAddresses([]byte(message))) == 0 {
 			return
 		}
 		header, _, _ := strings.Cut(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(message), "\n\n")

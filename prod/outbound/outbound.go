@@ -1,4 +1,4 @@
-// Package outbound sends HTTP requests to servers outside of the cluster.
+// Package outbound provides the production HTTP client for webhooks and bucket replication.
 package outbound
 
 import (
@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Bounds of one server. A request's context bounds all of it.
+// Limits per destination server. The total duration of a request is bounded by its context.
 const (
-	connectMax = 10 * time.Second // for a connection, and again for its TLS
-	idleMax    = time.Minute      // how long an unused connection stays open
-	connsMax   = 32               // connections at once; more requests wait
-	headerMax  = 64 << 10         // bytes of an answer's header
+	connectTimeout = 10 * time.Second // applies separately to the TCP connect and the TLS handshake
+	idleTimeout    = time.Minute      // how long an idle connection stays open
+	connsMax       = 32               // concurrent connections; further requests wait
+	headerBytesMax = 64 << 10         // size of a response header
 )
 
-// New returns a client for notifications and copies, which follows no redirects, decompresses nothing and
-// keeps no cookies. It heeds the variables HTTP_PROXY, HTTPS_PROXY and NO_PROXY, as curl does.
+// New returns an HTTP client for event notifications and bucket replication. It does not follow redirects,
+// decompress responses or store cookies. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 func New() *http.Client {
 	return &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment,
-			DialContext:         (&net.Dialer{Timeout: connectMax}).DialContext,
-			TLSHandshakeTimeout: connectMax, ForceAttemptHTTP2: true, IdleConnTimeout: idleMax,
-			MaxConnsPerHost: connsMax, MaxIdleConnsPerHost: connsMax, MaxResponseHeaderBytes: headerMax,
+			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			TLSHandshakeTimeout: connectTimeout, ForceAttemptHTTP2: true, IdleConnTimeout: idleTimeout,
+			MaxConnsPerHost: connsMax, MaxIdleConnsPerHost: connsMax, MaxResponseHeaderBytes: headerBytesMax,
 			DisableCompression: true},
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"granary/core/rt/outbound"
 )
 
-// TestRedirect: a server cannot send the client on to another one. Answers come as they were sent.
-func TestRedirect(t *testing.T) {
+// TestRedirectsAreNotFollowed checks that the client returns responses unmodified, including redirects.
+func TestRedirectsAreNotFollowed(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		t.Error("the redirect was followed")
 	}))

@@ -21,8 +21,8 @@ type service struct {
 	Volumes     []string
 }
 
-// TestCompose: the nodes of compose.yaml accept their settings, keep their data, and serve at the published
-// port.
+// TestCompose checks that the nodes in compose.yaml have valid settings, persistent volumes, and listen at
+// the published port.
 func TestCompose(t *testing.T) {
 	var compose struct {
 		Services map[string]service
@@ -64,7 +64,8 @@ type object struct {
 	}
 }
 
-// TestKubernetes: the nodes of kubernetes.yaml accept their settings, and have a service for their names.
+// TestKubernetes checks that the nodes in kubernetes.yaml have valid settings and a Service that resolves
+// their names.
 func TestKubernetes(t *testing.T) {
 	names, nodes := map[string]bool{}, object{}
 	documents(t, "container/kubernetes.yaml", func(d *yaml.Decoder) error {

@@ -17,15 +17,15 @@ import (
 // configFile is the configuration that the first installation copies to /etc/granary.
 const configFile = "usr/share/granary/granary.toml"
 
-// file is a file of an archive.
-type file struct {
-	path string // without a slash at its begin
+// archiveFile is a regular file in an archive.
+type archiveFile struct {
+	path string // without a leading slash
 	mode int64
 	body []byte
 }
 
-// control is the description of the package.
-const control = `Package: granary
+// controlTemplate is the format string of the Debian control file.
+const controlTemplate = `Package: granary
 Version: %s
 Architecture: %s
 Maintainer: The granary authors
@@ -38,18 +38,18 @@ Description: geo-distributed object store with the API of S3
  that survives the loss of a site.
 `
 
-// writeDeb writes a package that installs these files.
+// writeDeb writes a Debian package that installs the listed files.
 //
-// Source: deb(5): an ar archive of a version and two tar archives.
-func writeDeb(w io.Writer, b build, list []file) error {
+// Source: deb(5). A package is an ar archive with a format version and two tar archives.
+func writeDeb(w io.Writer, b buildInfo, list []archiveFile) error {
 	var size int
 	var sums strings.Builder
 	for _, f := range list {
 		size += len(f.body)
 		fmt.Fprintf(&sums, "%x  %s\n", md5.Sum(f.body), f.path)
 	}
-	about := []file{
-		{"control", 0o644, fmt.Appendf(nil, control, b.version, b.arch, size>>10)},
+	controlFiles := []archiveFile{
+		{"control", 0o644, fmt.Appendf(nil, controlTemplate, b.version, b.arch, size>>10)},
 		{"md5sums", 0o644, []byte(sums.String())},
 	}
 	for _, script := range []string{"postinst", "prerm", "postrm"} {
@@ -57,20 +57,20 @@ func writeDeb(w io.Writer, b build, list []file) error {
 		if err != nil {
 			return err
 		}
-		about = append(about, file{script, 0o755, body})
+		controlFiles = append(controlFiles, archiveFile{script, 0o755, body})
 	}
-	head, err := archive(about, b.time)
+	controlArchive, err := buildTarGz(controlFiles, b.time)
 	if err != nil {
 		return err
 	}
-	data, err := archive(list, b.time)
+	data, err := buildTarGz(list, b.time)
 	if err != nil {
 		return err
 	}
 	out := bytes.NewBufferString("!<arch>\n")
-	for _, member := range []file{
+	for _, member := range []archiveFile{
 		{path: "debian-binary", body: []byte("2.0\n")},
-		{path: "control.tar.gz", body: head},
+		{path: "control.tar.gz", body: controlArchive},
 		{path: "data.tar.gz", body: data},
 	} {
 		fmt.Fprintf(out, "%-16s%-12d%-6d%-6d%-8s%-10d`\n", member.path, b.time.Unix(), 0, 0, "100644",
@@ -84,8 +84,8 @@ func writeDeb(w io.Writer, b build, list []file) error {
 	return err
 }
 
-// archive returns a compressed tar archive of files that belong to root, with their folders.
-func archive(list []file, modified time.Time) ([]byte, error) {
+// buildTarGz returns a gzipped tar archive of the files and their parent directories, all owned by root.
+func buildTarGz(list []archiveFile, modified time.Time) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	entry := func(name string, kind byte, mode int64, body []byte) error {
@@ -96,15 +96,15 @@ func archive(list []file, modified time.Time) ([]byte, error) {
 		}
 		return err
 	}
-	var folders []string
+	var dirs []string
 	for _, f := range list {
 		for dir := path.Dir(f.path); dir != "."; dir = path.Dir(dir) {
-			folders = append(folders, dir+"/")
+			dirs = append(dirs, dir+"/")
 		}
 	}
-	slices.Sort(folders)
+	slices.Sort(dirs)
 	err := entry("", tar.TypeDir, 0o755, nil)
-	for _, dir := range slices.Compact(folders) {
+	for _, dir := range slices.Compact(dirs) {
 		err = errors.Join(err, entry(dir, tar.TypeDir, 0o755, nil))
 	}
 	for _, f := range list {
@@ -113,11 +113,11 @@ func archive(list []file, modified time.Time) ([]byte, error) {
 	if err = errors.Join(err, w.Close()); err != nil {
 		return nil, err
 	}
-	return compress(out.Bytes())
+	return gzipBytes(out.Bytes())
 }
 
-// compress returns data as gzip, without a time.
-func compress(data []byte) ([]byte, error) {
+// gzipBytes compresses data. The header has no timestamp, so the output is reproducible.
+func gzipBytes(data []byte) ([]byte, error) {
 	var out bytes.Buffer
 	w, err := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	if err == nil {

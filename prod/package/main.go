@@ -1,10 +1,10 @@
-// Command package makes Debian packages of built programs, beside them:
+// Command package builds a Debian package for each granary binary, in the binary's directory:
 //
 //	go run ./prod/package bin/release/granary-amd64 bin/release/granary-arm64
 //
-// Version, time and architecture come from the program itself, so equal programs make equal packages. It runs
-// in the root of the source tree. The folders beside it have the other files of the package, and those for
-// containers.
+// The version, timestamp and architecture are read from the binary, so identical binaries produce identical
+// packages. Run it from the root of the source tree. The subdirectories of prod/package hold the package's
+// other files and the container definitions.
 package main
 
 import (
@@ -39,13 +39,13 @@ func main() {
 	}
 }
 
-// makePackage writes the package of a program into its folder, and returns the path.
+// makePackage writes the package for a binary into the binary's directory and returns its path.
 func makePackage(program string) (path string, err error) {
 	b, err := readBuild(program)
 	if err != nil {
 		return "", err
 	}
-	list, err := content(program)
+	list, err := packageFiles(program)
 	if err != nil {
 		return "", err
 	}
@@ -57,21 +57,21 @@ func makePackage(program string) (path string, err error) {
 	return path, os.WriteFile(path, out.Bytes(), 0o644)
 }
 
-// build is what a program knows about itself.
-type build struct {
-	version string // as Debian writes it
+// buildInfo is the version information embedded in a binary.
+type buildInfo struct {
+	version string // in Debian's version syntax
 	arch    string
-	time    time.Time // of the commit
+	time    time.Time // commit time
 }
 
-// readBuild reads it from the program.
-func readBuild(program string) (b build, err error) {
+// readBuild reads the version, architecture and commit time from a binary.
+func readBuild(program string) (b buildInfo, err error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
 		return b, err
 	}
 	version, ok := strings.CutPrefix(info.Main.Version, "v")
-	b.version = strings.ReplaceAll(version, "-", "~") // 1.0.0~rc1 is before 1.0.0
+	b.version = strings.ReplaceAll(version, "-", "~") // 1.0.0~rc1 sorts before 1.0.0
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "GOARCH":
@@ -87,36 +87,36 @@ func readBuild(program string) (b build, err error) {
 	return b, nil
 }
 
-// content lists the files that the package of a program installs.
-func content(program string) (list []file, err error) {
-	add := func(path string, mode int64, body []byte, failed error) {
-		list, err = append(list, file{path, mode, body}), errors.Join(err, failed)
+// packageFiles lists the files that the package installs.
+func packageFiles(program string) (list []archiveFile, err error) {
+	add := func(path string, mode int64, body []byte, readErr error) {
+		list, err = append(list, archiveFile{path, mode, body}), errors.Join(err, readErr)
 	}
-	own := func(path, name string) {
-		body, failed := files.ReadFile(name)
-		add(path, 0o644, body, failed)
+	addEmbedded := func(path, name string) {
+		body, readErr := files.ReadFile(name)
+		add(path, 0o644, body, readErr)
 	}
-	read := func(path, name string, mode int64) {
-		body, failed := os.ReadFile(name)
-		add(path, mode, body, failed)
+	addFromDisk := func(path, name string, mode int64) {
+		body, readErr := os.ReadFile(name)
+		add(path, mode, body, readErr)
 	}
-	read("usr/bin/granary", program, 0o755)
-	own(configFile, "debian/granary.toml")
-	own("usr/lib/systemd/system/granary.service", "debian/granary.service")
-	own("usr/lib/sysusers.d/granary.conf", "debian/sysusers.conf")
-	own("usr/lib/tmpfiles.d/granary.conf", "debian/tmpfiles.conf")
-	own("usr/share/bash-completion/completions/granary", "completion/granary.bash")
-	own("usr/share/zsh/vendor-completions/_granary", "completion/granary.zsh")
-	own("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
-	own("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
-	own("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
-	read("usr/share/doc/granary/copyright", "LICENSE", 0o644)
-	pages, failed := filepath.Glob("docs/*/*.md")
-	err = errors.Join(err, failed)
+	addFromDisk("usr/bin/granary", program, 0o755)
+	addEmbedded(configFile, "debian/granary.toml")
+	addEmbedded("usr/lib/systemd/system/granary.service", "debian/granary.service")
+	addEmbedded("usr/lib/sysusers.d/granary.conf", "debian/sysusers.conf")
+	addEmbedded("usr/lib/tmpfiles.d/granary.conf", "debian/tmpfiles.conf")
+	addEmbedded("usr/share/bash-completion/completions/granary", "completion/granary.bash")
+	addEmbedded("usr/share/zsh/vendor-completions/_granary", "completion/granary.zsh")
+	addEmbedded("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
+	addEmbedded("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
+	addEmbedded("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
+	addFromDisk("usr/share/doc/granary/copyright", "LICENSE", 0o644)
+	pages, readErr := filepath.Glob("docs/*/*.md")
+	err = errors.Join(err, readErr)
 	for _, page := range append(pages, "docs/README.md") {
-		read("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
+		addFromDisk("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
 	}
-	manual, failed := compress([]byte(cli.Manual()))
-	add("usr/share/man/man1/granary.1.gz", 0o644, manual, failed)
+	manual, readErr := gzipBytes([]byte(cli.Manual()))
+	add("usr/share/man/man1/granary.1.gz", 0o644, manual, readErr)
 	return list, err
 }

@@ -15,7 +15,7 @@ import (
 	"granary/prod/config"
 )
 
-// TestPackage: dpkg reads the package, and equal programs make equal packages.
+// TestPackage checks that dpkg can read the package and that the build is reproducible.
 func TestPackage(t *testing.T) {
 	t.Chdir("../..") // where make runs it
 	program := filepath.Join(t.TempDir(), "granary")
@@ -24,11 +24,11 @@ func TestPackage(t *testing.T) {
 	}
 	var made [2]bytes.Buffer
 	for i := range made {
-		list, err := content(program)
+		list, err := packageFiles(program)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b := build{version: "1.2.3~rc1", arch: "arm64", time: time.Unix(1_800_000_000, 0)}
+		b := buildInfo{version: "1.2.3~rc1", arch: "arm64", time: time.Unix(1_800_000_000, 0)}
 		if err := writeDeb(&made[i], b, list); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestPackage(t *testing.T) {
 	}
 }
 
-// TestConfiguration: the node accepts the installed configuration, also with all that is commented out in it.
+// TestConfiguration checks that the installed configuration is valid, including its commented-out settings.
 func TestConfiguration(t *testing.T) {
 	installed, err := files.ReadFile("debian/granary.toml")
 	if err != nil {
@@ -90,7 +90,8 @@ var (
 	label     = regexp.MustCompile(`(\w+)=`)
 )
 
-// TestMetrics: the documented metrics are in the code, and alerts and dashboard use documented ones.
+// TestMetrics checks that all documented metrics exist in the code, and that the alerts and dashboard use
+// only documented metrics.
 func TestMetrics(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {

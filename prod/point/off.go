@@ -2,5 +2,5 @@
 
 package point
 
-// Pass does nothing.
+// Pass is a no-op in builds without the failpoints tag.
 func Pass(string) error { return nil }

@@ -11,18 +11,18 @@ import (
 	"github.com/pingcap/failpoint"
 )
 
-// Every is a failpoint that calls a function with the name of every point that is passed.
+// Every is a special failpoint whose callback receives the name of every failpoint that is reached.
 const Every = "every"
 
 var errnos = map[string]error{"EIO": syscall.EIO, "ENOSPC": syscall.ENOSPC}
 
-// Pass returns the error that the failpoint of that name injects. Its value is the text, or the name of an
-// error of the file system. Names have the form package/point.
+// Pass evaluates the named failpoint and returns the error that it injects, if any. The failpoint's value is
+// either an errno name such as EIO or the text of the error. Names have the form package/point.
 func Pass(name string) error {
 	failpoint.Call(Every, name)
 	v, err := failpoint.Eval(name)
 	if err != nil {
-		return nil // it is off
+		return nil // the failpoint is disabled
 	}
 	text := fmt.Sprint(v)
 	if err = errnos[text]; err == nil {

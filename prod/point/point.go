@@ -1,3 +1,3 @@
-// Package point has the points between durable steps at which tests let a node fail, or die. They are in
-// builds with the tag failpoints. In all others, package failpoint is not in the binary.
+// Package point provides failpoints between durable steps, at which tests inject errors or kill the node.
+// They are active only with the build tag failpoints; other builds do not link package failpoint.
 package point

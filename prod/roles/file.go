@@ -19,26 +19,26 @@ import (
 )
 
 const (
-	// FileMax is the longest file, in bytes.
+	// FileMax is the maximum size of a description file, in bytes.
 	FileMax = 16 << 20
-	// faultsMax bounds the faults that are reported of one file.
-	faultsMax = 50
+	// errorsMax is the maximum number of errors reported per file.
+	errorsMax = 50
 )
 
-// File is a description of a cluster.
+// File is a parsed cluster description.
 type File struct {
 	Params layout.Params
-	Nodes  []Node // in the order of the file
+	Nodes  []Node // in file order
 }
 
-// Node is a node of a File.
+// Node describes one node of a cluster description.
 type Node struct {
 	Name     string
 	Zone     string
-	Capacity uint64 // bytes; 0 is a gateway
+	Capacity uint64 // in bytes; 0 for a gateway
 }
 
-// Roles returns the roles of the nodes, whose ids follow from their names.
+// Roles returns the layout roles of the nodes. Node IDs are derived from the names.
 func (f *File) Roles() []layout.Role {
 	list := make([]layout.Role, len(f.Nodes))
 	for i, n := range f.Nodes {
@@ -48,7 +48,7 @@ func (f *File) Roles() []layout.Role {
 	return list
 }
 
-// Names returns the names of the nodes, by id.
+// Names maps node IDs to node names.
 func (f *File) Names() map[rt.NodeID]string {
 	names := map[rt.NodeID]string{}
 	for _, n := range f.Nodes {
@@ -57,93 +57,93 @@ func (f *File) Names() map[rt.NodeID]string {
 	return names
 }
 
-// Parse reads a file; path is for messages.
+// Parse parses a cluster description. path is used only in error messages.
 //
-// Errors: every fault of the file, up to a limit.
+// Errors: all errors in the file, joined, up to a limit.
 func Parse(path string, raw []byte) (*File, error) {
 	if len(raw) > FileMax {
 		return nil, fmt.Errorf("%s: %d bytes: want at most %d", path, len(raw), FileMax)
 	}
-	p := &parser{path: path, faults: map[place]string{}}
+	p := &parser{path: path, errs: map[position]string{}}
 	values := map[string]any{}
 	if err := toml.Unmarshal(raw, &values); err != nil {
-		at := place{1, 1}
+		at := position{1, 1}
 		var where *toml.DecodeError
 		if errors.As(err, &where) {
 			at.line, at.column = where.Position()
 		}
-		p.fault(at, "not TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
-		return nil, p.join()
+		p.addError(at, "not TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
+		return nil, p.joinErrors()
 	}
-	p.keys = positions(raw)
+	p.keys = keyPositions(raw)
 	f := &File{Params: layout.DefaultParams()}
-	p.params(values, &f.Params)
-	p.nodes(values, f)
-	p.unknown()
-	return f, p.join()
+	p.parseParams(values, &f.Params)
+	p.parseNodes(values, f)
+	p.checkUnknownKeys()
+	return f, p.joinErrors()
 }
 
-// place is a position in the file, from 1.
-type place struct{ line, column int }
+// position is a 1-based line and column in a file.
+type position struct{ line, column int }
 
-// parser gathers the faults of one file.
+// parser accumulates the errors in one file.
 type parser struct {
-	path   string
-	keys   map[string]place // by dotted name; nodes are numbered: node.0.zone
-	faults map[place]string
-	more   int
+	path    string
+	keys    map[string]position // by dotted name; nodes are numbered: node.0.zone
+	errs    map[position]string
+	omitted int
 }
 
-func (p *parser) fault(at place, format string, args ...any) {
-	if _, ok := p.faults[at]; !ok && len(p.faults) == faultsMax {
-		p.more++
+func (p *parser) addError(at position, format string, args ...any) {
+	if _, ok := p.errs[at]; !ok && len(p.errs) == errorsMax {
+		p.omitted++
 		return
 	}
 	text := fmt.Sprintf("%s:%d:%d: %s", p.path, at.line, at.column, fmt.Sprintf(format, args...))
-	if before, ok := p.faults[at]; ok {
+	if before, ok := p.errs[at]; ok {
 		text = before + "\n" + text
 	}
-	p.faults[at] = text
+	p.errs[at] = text
 }
 
-// join returns all faults in the order of the file.
-func (p *parser) join() error {
+// joinErrors returns all errors, joined in file order.
+func (p *parser) joinErrors() error {
 	var lines []error
-	places := make([]place, 0, len(p.faults))
-	for at := range p.faults {
-		places = append(places, at)
+	sorted := make([]position, 0, len(p.errs))
+	for at := range p.errs {
+		sorted = append(sorted, at)
 	}
-	slices.SortFunc(places, func(a, b place) int {
+	slices.SortFunc(sorted, func(a, b position) int {
 		return cmp.Or(cmp.Compare(a.line, b.line), cmp.Compare(a.column, b.column))
 	})
-	for _, at := range places {
-		lines = append(lines, errors.New(p.faults[at]))
+	for _, at := range sorted {
+		lines = append(lines, errors.New(p.errs[at]))
 	}
-	if p.more > 0 {
-		lines = append(lines, fmt.Errorf("%s: and %d more", p.path, p.more))
+	if p.omitted > 0 {
+		lines = append(lines, fmt.Errorf("%s: and %d more", p.path, p.omitted))
 	}
 	return errors.Join(lines...)
 }
 
-// at returns the position of a key, or of the innermost table around it that the file has.
-func (p *parser) at(name string) place {
+// positionOf returns the position of a key or, if the key is absent, of its innermost enclosing table.
+func (p *parser) positionOf(name string) position {
 	for name != "" {
 		if at, ok := p.keys[name]; ok {
 			return at
 		}
 		name = name[:max(strings.LastIndexByte(name, '.'), 0)]
 	}
-	return place{1, 1}
+	return position{1, 1}
 }
 
-// fileKeys and nodeKeys are the keys that are known.
+// fileKeys and nodeKeys are the valid keys at the top level and in a node table.
 var (
 	fileKeys = []string{"replicas", "min_zones", "min_regions", "partitions", "tolerance", "node"}
 	nodeKeys = []string{"name", "zone", "capacity"}
 )
 
-// unknown reports the keys that are not known.
-func (p *parser) unknown() {
+// checkUnknownKeys records an error for each unknown key.
+func (p *parser) checkUnknownKeys() {
 	for _, name := range slices.Sorted(maps.Keys(p.keys)) {
 		parts := strings.Split(name, ".")
 		known := slices.Contains(fileKeys, parts[0])
@@ -158,13 +158,13 @@ func (p *parser) unknown() {
 			}
 		}
 		if !known {
-			p.fault(p.keys[name], "%s: no such key; the keys are %s", parts[len(parts)-1],
+			p.addError(p.keys[name], "%s: no such key; the keys are %s", parts[len(parts)-1],
 				strings.Join(list, ", "))
 		}
 	}
 }
 
-func (p *parser) params(values map[string]any, out *layout.Params) {
+func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 	for _, k := range []struct {
 		name     string
 		to       *int
@@ -182,35 +182,35 @@ func (p *parser) params(values map[string]any, out *layout.Params) {
 		}
 		n, isInt := v.(int64)
 		if !isInt || n < int64(k.min) || n > int64(k.max) {
-			p.fault(p.at(k.name), "%s = %.40s: want a whole number from %d to %d: %s", k.name,
+			p.addError(p.positionOf(k.name), "%s = %.40s: want a whole number from %d to %d: %s", k.name,
 				fmt.Sprint(v), k.min, k.max, k.what)
 			continue
 		}
 		*k.to = int(n)
 	}
 	if v, ok := values["tolerance"]; ok {
-		t, err := tolerance(v)
+		t, err := decodeTolerance(v)
 		if err != nil {
-			p.fault(p.at("tolerance"), "%v", err)
+			p.addError(p.positionOf("tolerance"), "%v", err)
 		}
 		out.Tolerance = int(t)
 	}
 	if n := out.Partitions; n&(n-1) != 0 {
-		p.fault(p.at("partitions"), "partitions = %d: want a power of two: %d or %d", n, floor2(n),
-			2*floor2(n))
+		p.addError(p.positionOf("partitions"), "partitions = %d: want a power of two: %d or %d", n, floorPowerOfTwo(n),
+			2*floorPowerOfTwo(n))
 	}
 	if out.MinRegions > out.Replicas {
-		p.fault(p.at("min_regions"), "min_regions = %d: want at most the replicas, %d", out.MinRegions,
+		p.addError(p.positionOf("min_regions"), "min_regions = %d: want at most the replicas, %d", out.MinRegions,
 			out.Replicas)
 	}
 	if out.MinZones > out.Replicas {
-		p.fault(p.at("min_zones"), "min_zones = %d: want at most the replicas, %d, or 0 for as many zones "+
+		p.addError(p.positionOf("min_zones"), "min_zones = %d: want at most the replicas, %d, or 0 for as many zones "+
 			"as there are", out.MinZones, out.Replicas)
 	}
 }
 
-// floor2 returns the greatest power of two up to n.
-func floor2(n int) int {
+// floorPowerOfTwo returns the largest power of two that does not exceed n.
+func floorPowerOfTwo(n int) int {
 	p := 1
 	for p <= n/2 {
 		p *= 2
@@ -218,8 +218,8 @@ func floor2(n int) int {
 	return p
 }
 
-// tolerance reads a value of the file.
-func tolerance(v any) (Tolerance, error) {
+// decodeTolerance converts a TOML string or number to a Tolerance.
+func decodeTolerance(v any) (Tolerance, error) {
 	switch t := v.(type) {
 	case string:
 		return ParseTolerance(t)
@@ -236,34 +236,34 @@ func tolerance(v any) (Tolerance, error) {
 	return ParseTolerance(fmt.Sprint(v))
 }
 
-func (p *parser) nodes(values map[string]any, f *File) {
+func (p *parser) parseNodes(values map[string]any, f *File) {
 	list, ok := values["node"].([]any)
 	if _, any := values["node"]; !ok && any {
-		p.fault(p.at("node"), "node: want one table for each node, headed [[node]]")
+		p.addError(p.positionOf("node"), "node: want one table for each node, headed [[node]]")
 		return
 	}
 	if len(list) == 0 {
-		p.fault(place{1, 1}, "no nodes: add a table [[node]] with name, zone and capacity for each")
+		p.addError(position{1, 1}, "no nodes: add a table [[node]] with name, zone and capacity for each")
 	}
 	first := map[string]int{}
 	for i, v := range list {
 		where := fmt.Sprintf("node.%d", i)
 		table, ok := v.(map[string]any)
 		if !ok {
-			p.fault(p.at(where), "node %d: want a table with name, zone and capacity", i+1)
+			p.addError(p.positionOf(where), "node %d: want a table with name, zone and capacity", i+1)
 			continue
 		}
-		n := p.node(where, i, table)
+		n := p.parseNode(where, i, table)
 		if before, twice := first[n.Name]; twice && n.Name != "" {
-			p.fault(p.at(where+".name"), "name = %q: the node at line %d has that name: give each its own",
-				n.Name, p.at(fmt.Sprintf("node.%d", before)).line)
+			p.addError(p.positionOf(where+".name"), "name = %q: the node at line %d has that name: give each its own",
+				n.Name, p.positionOf(fmt.Sprintf("node.%d", before)).line)
 		}
 		first[n.Name] = i
 		f.Nodes = append(f.Nodes, n)
 	}
 }
 
-func (p *parser) node(where string, i int, table map[string]any) (n Node) {
+func (p *parser) parseNode(where string, i int, table map[string]any) (n Node) {
 	what := fmt.Sprintf("node %d", i+1)
 	if name, ok := table["name"].(string); ok && name != "" {
 		what = fmt.Sprintf("node %.40q", name)
@@ -273,10 +273,10 @@ func (p *parser) node(where string, i int, table map[string]any) (n Node) {
 		s, isText := v.(string)
 		switch {
 		case !ok:
-			p.fault(p.at(where), "%s has no %s: %s", what, key, remedy)
+			p.addError(p.positionOf(where), "%s has no %s: %s", what, key, remedy)
 		case !isText || s == "" || len(s) > layout.NameMax || strings.TrimSpace(s) != s ||
 			strings.ContainsFunc(s, unicode.IsControl):
-			p.fault(p.at(where+"."+key), "%s: %s = %.80q: want a text of 1 to %d bytes without space "+
+			p.addError(p.positionOf(where+"."+key), "%s: %s = %.80q: want a text of 1 to %d bytes without space "+
 				"around it or control characters", what, key, fmt.Sprint(v), layout.NameMax)
 		}
 		return s
@@ -285,19 +285,19 @@ func (p *parser) node(where string, i int, table map[string]any) (n Node) {
 	n.Zone = text("zone", `add its failure domain, as in zone = "neptune"`)
 	v, ok := table["capacity"]
 	if !ok {
-		p.fault(p.at(where), `%s has no capacity: add one, as in capacity = "5T"; 0 is a gateway`, what)
+		p.addError(p.positionOf(where), `%s has no capacity: add one, as in capacity = "5T"; 0 is a gateway`, what)
 		return n
 	}
-	capacity, err := capacity(v)
+	capacity, err := decodeCapacity(v)
 	if err != nil {
-		p.fault(p.at(where+".capacity"), "%s: capacity: %v", what, err)
+		p.addError(p.positionOf(where+".capacity"), "%s: capacity: %v", what, err)
 	}
 	n.Capacity = capacity
 	return n
 }
 
-// capacity reads a value of the file.
-func capacity(v any) (uint64, error) {
+// decodeCapacity converts a TOML string or number to a capacity in bytes.
+func decodeCapacity(v any) (uint64, error) {
 	var size config.Size
 	switch c := v.(type) {
 	case int64:

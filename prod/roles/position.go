@@ -8,9 +8,10 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// positions returns where the keys of a valid document are. Tables of an array are numbered.
-func positions(raw []byte) map[string]place {
-	w := &walk{keys: map[string]place{}, count: map[string]int{}}
+// keyPositions maps the dotted keys of a valid TOML document to their positions. The tables of an array are
+// numbered.
+func keyPositions(raw []byte) map[string]position {
+	w := &keyScanner{keys: map[string]position{}, count: map[string]int{}}
 	for i, c := range raw {
 		if c == '\n' {
 			w.lines = append(w.lines, i+1)
@@ -21,32 +22,32 @@ func positions(raw []byte) map[string]place {
 	for w.p.NextExpression() {
 		switch e := w.p.Expression(); e.Kind {
 		case unstable.Table:
-			name, _ := w.key("", e)
+			name, _ := w.recordKey("", e)
 			prefix = name + "."
 		case unstable.ArrayTable:
-			prefix = w.element(w.key("", e)) + "."
+			prefix = w.recordElement(w.recordKey("", e)) + "."
 		case unstable.KeyValue:
-			w.value(prefix, e)
+			w.recordValue(prefix, e)
 		}
 	}
 	return w.keys
 }
 
-type walk struct {
+type keyScanner struct {
 	p     unstable.Parser
-	lines []int // offsets at which lines 2, 3, … begin
-	keys  map[string]place
-	count map[string]int // elements of arrays of tables, by name
+	lines []int // start offsets of lines 2, 3, …
+	keys  map[string]position
+	count map[string]int // number of elements in each array of tables
 }
 
-// key records the key of an expression, and returns its name and position. A dot inside a part of the name
-// becomes a question mark; no known key has one.
-func (w *walk) key(prefix string, e *unstable.Node) (name string, at place) {
+// recordKey records the position of an expression's key, and returns its dotted name and position. A dot
+// inside a quoted part is replaced with a question mark, which occurs in no valid key.
+func (w *keyScanner) recordKey(prefix string, e *unstable.Node) (name string, at position) {
 	name = prefix
 	for it := e.Key(); it.Next(); {
 		n := it.Node()
 		if at.line == 0 {
-			at = w.place(int(n.Raw.Offset))
+			at = w.positionAt(int(n.Raw.Offset))
 		} else {
 			name += "."
 		}
@@ -58,35 +59,35 @@ func (w *walk) key(prefix string, e *unstable.Node) (name string, at place) {
 	return name, at
 }
 
-// element records one more table of an array, and returns its name.
-func (w *walk) element(name string, at place) string {
+// recordElement records the next table of an array and returns its numbered name.
+func (w *keyScanner) recordElement(name string, at position) string {
 	name, w.count[name] = fmt.Sprintf("%s.%d", name, w.count[name]), w.count[name]+1
 	w.keys[name] = at
 	return name
 }
 
-// value records the keys of a key-value expression, and of the tables within its value.
-func (w *walk) value(prefix string, e *unstable.Node) {
-	name, at := w.key(prefix, e)
+// recordValue records the key of a key-value expression and the keys of any inline tables in its value.
+func (w *keyScanner) recordValue(prefix string, e *unstable.Node) {
+	name, at := w.recordKey(prefix, e)
 	switch v := e.Value(); v.Kind {
 	case unstable.InlineTable:
-		w.inline(name, v)
+		w.recordInlineTable(name, v)
 	case unstable.Array:
 		for it := v.Children(); it.Next(); {
 			if table := it.Node(); table.Kind == unstable.InlineTable {
-				w.inline(w.element(name, at), table)
+				w.recordInlineTable(w.recordElement(name, at), table)
 			}
 		}
 	}
 }
 
-func (w *walk) inline(name string, table *unstable.Node) {
+func (w *keyScanner) recordInlineTable(name string, table *unstable.Node) {
 	for it := table.Children(); it.Next(); {
-		w.value(name+".", it.Node())
+		w.recordValue(name+".", it.Node())
 	}
 }
 
-func (w *walk) place(offset int) place {
+func (w *keyScanner) positionAt(offset int) position {
 	i, found := slices.BinarySearch(w.lines, offset)
 	if found {
 		i++
@@ -95,5 +96,5 @@ func (w *walk) place(offset int) place {
 	if i > 0 {
 		begin = w.lines[i-1]
 	}
-	return place{i + 1, offset - begin + 1}
+	return position{i + 1, offset - begin + 1}
 }

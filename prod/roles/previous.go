@@ -12,25 +12,25 @@ import (
 	"granary/core/rt"
 )
 
-// previous is the part of an admin.Simulation that is read.
-type previous struct {
+// previousLayout holds the fields of an admin.Simulation that ParsePrevious reads.
+type previousLayout struct {
 	Version uint64 `json:"version"` // 0 counts as 1
 	Split   uint8  `json:"split"`
 	admin.Params
-	// Nodes has the zones and capacities of the nodes. A node that is not listed here is as in the new
-	// description. If it is missing there too, it has a zone of its own and the largest capacity.
-	Nodes []admin.Described `json:"nodes"`
-	// Table has the names of the nodes of each partition.
+	// Nodes gives the zones and capacities of the nodes. An unlisted node takes its values from the new
+	// description or, failing that, gets its own zone and the maximum capacity.
+	Nodes []admin.SimulatedNode `json:"nodes"`
+	// Table lists the node names for each partition.
 	Table [][]string `json:"table"`
 }
 
-// ParsePrevious reads the table that a simulation printed; f is the new description, path is for messages. A
-// new layout can start from the version that it returns, but no cluster may store it. It also returns the
-// names of the nodes.
+// ParsePrevious parses the JSON output of a layout simulation, and returns it as a layout version with the
+// names of its nodes. f is the new cluster description, and path is used only in error messages. The version
+// can be the starting point for computing a new layout, but must not be stored in a cluster.
 //
-// Errors: the first fault.
+// Errors: only the first error is returned.
 func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.NodeID]string, error) {
-	var t previous
+	var t previousLayout
 	if err := json.Unmarshal(raw, &t); err != nil {
 		offset := int64(0)
 		var syntax *json.SyntaxError
@@ -46,7 +46,7 @@ func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.No
 		return nil, nil, fmt.Errorf("%s:%d:%d: %w; want what granary layout simulate --json printed", path,
 			line, len(before)-bytes.LastIndexByte(before, '\n'), err)
 	}
-	v, err := t.version(f)
+	v, err := t.toVersion(f)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w; want what granary layout simulate --json printed", path, err)
 	}
@@ -62,15 +62,15 @@ func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.No
 	return v, names, nil
 }
 
-// version returns the table as a version.
-func (t *previous) version(f *File) (*layout.Version, error) {
+// toVersion converts the partition table to a layout version.
+func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 	if len(t.Table) == 0 {
 		return nil, errors.New("table: it is absent or empty")
 	}
 	if t.Version > versionMax {
 		return nil, fmt.Errorf("version: %d: want at most %d", t.Version, uint64(versionMax))
 	}
-	if t.foreign(f) {
+	if t.isOtherCluster(f) {
 		return nil, errors.New("table: none of its nodes is in the description: it is another cluster's")
 	}
 	v := &layout.Version{Number: max(t.Version, 1), Algorithm: layout.Algorithm, Split: t.Split}
@@ -78,13 +78,13 @@ func (t *previous) version(f *File) (*layout.Version, error) {
 		Replicas: len(t.Table[0]), MinZones: t.MinZones, MinRegions: t.MinRegions, Partitions: len(t.Table),
 		Tolerance: t.Tolerance}
 	if v.Number > 1 {
-		v.Parent[0] = 1 // of an unknown version
+		v.Parent[0] = 1 // placeholder for an unknown parent
 	}
 	if err := v.Params.Validate(); err != nil {
 		return nil, fmt.Errorf("table of %d partitions with %d nodes in the first: %w", len(t.Table),
 			len(t.Table[0]), err)
 	}
-	v.Roles = t.roles(f)
+	v.Roles = t.collectRoles(f)
 	if len(v.Roles) > layout.NodesMax {
 		return nil, fmt.Errorf("%d nodes: at most %d", len(v.Roles), layout.NodesMax)
 	}
@@ -116,11 +116,11 @@ func (t *previous) version(f *File) (*layout.Version, error) {
 	return v, nil
 }
 
-// versionMax bounds the number of a version that is read.
+// versionMax is the highest version number accepted in a previous layout.
 const versionMax = 1 << 62
 
-// foreign reports whether the new description has nodes, but none of those in the table.
-func (t *previous) foreign(f *File) bool {
+// isOtherCluster reports whether the new description has nodes, none of which appears in the partition table.
+func (t *previousLayout) isOtherCluster(f *File) bool {
 	if len(f.Nodes) == 0 {
 		return false
 	}
@@ -134,8 +134,8 @@ func (t *previous) foreign(f *File) bool {
 	return true
 }
 
-// roles returns a role for every node of the table and of Nodes, ascending by id.
-func (t *previous) roles(f *File) []layout.Role {
+// collectRoles returns a role for every node in Table or Nodes, sorted by node ID.
+func (t *previousLayout) collectRoles(f *File) []layout.Role {
 	known := map[string]layout.Role{}
 	for _, n := range f.Nodes {
 		known[n.Name] = layout.Role{Zone: layout.ZoneOf(n.Zone), Capacity: n.Capacity}
@@ -151,7 +151,7 @@ func (t *previous) roles(f *File) []layout.Role {
 			if !ok {
 				r = layout.Role{Zone: layout.ZoneOf(name)}
 			}
-			if r.Capacity == 0 { // not known, or now a gateway: its old capacity was enough
+			if r.Capacity == 0 { // unknown, or now a gateway: assume that its old capacity was sufficient
 				r.Capacity = layout.CapacityMax
 			}
 			in[layout.NamedNode(name)] = r

@@ -47,8 +47,8 @@ node = [{name = "a", zone = "x", capacity = 5}, {name = "b", zone = "y", capacit
 	}
 }
 
-// TestFaults: every fault is reported with the file, line and column, the key, and what would be right.
-func TestFaults(t *testing.T) {
+// TestParseErrors checks that each error includes the file, line, column, key and the expected value.
+func TestParseErrors(t *testing.T) {
 	const node = "[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1\n"
 	for text, want := range map[string][]string{
 		"":                                       {"f:1:1: no nodes: add a table [[node]]"},
@@ -99,11 +99,11 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestFaultsAreBounded: of a file with very many faults, only some are reported.
-func TestFaultsAreBounded(t *testing.T) {
+// TestParseErrorsAreBounded checks that the number of reported errors is limited.
+func TestParseErrorsAreBounded(t *testing.T) {
 	_, err := Parse("f", []byte(strings.Repeat("[[node]]\nx = 1\n", 1000)))
 	lines := strings.Count(err.Error(), "\n")
-	if lines > 4*faultsMax || !strings.Contains(err.Error(), "more") {
+	if lines > 4*errorsMax || !strings.Contains(err.Error(), "more") {
 		t.Errorf("%d lines, %v", lines, err)
 	}
 	if _, err := Parse("f", make([]byte, FileMax+1)); err == nil {
@@ -129,8 +129,8 @@ func TestTolerance(t *testing.T) {
 	}
 }
 
-// TestPrevious: a printed table is read as the same table, and a layout that follows it without changes moves
-// nothing.
+// TestPrevious checks that a printed partition table parses back identically, and that an unchanged successor
+// layout moves no data.
 func TestPrevious(t *testing.T) {
 	f := talk(t)
 	report, err := plan.Make(plan.Input{Roles: f.Roles(), Params: f.Params, Names: f.Names()})
@@ -174,8 +174,8 @@ func TestPrevious(t *testing.T) {
 	}
 }
 
-// TestPreviousDoubled: a table with doubled partitions moves nothing when it is read back. A table that is
-// not valid is computed again, and one that names no split gets none.
+// TestPreviousDoubled checks that a table with doubled partitions moves no data when read back, that an
+// invalid table is recomputed, and that a table without a split field gets no split.
 func TestPreviousDoubled(t *testing.T) {
 	f := talk(t)
 	simulate := func(partitions int, prev *layout.Version) *plan.Report {
@@ -219,7 +219,7 @@ func TestPreviousDoubled(t *testing.T) {
 	}
 }
 
-func TestPreviousFaults(t *testing.T) {
+func TestPreviousErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                "p:1:1: ",
 		"{\n\"table\":5}":                 "p:2:9: ",

@@ -8,11 +8,11 @@ import (
 	"granary/core/layout"
 )
 
-// Tolerance is a share of the usable capacity, in ten-thousandths.
+// Tolerance is a fraction of the usable capacity, in ten-thousandths.
 type Tolerance int
 
-// ParseTolerance reads a percentage, "1%" or "0.25%", or a fraction, "0.01". It refuses values finer than a
-// ten-thousandth.
+// ParseTolerance parses a percentage such as "1%" or "0.25%", or a fraction such as "0.01". It rejects values
+// more precise than one ten-thousandth.
 func ParseTolerance(s string) (Tolerance, error) {
 	bad := func(why string) (Tolerance, error) {
 		return 0, fmt.Errorf("tolerance %.40q: %s; write a percentage like 1%% or 0.25%%, or a fraction "+

@@ -1,5 +1,5 @@
-// Package sched is the production runtime: it implements [rt.Env] with goroutines, real clocks and the
-// operating system's randomness. That costs little more than using them directly.
+// Package sched is the production runtime. It implements [rt.Env] with goroutines, real clocks and the
+// operating system's random source, and adds little overhead to them.
 package sched
 
 import (
@@ -12,12 +12,12 @@ import (
 	"granary/core/rt"
 )
 
-// Options say where a node's log lines and measurements go. Zero fields discard.
+// Options configures an Env. Logs and metrics are discarded if Logger or Meter is nil.
 type Options struct {
 	Logger rt.Logger
 	Meter  rt.Meter
-	// Fatal is called once a task panics with rt.Broken. It should end the process. If it is nil or returns,
-	// the panic goes on and ends the process anyway.
+	// Fatal is called when a task panics with rt.Broken, and should terminate the process. If it is nil or
+	// returns, the panic propagates and terminates the process anyway.
 	Fatal func(rt.Broken)
 }
 
@@ -53,8 +53,7 @@ func New(self rt.NodeID, opts Options) *Env {
 	return e
 }
 
-// Stop cancels the background context and waits until all tasks have ended, but for d at most. It reports
-// whether they have.
+// Stop cancels the background context and waits up to d for all tasks to exit. It reports whether they did.
 func (e *Env) Stop(d time.Duration) bool {
 	e.cancel()
 	e.idle.close()
@@ -150,8 +149,8 @@ func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
 // Charge implements rt.Env.
 func (e *Env) Charge(rt.Work, int) {}
 
-// Watch, deferred, reports a Broken panic to Options.Fatal, and passes every panic on. The HTTP edge, whose
-// goroutines are not tasks, uses it too.
+// Watch must be deferred. It reports an rt.Broken panic to Options.Fatal, and then re-raises any panic. HTTP
+// handlers, whose goroutines are not tasks, also use it.
 func (e *Env) Watch() {
 	v := recover()
 	if v == nil {

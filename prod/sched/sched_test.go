@@ -34,19 +34,20 @@ func TestBrokenReachesFatal(t *testing.T) {
 	}
 }
 
-// A task never waits for a goroutine, few goroutines stay, and Stop ends them: else the bubble would not end.
+// A task never waits for a goroutine, the number of idle goroutines is bounded, and Stop ends them; otherwise
+// the synctest bubble would not exit.
 func TestWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env := New(rt.NodeID{1}, Options{})
 		for range 2 {
 			var all sync.WaitGroup
-			all.Add(2 * idleMax)
-			for range 2 * idleMax {
+			all.Add(2 * idleWorkersMax)
+			for range 2 * idleWorkersMax {
 				env.Spawn("test", func() { all.Done(); all.Wait() })
 			}
 			synctest.Wait()
-			if n := len(env.idle.stack); n != idleMax {
-				t.Errorf("%d idle workers, want %d", n, idleMax)
+			if n := len(env.idle.stack); n != idleWorkersMax {
+				t.Errorf("%d idle workers, want %d", n, idleWorkersMax)
 			}
 		}
 		env.Stop(time.Minute)

@@ -5,33 +5,34 @@ import (
 	"sync"
 )
 
-// idleMax bounds the goroutines that wait for a task.
-const idleMax = 128
+// idleWorkersMax is the maximum number of idle goroutines kept for reuse.
+const idleWorkersMax = 128
 
-// Spawn implements rt.Env. A goroutine runs one task after the other: a new one would spend a tenth of a
-// small request on growing its stack.
+// Spawn implements rt.Env. It reuses goroutines, because growing a new goroutine's stack would cost a tenth
+// of the time of a small request.
 func (e *Env) Spawn(_ string, f func()) {
 	e.tasks.Add(1)
 	if worker := e.idle.pop(); worker != nil {
 		worker <- f
 		return
 	}
-	go e.work(f)
+	go e.runWorker(f)
 }
 
-func (e *Env) work(f func()) {
+func (e *Env) runWorker(f func()) {
 	growStack(false)
 	next := make(chan func(), 1)
 	for ; f != nil; f = <-next {
-		e.run(f)
+		e.runTask(f)
 		if !e.idle.push(next) {
 			return
 		}
 	}
 }
 
-// growStack makes the stack 16 KiB at once, while it is empty. Growing in steps, deep in a request, took a
-// quarter of the CPU of a burst of requests. The frame is never used, so it touches no memory.
+// growStack grows the goroutine's stack to 16 KiB in one step, while it is still empty. Growing it
+// incrementally deep inside requests took a quarter of the CPU time during a burst. The frame is never used,
+// so no memory is touched.
 //
 //go:noinline
 func growStack(use bool) {
@@ -41,20 +42,20 @@ func growStack(use bool) {
 	}
 }
 
-func (e *Env) run(f func()) {
+func (e *Env) runTask(f func()) {
 	defer e.tasks.Done()
 	defer e.Watch()
 	f()
 }
 
-// idleWorkers is a stack of the channels at which goroutines wait for a task.
+// idleWorkers is a stack of the channels on which idle goroutines wait for a task.
 type idleWorkers struct {
 	mu     sync.Mutex
 	stack  []chan func()
 	closed bool
 }
 
-// pop returns the worker that ran last, nil if there is none.
+// pop returns the most recently used idle worker, or nil if there is none.
 func (w *idleWorkers) pop() (worker chan func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,18 +65,18 @@ func (w *idleWorkers) pop() (worker chan func()) {
 	return worker
 }
 
-// push reports whether the worker was added.
+// push adds an idle worker. It returns false if the stack is full or closed.
 func (w *idleWorkers) push(worker chan func()) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || len(w.stack) == idleMax {
+	if w.closed || len(w.stack) == idleWorkersMax {
 		return false
 	}
 	w.stack = append(w.stack, worker)
 	return true
 }
 
-// close ends the workers, now or when their task has ended.
+// close stops the idle workers. Busy workers exit when their task finishes.
 func (w *idleWorkers) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,6 +1,7 @@
-// Package socket reads and writes TCP connections with less work for Go's scheduler.
+// Package socket reduces the Go scheduler's overhead for reads and writes on TCP connections.
 //
-// Go takes any system call of more than 20 µs for one that blocks. It wakes another thread, and its monitor
-// thread polls every 20 µs for a while. Sockets never block, but sending 64 KiB takes longer than that. So
-// these calls are made without telling the scheduler. Waiting, deadlines and Close are those of package net.
+// The runtime treats any system call longer than 20 µs as blocking: it wakes another thread, and its monitor
+// thread polls every 20 µs for a while. Non-blocking sockets never block, but sending 64 KiB takes longer
+// than 20 µs. This package therefore issues reads and writes as raw system calls, which bypass the scheduler.
+// Polling, deadlines and Close are still handled by package net.
 package socket

@@ -10,10 +10,12 @@ import (
 	"unsafe"
 )
 
-// callMax bounds the bytes of one system call, during which the garbage collector cannot stop the thread.
-const callMax = 256 << 10
+// syscallBytesMax limits the bytes transferred per system call, because the garbage collector cannot preempt
+// the thread during a raw call.
+const syscallBytesMax = 256 << 10
 
-// Wrap returns a connection that behaves as c does. It returns c unless that is a TCP connection.
+// Wrap returns a connection that behaves like c but uses raw system calls. It returns c itself if c is not a
+// TCP connection.
 func Wrap(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
@@ -35,10 +37,10 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	}
 	var errno syscall.Errno
 	err = c.raw.Read(func(fd uintptr) bool {
-		n, errno = call(syscall.SYS_READ, fd, p)
+		n, errno = rawSyscall(syscall.SYS_READ, fd, p)
 		return errno != syscall.EAGAIN
 	})
-	if err = c.failure("read", err, errno); err == nil && n == 0 {
+	if err = c.opError("read", err, errno); err == nil && n == 0 {
 		return 0, io.EOF
 	}
 	return n, err
@@ -50,19 +52,19 @@ func (c *conn) Write(p []byte) (n int, err error) {
 	err = c.raw.Write(func(fd uintptr) bool {
 		for errno = 0; n < len(p) && errno == 0; {
 			var more int
-			more, errno = call(syscall.SYS_WRITE, fd, p[n:])
+			more, errno = rawSyscall(syscall.SYS_WRITE, fd, p[n:])
 			n += more
 		}
 		return errno != syscall.EAGAIN
 	})
-	return n, c.failure("write", err, errno)
+	return n, c.opError("write", err, errno)
 }
 
-// call reads or writes the beginning of p, which is not empty.
-func call(trap, fd uintptr, p []byte) (int, syscall.Errno) {
+// rawSyscall reads or writes a prefix of p, retrying on EINTR. p must not be empty.
+func rawSyscall(trap, fd uintptr, p []byte) (int, syscall.Errno) {
 	for {
 		n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&p[0])),
-			uintptr(min(len(p), callMax)))
+			uintptr(min(len(p), syscallBytesMax)))
 		if errno == 0 {
 			return int(n), 0
 		}
@@ -72,14 +74,14 @@ func call(trap, fd uintptr, p []byte) (int, syscall.Errno) {
 	}
 }
 
-// failure returns the error that package net would, of the wait or else of the system call. net/http looks at
-// its Op.
-func (c *conn) failure(op string, wait error, errno syscall.Errno) error {
-	if e, ok := wait.(*net.OpError); ok {
+// opError converts a poller error or an errno to the error that package net would return. net/http inspects
+// its Op field.
+func (c *conn) opError(op string, pollErr error, errno syscall.Errno) error {
+	if e, ok := pollErr.(*net.OpError); ok {
 		e.Op = op
 	}
-	if wait != nil || errno == 0 {
-		return wait
+	if pollErr != nil || errno == 0 {
+		return pollErr
 	}
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(),
 		Err: os.NewSyscallError(op, errno)}

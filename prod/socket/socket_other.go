@@ -4,5 +4,6 @@ package socket
 
 import "net"
 
-// Wrap returns c. The race detector must see the system calls, and only Linux has stable numbers for them.
+// Wrap returns c unchanged. The race detector needs to observe system calls, and only Linux has stable system
+// call numbers.
 func Wrap(c net.Conn) net.Conn { return c }

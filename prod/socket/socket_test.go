@@ -25,7 +25,7 @@ func pipe() (a, b net.Conn, stop func(), err error) {
 
 func TestConformance(t *testing.T) { nettest.TestConn(t, pipe) }
 
-// Errors are those of package net, by which net/http tells a client that left from one that is wrong.
+// Errors must match those of package net, which net/http uses to distinguish a disconnect from a bad request.
 func TestErrors(t *testing.T) {
 	a, b, stop, err := pipe()
 	if err != nil {

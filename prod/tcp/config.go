@@ -7,25 +7,25 @@ import (
 	"granary/core/rt"
 )
 
-// Config describes a Transport. The zero values of all but Identity are good.
+// Config configures a Transport. All fields except Identity have usable zero values.
 type Config struct {
-	// Identity is the node's key, as LoadOrCreateKey returns it. Required.
+	// Identity is the node's key, as returned by LoadOrCreateKey. It is required.
 	Identity rpc.Identity
-	// Listen is the address to accept connections at, host:port. Empty: none are accepted.
+	// Listen is the host:port at which to accept connections. If empty, the transport only dials.
 	Listen string
-	// Advertise is the address that other nodes dial. Empty: the address it listens at.
+	// Advertise is the address that other nodes dial. It defaults to the listen address.
 	Advertise string
-	// HandshakeTimeout bounds a handshake, on either side. 0: 5 s.
+	// HandshakeTimeout limits the duration of incoming and outgoing handshakes. The default is 5 s.
 	HandshakeTimeout time.Duration
-	// HandshakesMax bounds the concurrent handshakes of accepted connections, as inbound.Places do: so many
-	// from addresses of members, and so many from others. 0: 256.
+	// HandshakesMax limits concurrent incoming handshakes with an inbound.ConnLimiter. The limit applies
+	// separately to the addresses of known members and to all others. The default is 256.
 	HandshakesMax int
-	// Log and Meter tell of handshakes that were cut for others. nil: nobody.
+	// Log and Meter receive reports of evicted and refused handshakes. Either may be nil.
 	Log   rt.Logger
 	Meter rt.Meter
-	// BufferBytes sets the kernel's send and receive buffers of each connection. 0 leaves them to the
-	// kernel, which fits them to the path where tcp_rmem and tcp_wmem allow; 100 ms at 1 Gbit/s need 12.5
-	// MB.
+	// BufferBytes sets the kernel's send and receive buffer size for each connection. With 0, the kernel
+	// tunes them within the limits of tcp_rmem and tcp_wmem. A path with 100 ms latency at 1 Gbit/s needs
+	// 12.5 MB.
 	BufferBytes int
 }
 
@@ -40,11 +40,12 @@ func (c Config) withDefaults() Config {
 }
 
 const (
-	// acceptQueue bounds the connections that wait for Accept. Further ones are closed.
-	acceptQueue = 256
-	// acceptPause follows a failed accept: usually the process is out of file descriptors.
-	acceptPause  = 50 * time.Millisecond
-	keepIdle     = 15 * time.Second
-	keepInterval = 5 * time.Second
-	keepCount    = 3
+	// acceptQueueLen is the number of connections that can wait for Accept. Further ones are closed.
+	acceptQueueLen = 256
+	// acceptRetryDelay is the pause after a failed accept, which usually means that the process is out of
+	// file descriptors.
+	acceptRetryDelay = 50 * time.Millisecond
+	keepIdle         = 15 * time.Second
+	keepInterval     = 5 * time.Second
+	keepCount        = 3
 )

@@ -15,7 +15,7 @@ import (
 // conn implements rpc.Conn.
 type conn struct {
 	t     *Transport
-	raw   *corked
+	raw   *corkedConn
 	tls   *tls.Conn
 	peer  rt.NodeID
 	class rpc.Class
@@ -38,7 +38,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements rpc.Conn. Data of several TLS records still leaves in one system call.
+// Write implements rpc.Conn. It coalesces several TLS records into one system call.
 func (c *conn) Write(p []byte) (int, error) {
 	if err := point.Pass("tcp/write"); err != nil {
 		return 0, err
@@ -46,14 +46,14 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.closed.Load() {
 		return 0, net.ErrClosed // the close alert may not have been sent yet
 	}
-	n, err := c.send(p)
+	n, err := c.writeCorked(p)
 	if err == nil {
 		err = point.Pass("tcp/write-after")
 	}
 	return n, err
 }
 
-func (c *conn) send(p []byte) (int, error) {
+func (c *conn) writeCorked(p []byte) (int, error) {
 	if len(p) <= recordMax {
 		return c.tls.Write(p)
 	}
@@ -65,79 +65,79 @@ func (c *conn) send(p []byte) (int, error) {
 	return n, err
 }
 
-// closeMax bounds the time to send the close alert of a connection.
-const closeMax = time.Second
+// closeTimeout limits the time spent sending the TLS close alert.
+const closeTimeout = time.Second
 
-// Close implements rpc.Conn. It returns at once, and interrupts a Write that waits.
+// Close implements rpc.Conn. It returns immediately and interrupts a blocked Write.
 func (c *conn) Close() error {
-	if !c.t.untrack(c) {
+	if !c.t.untrackConn(c) {
 		return nil
 	}
 	c.closed.Store(true)
 	go func() {
 		defer c.t.tasks.Done()
-		late := time.AfterFunc(closeMax, func() { c.raw.Conn.Close() })
+		late := time.AfterFunc(closeTimeout, func() { c.raw.Conn.Close() })
 		defer late.Stop()
 		c.tls.Close()
 	}()
 	return nil
 }
 
-// recordMax is the most that one TLS record carries.
+// recordMax is the maximum payload of a TLS record, in bytes.
 const recordMax = 16 << 10
 
-// corkMax is the most that is buffered, in bytes.
+// corkMax is the buffer size at which a corked connection sends anyway, in bytes.
 const corkMax = 256 << 10
 
-// corked is a connection that buffers writes while it is corked.
-type corked struct {
+// corkedConn is a connection that buffers writes between cork and flush.
+type corkedConn struct {
 	net.Conn
 	mu  sync.Mutex
 	on  bool
-	buf *[]byte // the buffered data, from buffers; nil: none
+	buf *[]byte // buffered data, from corkBuffers; nil if there is none
 }
 
-// buffers are shared by all connections, so that an idle one holds none.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
+// corkBuffers is shared by all connections, so that idle connections hold no buffer.
+var corkBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-func (c *corked) cork() {
+func (c *corkedConn) cork() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.on = true
 }
 
-// Write sends p, or buffers it for flush.
-func (c *corked) Write(p []byte) (int, error) {
+// Write sends p, or buffers it if the connection is corked.
+func (c *corkedConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.on {
 		return c.Conn.Write(p)
 	}
 	if c.buf == nil {
-		c.buf = buffers.Get().(*[]byte)
+		c.buf = corkBuffers.Get().(*[]byte)
 	}
 	*c.buf = append(*c.buf, p...)
 	if len(*c.buf) < corkMax {
 		return len(p), nil
 	}
-	return len(p), c.send()
+	return len(p), c.sendBuffer()
 }
 
 // flush sends the buffered data and uncorks.
-func (c *corked) flush() error {
+func (c *corkedConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.on = false
-	return c.send()
+	return c.sendBuffer()
 }
 
-func (c *corked) send() error {
+func (c *corkedConn) sendBuffer() error {
 	if c.buf == nil {
 		return nil
 	}
 	_, err := c.Conn.Write(*c.buf)
 	*c.buf = (*c.buf)[:0]
-	buffers.Put(c.buf)
+	corkBuffers.Put(c.buf)
 	c.buf = nil
 	return err
 }

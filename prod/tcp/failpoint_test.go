@@ -25,7 +25,8 @@ func enable(t *testing.T, name string) {
 	t.Cleanup(func() { failpoint.Disable(prefix + name) })
 }
 
-// After an interruption at any step the next start finds or makes a whole key, and later ones load the same.
+// After a crash at any step, the next start loads or creates a complete key, and later starts load the same
+// key.
 func TestKeyCrash(t *testing.T) {
 	for _, step := range []string{"key-created", "key-synced", "key-renamed"} {
 		path := filepath.Join(t.TempDir(), "node.key")
@@ -44,7 +45,7 @@ func TestKeyCrash(t *testing.T) {
 	}
 }
 
-// A connection that breaks under a call fails it, and is replaced.
+// A connection that breaks during a call fails that call and is replaced.
 func TestBrokenConnections(t *testing.T) {
 	for _, point := range []string{"write", "read"} {
 		var eps [2]*rpc.Endpoint

@@ -8,40 +8,41 @@ import (
 	"granary/prod/inbound"
 )
 
-// membersMax bounds the addresses of members that a node remembers.
+// membersMax is the maximum number of member addresses that a node remembers.
 const membersMax = 4096
 
-// handshakes bounds the handshakes of accepted connections. Members have places of their own, which strangers
-// cannot take. An address is a member's if a handshake with it has succeeded, whoever dialled.
-type handshakes struct {
-	members, strangers *inbound.Places
+// handshakeLimiter limits concurrent incoming handshakes. Cluster members have a separate pool of slots that
+// unknown hosts cannot exhaust. An address counts as a member's after a successful handshake in either
+// direction.
+type handshakeLimiter struct {
+	members, others *inbound.ConnLimiter
 
 	mu    sync.Mutex
 	known map[netip.Prefix]struct{}
 }
 
-func newHandshakes(cfg Config) *handshakes {
-	places := func(name string) *inbound.Places {
-		return inbound.NewPlaces(inbound.Options{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
+func newHandshakeLimiter(cfg Config) *handshakeLimiter {
+	newLimiter := func(name string) *inbound.ConnLimiter {
+		return inbound.NewConnLimiter(inbound.Options{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
 			Meter: cfg.Meter})
 	}
-	return &handshakes{members: places("members"), strangers: places("strangers"),
+	return &handshakeLimiter{members: newLimiter("members"), others: newLimiter("strangers"),
 		known: map[netip.Prefix]struct{}{}}
 }
 
-// take returns a place for the handshake of an accepted connection, nil if there is none.
-func (h *handshakes) take(c net.Conn) *inbound.Place {
+// acquireSlot returns a handshake slot for an incoming connection, or nil if none is available.
+func (h *handshakeLimiter) acquireSlot(c net.Conn) *inbound.Slot {
 	h.mu.Lock()
 	_, known := h.known[inbound.Network(c.RemoteAddr())]
 	h.mu.Unlock()
 	if known {
-		return h.members.Take(c)
+		return h.members.Acquire(c)
 	}
-	return h.strangers.Take(c)
+	return h.others.Acquire(c)
 }
 
-// learn remembers the address of a member.
-func (h *handshakes) learn(from net.Addr) {
+// recordMember remembers the address of a cluster member, evicting an arbitrary one if the set is full.
+func (h *handshakeLimiter) recordMember(from net.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for old := range h.known {

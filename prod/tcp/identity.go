@@ -14,23 +14,23 @@ import (
 	"granary/core/rt"
 )
 
-// IDOf returns the node id that an identity proves: its public key.
+// IDOf returns the node ID of an identity, which is its public key.
 func IDOf(id rpc.Identity) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
-// protocols are the ALPN names of the classes.
+// protocols maps each connection class to its ALPN name.
 var protocols = [...]string{rpc.Meta: "granary-meta/1", rpc.Bulk: "granary-bulk/1"}
 
-// certificate makes the self-signed certificate of an identity. Only the key in it counts; all else is
-// constant.
-func certificate(id rpc.Identity) (tls.Certificate, error) {
+// newCertificate creates the self-signed certificate of an identity. Only its key matters; all other fields
+// are constant.
+func newCertificate(id rpc.Identity) (tls.Certificate, error) {
 	key := ed25519.NewKeyFromSeed(id.Seed[:])
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		Subject:      pkix.Name{CommonName: "granary node"},
 		NotBefore:    time.Unix(0, 0),
-		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // "no end", RFC 5280, 4.1.2.5
+		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // no expiration (RFC 5280, 4.1.2.5)
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -40,8 +40,8 @@ func certificate(id rpc.Identity) (tls.Certificate, error) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// baseConfig is common to both sides. The certificate has no chain to verify: verify checks its key, and TLS
-// that the other side holds it.
+// baseConfig returns the TLS settings shared by clients and servers. There is no certificate chain to verify:
+// verify checks the peer's public key, and TLS proves that the peer holds the private key.
 func baseConfig(cert tls.Certificate, verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		Certificates:                []tls.Certificate{cert},
@@ -54,8 +54,8 @@ func baseConfig(cert tls.Certificate, verify func(tls.ConnectionState) error) *t
 	}
 }
 
-// proven returns the node id and the class that the other side of a handshake has proven.
-func proven(s tls.ConnectionState) (peer rt.NodeID, class rpc.Class, err error) {
+// peerIdentity returns the peer's node ID and the connection class from a TLS handshake.
+func peerIdentity(s tls.ConnectionState) (peer rt.NodeID, class rpc.Class, err error) {
 	if len(s.PeerCertificates) == 0 {
 		return peer, class, fmt.Errorf("%w: no certificate", rpc.ErrIdentity)
 	}

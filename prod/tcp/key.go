@@ -17,41 +17,41 @@ import (
 	"granary/prod/point"
 )
 
-// The PEM types of the key file: PKCS #8, plain or encrypted by package encryption.
+// PEM block types of the key file, which holds a PKCS #8 key, optionally encrypted with package encryption.
 const (
 	keyType          = "PRIVATE KEY"
 	encryptedKeyType = "GRANARY ENCRYPTED KEY"
 )
 
-// LoadOrCreateKey reads the node's key at path. If there is no such file, it stores a new key there before it
-// returns. The file is private to its owner; one that others can read is refused. If under is not nil, the
-// file is encrypted with it. A plain one, which the operator has put there, is replaced.
-func LoadOrCreateKey(path string, under *encryption.Key) (rpc.Identity, error) {
-	id, plain, err := loadKey(path, under)
+// LoadOrCreateKey reads the node's key from path. If the file does not exist, it generates a key and stores
+// it durably. It rejects a file that other users can access. If dataKey is not nil, the file is encrypted
+// with it, and a plaintext key file supplied by the operator is rewritten in encrypted form.
+func LoadOrCreateKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
+	id, plain, err := loadKey(path, dataKey)
 	switch {
-	case err == nil && (!plain || under == nil):
-		// The last start may have ended between rename and sync.
-		return id, durable.SyncFolder(filepath.Dir(path))
+	case err == nil && (!plain || dataKey == nil):
+		// The previous run may have crashed between the rename and the directory sync.
+		return id, durable.SyncDir(filepath.Dir(path))
 	case errors.Is(err, fs.ErrNotExist):
 		rand.Read(id.Seed[:])
 	case err != nil:
 		return id, err
 	}
-	if err := storeKey(path, id, under); err != nil {
+	if err := storeKey(path, id, dataKey); err != nil {
 		return rpc.Identity{}, fmt.Errorf("tcp: store node key: %w", err)
 	}
-	return LoadKey(path, under)
+	return LoadKey(path, dataKey)
 }
 
-// LoadKey reads the node's key at path, which may be encrypted with under. One that others can read is
-// refused.
-func LoadKey(path string, under *encryption.Key) (rpc.Identity, error) {
-	id, _, err := loadKey(path, under)
+// LoadKey reads the node's key from path, decrypting it with dataKey if necessary. It rejects a file that
+// other users can access.
+func LoadKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
+	id, _, err := loadKey(path, dataKey)
 	return id, err
 }
 
-// loadKey is LoadKey. It also reports whether the file is plain.
-func loadKey(path string, under *encryption.Key) (id rpc.Identity, plain bool, err error) {
+// loadKey is like LoadKey, but also reports whether the file is unencrypted.
+func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return id, false, fmt.Errorf("tcp: node key: %w", err)
@@ -70,11 +70,11 @@ func loadKey(path string, under *encryption.Key) (id rpc.Identity, plain bool, e
 	}
 	der := block.Bytes
 	if plain = block.Type == keyType; !plain {
-		if under == nil {
+		if dataKey == nil {
 			return id, false, fmt.Errorf("tcp: node key %s: it is encrypted, and the folder has no file "+
 				"ENCRYPTION: put that back", path)
 		}
-		if der, err = under.For(keyPurpose).Decrypt(nil, der, nil); err != nil {
+		if der, err = dataKey.Derive(keyPurpose).Decrypt(nil, der, nil); err != nil {
 			return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)
 		}
 	}
@@ -90,17 +90,17 @@ func loadKey(path string, under *encryption.Key) (id rpc.Identity, plain bool, e
 	return id, plain, nil
 }
 
-// keyPurpose separates the encryption of the node's key from that of other data.
+// keyPurpose is the label of the subkey that encrypts the node key.
 const keyPurpose = "node key"
 
-func storeKey(path string, id rpc.Identity, under *encryption.Key) error {
+func storeKey(path string, id rpc.Identity, dataKey *encryption.Key) error {
 	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(id.Seed[:]))
 	if err != nil {
 		return err
 	}
 	block := &pem.Block{Type: keyType, Bytes: der}
-	if under != nil {
-		block = &pem.Block{Type: encryptedKeyType, Bytes: under.For(keyPurpose).Encrypt(nil, der, nil)}
+	if dataKey != nil {
+		block = &pem.Block{Type: encryptedKeyType, Bytes: dataKey.Derive(keyPurpose).Encrypt(nil, der, nil)}
 	}
 	return durable.Write(path, pem.EncodeToMemory(block),
 		func(step string) error { return point.Pass("tcp/key-" + step) })

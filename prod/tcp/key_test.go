@@ -35,7 +35,7 @@ func TestKeyIsKept(t *testing.T) {
 	}
 }
 
-// An unusable key is an error, never a reason to create another: that would change the identity of the node.
+// An unusable key file is an error. Generating a new key instead would change the node's identity.
 func TestBadKeysAreRefused(t *testing.T) {
 	good := filepath.Join(t.TempDir(), "good")
 	if _, err := LoadOrCreateKey(good, nil); err != nil {
@@ -68,8 +68,8 @@ func TestBadKeysAreRefused(t *testing.T) {
 	}
 }
 
-// TestEncryptedKey: a plain key that the operator has put into an encrypted folder stays the node's, and its
-// file is encrypted from then on.
+// TestEncryptedKey checks that a plaintext key placed in an encrypted data directory is kept as the node's
+// key and rewritten in encrypted form.
 func TestEncryptedKey(t *testing.T) {
 	path, under := filepath.Join(t.TempDir(), "node.key"), encryption.New(make([]byte, encryption.SecretSize))
 	first, err := LoadOrCreateKey(path, nil)
@@ -84,7 +84,7 @@ func TestEncryptedKey(t *testing.T) {
 			t.Error("the file is still plain")
 		}
 	}
-	if _, err := LoadOrCreateKey(path, under.For("something else")); err == nil {
+	if _, err := LoadOrCreateKey(path, under.Derive("something else")); err == nil {
 		t.Error("another key decrypts it")
 	}
 }

@@ -2,16 +2,15 @@ package tcp
 
 import "syscall"
 
-// parallelControl is a congestion control that does not pace, and needs no privilege.
+// parallelControl is a congestion control algorithm that does not pace and needs no privileges.
 const parallelControl = "reno"
 
-// unpaced makes a connection send at once what its window allows. Some congestion controls, such as BBR,
-// pace: they spread data over the round trip, at a rate that they measure. On a connection that sends rarely
-// they measure a low rate.
+// disablePacing makes a connection send its whole congestion window at once. Algorithms such as BBR pace data
+// over the round trip at a measured rate, and measure a low rate on a connection that rarely sends.
 //
-// The control must be chosen before the connection is established, because the kernel then goes on pacing. If
-// it cannot be chosen, the connection is merely slower.
-func unpaced(_, _ string, c syscall.RawConn) error {
+// The algorithm must be selected before the connection is established, or the kernel keeps pacing. Errors are
+// ignored, since the connection is then only slower.
+func disablePacing(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
 		_ = syscall.SetsockoptString(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CONGESTION, parallelControl)
 	})

@@ -11,8 +11,8 @@ import (
 	"granary/core/rt"
 )
 
-// TestSocketOptions: a parallel connection does not pace, others have the congestion control of the machine,
-// and no connection delays small packets.
+// TestSocketOptions checks that parallel connections do not pace, that others use the system's congestion
+// control, and that all have TCP_NODELAY.
 func TestSocketOptions(t *testing.T) {
 	near, far := node(t, 10).Transport, node(t, 20).Transport
 	far.Admit(func(rt.NodeID) bool { return true })

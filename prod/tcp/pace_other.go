@@ -4,5 +4,5 @@ package tcp
 
 import "syscall"
 
-// unpaced does nothing: only Linux lets a program choose the congestion control.
-func unpaced(_, _ string, _ syscall.RawConn) error { return nil }
+// disablePacing is a no-op: only Linux lets a program choose the congestion control algorithm.
+func disablePacing(_, _ string, _ syscall.RawConn) error { return nil }

@@ -40,16 +40,16 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// A caller without TLS, with another protocol or without a certificate is disconnected, and does not disturb
+// A client without TLS, with an unknown protocol or without a certificate is disconnected without affecting
 // others.
-func TestStrangersAreCut(t *testing.T) {
+func TestInvalidClientsAreDisconnected(t *testing.T) {
 	far := node(t, 20).Transport
 	asked := make(chan rt.NodeID, 1)
 	far.Admit(func(id rt.NodeID) bool {
 		asked <- id
 		return true
 	})
-	cert, err := certificate(identity(10))
+	cert, err := newCertificate(identity(10))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestStrangersAreCut(t *testing.T) {
 	c.Close()
 }
 
-// Callers that connect and send nothing occupy only the slots for handshakes, and free them after a timeout.
+// Clients that connect and send nothing occupy only handshake slots, and release them after the timeout.
 func TestHandshakesAreBounded(t *testing.T) {
 	id := identity(20)
 	cfg := Config{Identity: id, Listen: "127.0.0.1:0", HandshakesMax: 2}
@@ -126,8 +126,9 @@ func TestHandshakesAreBounded(t *testing.T) {
 	c.Close()
 }
 
-// TestStrangersLeaveMembersAlone: however many strangers connect, the handshake of a known address goes on.
-func TestStrangersLeaveMembersAlone(t *testing.T) {
+// TestUnknownAddressesCannotBlockMembers checks that a known address can complete its handshake however many
+// unknown hosts connect.
+func TestUnknownAddressesCannotBlockMembers(t *testing.T) {
 	far, err := Listen(Config{Identity: identity(20), Listen: "127.0.0.1:0", HandshakesMax: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -154,14 +155,14 @@ func TestStrangersLeaveMembersAlone(t *testing.T) {
 	for _, c := range strangers[:3] {
 		io.Copy(io.Discard, c) // until the next one takes its place
 	}
-	cert, err := certificate(identity(10))
+	cert, err := newCertificate(identity(10))
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := baseConfig(cert, func(tls.ConnectionState) error { return nil })
 	cfg.NextProtos = protocols[:1]
 	verdict := make([]byte, 1)
-	if _, err := io.ReadFull(tls.Client(again, cfg), verdict); err != nil || verdict[0] != accepts {
+	if _, err := io.ReadFull(tls.Client(again, cfg), verdict); err != nil || verdict[0] != admissionByte {
 		t.Errorf("the member was told %q, %v", verdict, err)
 	}
 }

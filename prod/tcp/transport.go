@@ -22,11 +22,11 @@ type Transport struct {
 	cfg        Config
 	self       rt.NodeID
 	cert       tls.Certificate
-	listener   net.Listener // nil: dials only
+	listener   net.Listener // nil if the transport only dials
 	admit      atomic.Pointer[func(rt.NodeID) bool]
-	handshakes *handshakes
+	handshakes *handshakeLimiter
 	accepted   chan *conn
-	ctx        context.Context // ends with Close
+	ctx        context.Context // canceled by Close
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
 
@@ -37,20 +37,20 @@ type Transport struct {
 
 var _ rpc.Transport = (*Transport)(nil)
 
-// accepts is the byte that the accepting side sends once it has admitted the other's key.
-const accepts = '+'
+// admissionByte is sent by the server once it has admitted the client's key.
+const admissionByte = '+'
 
-// Listen returns a transport that accepts connections at cfg.Listen. Their handshakes fail until Admit is
+// Listen returns a transport that accepts connections at cfg.Listen. Incoming handshakes fail until Admit is
 // called.
 func Listen(cfg Config) (*Transport, error) {
 	cfg = cfg.withDefaults()
-	cert, err := certificate(cfg.Identity)
+	cert, err := newCertificate(cfg.Identity)
 	if err != nil {
 		return nil, err
 	}
 	t := &Transport{
 		cfg: cfg, self: IDOf(cfg.Identity), cert: cert,
-		handshakes: newHandshakes(cfg), accepted: make(chan *conn, acceptQueue), conns: map[*conn]struct{}{},
+		handshakes: newHandshakeLimiter(cfg), accepted: make(chan *conn, acceptQueueLen), conns: map[*conn]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Listen == "" {
@@ -85,7 +85,7 @@ func (t *Transport) Addr() string {
 // Admit implements rpc.Transport.
 func (t *Transport) Admit(f func(peer rt.NodeID) bool) { t.admit.Store(&f) }
 
-func (t *Transport) admits(peer rt.NodeID) bool {
+func (t *Transport) isAdmitted(peer rt.NodeID) bool {
 	f := t.admit.Load()
 	return f != nil && *f != nil && (*f)(peer)
 }
@@ -100,29 +100,29 @@ func (t *Transport) acceptLoop() {
 				return
 			}
 			select {
-			case <-time.After(acceptPause):
+			case <-time.After(acceptRetryDelay):
 				continue
 			case <-t.ctx.Done():
 				return
 			}
 		}
-		place := t.handshakes.take(raw)
-		if place == nil {
+		slot := t.handshakes.acquireSlot(raw)
+		if slot == nil {
 			raw.Close()
 			continue
 		}
 		t.tasks.Add(1)
-		go t.serve(raw, place)
+		go t.serveIncoming(raw, slot)
 	}
 }
 
-// serve does the handshake of an incoming connection and queues it for Accept.
-func (t *Transport) serve(raw net.Conn, place *inbound.Place) {
+// serveIncoming performs the handshake of an incoming connection and queues it for Accept.
+func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.Slot) {
 	defer t.tasks.Done()
-	defer place.Free()
+	defer slot.Release()
 	cfg := baseConfig(t.cert, func(s tls.ConnectionState) error {
-		peer, _, err := proven(s)
-		if err == nil && !t.admits(peer) {
+		peer, _, err := peerIdentity(s)
+		if err == nil && !t.isAdmitted(peer) {
 			err = fmt.Errorf("%w: %s is not admitted", rpc.ErrIdentity, peer.Short())
 		}
 		return err
@@ -132,7 +132,7 @@ func (t *Transport) serve(raw net.Conn, place *inbound.Place) {
 	if err != nil {
 		return
 	}
-	if _, err := c.tls.Write([]byte{accepts}); err != nil {
+	if _, err := c.tls.Write([]byte{admissionByte}); err != nil {
 		c.Close()
 		return
 	}
@@ -143,7 +143,7 @@ func (t *Transport) serve(raw net.Conn, place *inbound.Place) {
 	}
 }
 
-// handshake makes raw a connection, or closes it.
+// handshake performs the TLS handshake on raw and registers the connection. It closes raw on failure.
 func (t *Transport) handshake(
 	ctx context.Context, raw net.Conn, cfg *tls.Config, side func(net.Conn, *tls.Config) *tls.Conn,
 ) (*conn, error) {
@@ -153,20 +153,20 @@ func (t *Transport) handshake(
 		tc.SetReadBuffer(t.cfg.BufferBytes)
 		tc.SetWriteBuffer(t.cfg.BufferBytes)
 	}
-	c := &conn{t: t, raw: &corked{Conn: socket.Wrap(raw)}}
+	c := &conn{t: t, raw: &corkedConn{Conn: socket.Wrap(raw)}}
 	c.tls = side(c.raw, cfg)
 	err := c.tls.HandshakeContext(ctx)
 	if err == nil {
-		c.peer, c.class, err = proven(c.tls.ConnectionState())
+		c.peer, c.class, err = peerIdentity(c.tls.ConnectionState())
 	}
 	if err == nil {
-		err = t.track(c)
+		err = t.trackConn(c)
 	}
 	if err != nil {
 		raw.Close()
 		return nil, err
 	}
-	t.handshakes.learn(raw.RemoteAddr())
+	t.handshakes.recordMember(raw.RemoteAddr())
 	return c, nil
 }
 
@@ -204,7 +204,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 	cert := t.cert
 	if to.As != nil {
 		var err error
-		if cert, err = certificate(*to.As); err != nil {
+		if cert, err = newCertificate(*to.As); err != nil {
 			return nil, err
 		}
 	}
@@ -213,14 +213,14 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 	defer context.AfterFunc(t.ctx, cancel)()
 	dialer := net.Dialer{KeepAliveConfig: keepAlive}
 	if to.Parallel {
-		dialer.Control = unpaced
+		dialer.Control = disablePacing
 	}
 	raw, err := dialer.DialContext(ctx, "tcp", to.Addr)
 	if err != nil {
 		return nil, err
 	}
 	cfg := baseConfig(cert, func(s tls.ConnectionState) error {
-		peer, class, err := proven(s)
+		peer, class, err := peerIdentity(s)
 		if err == nil && (peer != to.Peer || class != to.Class) {
 			err = fmt.Errorf("%w: %s proved to be %s", rpc.ErrIdentity, to.Addr, peer.Short())
 		}
@@ -238,7 +238,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 	return c, nil
 }
 
-// awaitAdmission reads the other side's verdict.
+// awaitAdmission waits for the server's admissionByte.
 func (c *conn) awaitAdmission(ctx context.Context) error {
 	c.tls.SetReadDeadline(time.Now().Add(c.t.cfg.HandshakeTimeout))
 	stop := context.AfterFunc(ctx, func() { c.tls.SetReadDeadline(time.Unix(1, 0)) })
@@ -247,20 +247,20 @@ func (c *conn) awaitAdmission(ctx context.Context) error {
 	if !stop() && err == nil {
 		return ctx.Err()
 	}
-	if err == nil && verdict[0] != accepts {
+	if err == nil && verdict[0] != admissionByte {
 		err = fmt.Errorf("%w: verdict %q", rpc.ErrIdentity, verdict)
 	}
 	c.tls.SetReadDeadline(time.Time{})
 	return err
 }
 
-// refusedByPeer reports whether err is a TLS alert of the peer, and not a broken connection.
+// refusedByPeer reports whether err is a TLS alert from the peer, as opposed to a broken connection.
 func refusedByPeer(err error) bool {
 	op := (*net.OpError)(nil)
 	return errors.As(err, &op) && op.Op == "remote error"
 }
 
-func (t *Transport) track(c *conn) error {
+func (t *Transport) trackConn(c *conn) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -270,7 +270,7 @@ func (t *Transport) track(c *conn) error {
 	return nil
 }
 
-func (t *Transport) untrack(c *conn) bool {
+func (t *Transport) untrackConn(c *conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, open := t.conns[c]
@@ -281,8 +281,7 @@ func (t *Transport) untrack(c *conn) bool {
 	return open
 }
 
-// Close implements rpc.Transport. It waits until the close alerts of all connections are sent, or have
-// failed.
+// Close implements rpc.Transport. It waits until every connection has sent its TLS close alert or failed to.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true

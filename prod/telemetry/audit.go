@@ -15,21 +15,21 @@ import (
 	"granary/prod/config"
 )
 
-// Audit writes a line of JSON for each request. No kind of line is suppressed, as a Log does it. Safe for
-// concurrent use.
-type Audit struct {
+// AuditLog writes one line of JSON per request. Unlike Log, it is not rate-limited. It is safe for concurrent
+// use.
+type AuditLog struct {
 	out io.WriteCloser
 	log *Log
 }
 
-// OpenAudit opens the file, or connects to the log of the system. Faults while it writes go to log.
-func OpenAudit(c config.Audit, log *Log) (*Audit, error) {
+// OpenAudit opens the audit log file or connects to syslog. Later write errors are reported to log.
+func OpenAudit(c config.Audit, log *Log) (*AuditLog, error) {
 	if c.File == config.Syslog {
 		out, err := syslog.New(syslog.LOG_AUTHPRIV|syslog.LOG_INFO, "granary")
 		if err != nil {
 			return nil, fmt.Errorf("audit: %w", err)
 		}
-		return &Audit{out, log}, nil
+		return &AuditLog{out, log}, nil
 	}
 	f, err := os.OpenFile(c.File, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -37,24 +37,24 @@ func OpenAudit(c config.Audit, log *Log) (*Audit, error) {
 	}
 	f.Close()
 	out := &lumberjack.Logger{Filename: c.File, MaxSize: int(c.SizeMax >> 20), MaxBackups: c.Keep}
-	return &Audit{out, log}, nil
+	return &AuditLog{out, log}, nil
 }
 
-// Bounds of a text that a client chose, in bytes. Long lines would let a few requests push all others out of
-// the files.
+// Maximum lengths of client-controlled fields, in bytes. Without them, a few long requests could rotate all
+// other entries out of the audit log.
 const (
-	textMax     = 2 << 10
-	strangerMax = 200 // in a refusal without a valid signature, or of one object of many
+	fieldLenMax       = 2 << 10
+	deniedFieldLenMax = 200 // for a denied request without a valid signature, or a denied object in a batch
 )
 
-// Write writes an entry. It is an audit.Sink.
-func (a *Audit) Write(e audit.Entry) {
+// Write appends an entry to the audit log. It is an audit.Sink.
+func (a *AuditLog) Write(e audit.Entry) {
 	if (!e.Verified || e.Batch) && e.Status >= http.StatusBadRequest {
-		e.Clip(strangerMax)
+		e.Truncate(deniedFieldLenMax)
 	} else {
-		e.Clip(textMax)
+		e.Truncate(fieldLenMax)
 	}
-	line := json.NewEncoder(a.out) // it writes once
+	line := json.NewEncoder(a.out) // Encode issues a single Write
 	line.SetEscapeHTML(false)
 	err := line.Encode(struct {
 		Time string `json:"time"`
@@ -65,8 +65,8 @@ func (a *Audit) Write(e audit.Entry) {
 	}
 }
 
-// Reopen lets the next entry open the file by its name, in which another program may have put a new one.
-func (a *Audit) Reopen() {
+// Reopen closes the file so that the next entry opens it again by name. Call it after external log rotation.
+func (a *AuditLog) Reopen() {
 	if f, ok := a.out.(*lumberjack.Logger); ok {
 		if err := f.Close(); err != nil {
 			a.log.Warn("close the audit file", "err", err)
@@ -75,4 +75,4 @@ func (a *Audit) Reopen() {
 }
 
 // Close closes the file.
-func (a *Audit) Close() error { return a.out.Close() }
+func (a *AuditLog) Close() error { return a.out.Close() }

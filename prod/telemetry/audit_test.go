@@ -11,8 +11,8 @@ import (
 	"granary/prod/config"
 )
 
-// TestAuditFiles: a full file is renamed, a new one begins, and no line is missing.
-func TestAuditFiles(t *testing.T) {
+// TestAuditRotation checks that a full audit log file is rotated without losing a line.
+func TestAuditRotation(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	folder := t.TempDir()
 	a, err := OpenAudit(config.Audit{File: filepath.Join(folder, "audit"), SizeMax: 1 << 20}, log)
@@ -43,8 +43,9 @@ func TestAuditFiles(t *testing.T) {
 	}
 }
 
-// TestLongTexts: no client makes long lines in the audit or the log. The longest name of an object is kept.
-func TestLongTexts(t *testing.T) {
+// TestLongFieldsAreTruncated checks that clients cannot cause long lines in the audit log or the server log,
+// and that the longest valid object key is not truncated.
+func TestLongFieldsAreTruncated(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	path, long := filepath.Join(t.TempDir(), "audit"), strings.Repeat("x", 64<<10)
 	a, err := OpenAudit(config.Audit{File: path, SizeMax: 1 << 20}, log)
@@ -59,12 +60,12 @@ func TestLongTexts(t *testing.T) {
 	if err != nil || len(stranger) > 1200 || len(known) > 2200 || !strings.Contains(known, long[:1024]) {
 		t.Errorf("lines of %d and %d bytes, %v", len(stranger), len(known), err)
 	}
-	if log.Std("connection").Write([]byte(long)); out.Len() > 2200 {
+	if log.LineWriter("connection").Write([]byte(long)); out.Len() > 2200 {
 		t.Errorf("a line of %d bytes in the log", out.Len())
 	}
 }
 
-// TestAuditReopen: a program that rotates files renames this one. After Reopen there is a new one.
+// TestAuditReopen checks that Reopen creates a new file after an external program has renamed the old one.
 func TestAuditReopen(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	path := filepath.Join(t.TempDir(), "audit")

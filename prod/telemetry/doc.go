@@ -1,6 +1,6 @@
-// Package telemetry writes the log and exports metrics: a [Log] over log/slog and a [Meter] over Prometheus.
-// Both are bounded: of many lines of one kind only some are written, and a metric has a limit of series.
+// Package telemetry provides the production [Log], based on log/slog, the Prometheus [Meter], and the
+// [AuditLog]. Log is rate-limited per message, and Meter limits the number of series per metric.
 //
-// Neither ever fails its caller. A wrong use, such as a metric name with two kinds or two sets of labels, is
-// logged once and dropped.
+// Logging and recording metrics never fail the caller. Misuse, such as one metric name with two types or two
+// sets of labels, is logged once and the sample is dropped.
 package telemetry

@@ -12,57 +12,55 @@ import (
 	"granary/core/rt"
 )
 
-// Bounds of the log.
+// Rate limits of the log.
 const (
-	burst    = 50                     // lines of one kind at once
-	every    = 100 * time.Millisecond // after which one more is allowed
-	kindsMax = 1024                   // kinds told apart; further ones share one allowance
+	logBurst    = 50                     // lines with the same level and message in a burst
+	logInterval = 100 * time.Millisecond // time to refill one token
+	kindsMax    = 1024                   // distinct messages tracked; further ones share one token bucket
 )
 
-// LogOptions shape a Log.
+// LogOptions configures a Log.
 type LogOptions struct {
-	// Out is where lines go. Required.
+	// Out receives the log lines. It is required.
 	Out io.Writer
-	// Level is the least level that is written: debug, info, warn or error. Empty: info.
+	// Level is the minimum level to write: debug, info, warn or error. The default is info.
 	Level string
 	// JSON writes one JSON object per line instead of text.
 	JSON bool
-	// Now is the clock of the allowances. nil: time.Now.
+	// Now is the clock for rate limiting. If nil, time.Now is used.
 	Now func() time.Time
 }
 
-// Log implements rt.Logger. A kind of line is its level and message. Of each kind it writes a burst, then ten
-// lines a second. The next line says how many were suppressed. Safe for concurrent use.
+// Log implements rt.Logger. Lines with the same level and message are limited to an initial burst and then
+// ten per second; the next line written reports how many were suppressed. It is safe for concurrent use.
 type Log struct {
 	slog  *slog.Logger
 	level slog.Level
 	now   func() time.Time
 
 	mu    sync.Mutex
-	kinds map[kind]*allowance
+	kinds map[messageKey]*tokenBucket
 }
 
-type kind struct {
+type messageKey struct {
 	level slog.Level
 	msg   string
 }
 
-// allowance is a token bucket, stored as the time at which it is full again.
-type allowance struct {
-	full       time.Time
+// tokenBucket rate-limits one log message. Its state is the time at which the bucket is full again.
+type tokenBucket struct {
+	fullAt     time.Time
 	suppressed int
 }
 
 var _ rt.Logger = (*Log)(nil)
 
-// hiddenNames are attributes whose values are never written.
-var hiddenNames = map[string]bool{"secret": true, "token": true, "password": true, "authorization": true}
+// redactedKeys lists the attribute keys whose values are never logged.
+var redactedKeys = map[string]bool{"secret": true, "token": true, "password": true, "authorization": true}
 
-// NewLog returns a log.
-//
-// Errors: a level that does not exist.
+// NewLog returns a Log. It fails if the level is unknown.
 func NewLog(o LogOptions) (*Log, error) {
-	l := &Log{now: o.Now, kinds: map[kind]*allowance{}}
+	l := &Log{now: o.Now, kinds: map[messageKey]*tokenBucket{}}
 	if l.now == nil {
 		l.now = time.Now
 	}
@@ -72,7 +70,7 @@ func NewLog(o LogOptions) (*Log, error) {
 		}
 	}
 	opts := &slog.HandlerOptions{Level: l.level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if hiddenNames[strings.ToLower(a.Key)] {
+		if redactedKeys[strings.ToLower(a.Key)] {
 			a.Value = slog.StringValue("(hidden)")
 		}
 		return a
@@ -101,7 +99,7 @@ func (l *Log) write(level slog.Level, msg string, kv []any) {
 	if level < l.level {
 		return
 	}
-	suppressed, ok := l.allow(kind{level, msg})
+	suppressed, ok := l.allowLine(messageKey{level, msg})
 	if !ok {
 		return
 	}
@@ -111,34 +109,36 @@ func (l *Log) write(level slog.Level, msg string, kv []any) {
 	l.slog.Log(context.Background(), level, msg, kv...)
 }
 
-// allow reports whether a line may be written, and how many of its kind were suppressed since the last one.
-func (l *Log) allow(k kind) (suppressed int, ok bool) {
+// allowLine reports whether the rate limit allows a line, and how many lines with the same key were
+// suppressed since the last one written.
+func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 	now := l.now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.kinds[k]
 	if a == nil {
 		if len(l.kinds) >= kindsMax {
-			k = kind{}
+			k = messageKey{}
 		}
 		if a = l.kinds[k]; a == nil {
-			a = &allowance{}
+			a = &tokenBucket{}
 			l.kinds[k] = a
 		}
 	}
-	if a.full.Before(now) {
-		a.full = now
+	if a.fullAt.Before(now) {
+		a.fullAt = now
 	}
-	if a.full.Sub(now) > (burst-1)*every {
+	if a.fullAt.Sub(now) > (logBurst-1)*logInterval {
 		a.suppressed++
 		return 0, false
 	}
-	a.full = a.full.Add(every)
+	a.fullAt = a.fullAt.Add(logInterval)
 	suppressed, a.suppressed = a.suppressed, 0
 	return suppressed, true
 }
 
-// Flush writes how many suppressed lines were not reported yet. Call it before the process ends.
+// Flush logs the number of suppressed lines that have not been reported yet. Call it before the process
+// exits.
 func (l *Log) Flush() {
 	l.mu.Lock()
 	total := 0
@@ -152,17 +152,17 @@ func (l *Log) Flush() {
 	}
 }
 
-// Std returns a writer for packages that log lines of text, such as net/http; each becomes a line of the
-// given message.
-func (l *Log) Std(msg string) io.Writer { return lineWriter{l, msg} }
+// LineWriter returns a writer for packages that log plain text, such as net/http. Each write becomes a
+// warning with the message msg.
+func (l *Log) LineWriter(msg string) io.Writer { return lineWriter{l, msg} }
 
 type lineWriter struct {
 	log *Log
 	msg string
 }
 
-// Write logs one line. It may quote a client, so a long one is cut.
+// Write logs p as one line. It truncates long text, which may contain client input.
 func (w lineWriter) Write(p []byte) (int, error) {
-	w.log.Warn(w.msg, "text", strings.TrimSpace(string(p[:min(len(p), textMax)])))
+	w.log.Warn(w.msg, "text", strings.TrimSpace(string(p[:min(len(p), fieldLenMax)])))
 	return len(p), nil
 }

@@ -15,24 +15,24 @@ import (
 	"granary/core/rt"
 )
 
-// seriesMax bounds the series of one metric. Further ones are dropped.
+// seriesMax is the maximum number of series per metric. Further series are dropped.
 const seriesMax = 1000
 
-// metricsMax bounds the metrics.
+// metricsMax is the maximum number of metric names.
 const metricsMax = 1000
 
-// prefix begins the name of every metric.
+// prefix is prepended to every metric name.
 const prefix = "granary_"
 
-// Meter implements rt.Meter over a registry of its own. The first use of a metric sets its kind and its label
-// names. Safe for concurrent use. A use of an existing series allocates nothing.
+// Meter implements rt.Meter with a private Prometheus registry. The first use of a metric fixes its type and
+// label names. Updating an existing series does not allocate. It is safe for concurrent use.
 type Meter struct {
 	registry *prometheus.Registry
 	log      rt.Logger
 
-	mu      sync.RWMutex
-	metrics map[string]*metric
-	told    map[string]bool // faults that were logged
+	mu       sync.RWMutex
+	metrics  map[string]*metric
+	reported map[string]bool // metrics whose misuse has been logged
 }
 
 var _ rt.Meter = (*Meter)(nil)
@@ -45,7 +45,7 @@ const (
 	histogram metricKind = "histogram"
 )
 
-// metric is one name.
+// metric holds all series of one metric name.
 type metric struct {
 	kind   metricKind
 	labels []string
@@ -57,66 +57,65 @@ type metric struct {
 	series map[string]any // by label values; a prometheus.Counter, Gauge or Observer
 }
 
-// NewMeter returns a meter with the metrics of the process and the Go runtime; faults go to log.
+// NewMeter returns a Meter that includes the process and Go runtime metrics. Misuse is reported to log.
 func NewMeter(log rt.Logger) *Meter {
 	m := &Meter{registry: prometheus.NewRegistry(), log: log, metrics: map[string]*metric{},
-		told: map[string]bool{}}
+		reported: map[string]bool{}}
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-// Handler serves the metrics in the formats of Prometheus.
+// Handler serves the metrics in the Prometheus exposition formats.
 func (m *Meter) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-// Func adds a gauge that calls f whenever the metrics are read. A second gauge of the same name is a fault,
-// which is logged.
+// Func registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.
 func (m *Meter) Func(name, help string, f func() float64) {
 	g := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, f)
 	if err := m.registry.Register(g); err != nil {
-		m.fault(name, err.Error())
+		m.reportMisuse(name, err.Error())
 	}
 }
 
-// Column is one of the gauges of Table.
+// Column describes one gauge registered with Table.
 type Column struct{ Name, Help string }
 
-// Table adds gauges with a label, of which rows yields the values, and for each a number for every column. It
-// runs whenever the metrics are read, so a series ends with what it is about. A table has the first seriesMax
-// rows.
+// Table registers one gauge per column, all with the same label. On each scrape, rows yields each label value
+// with one number per column, so a series disappears together with its subject. Only the first seriesMax rows
+// are exported.
 func (m *Meter) Table(label string, columns []Column, rows iter.Seq2[string, []float64]) {
-	t := tableOf{m: m, name: columns[0].Name, rows: rows}
+	t := tableCollector{m: m, name: columns[0].Name, rows: rows}
 	for _, c := range columns {
 		t.columns = append(t.columns, prometheus.NewDesc(prefix+c.Name, c.Help, []string{label}, nil))
 	}
 	if err := m.registry.Register(t); err != nil {
-		m.fault(t.name, err.Error())
+		m.reportMisuse(t.name, err.Error())
 	}
 }
 
-// tableOf is the prometheus.Collector of a Table.
-type tableOf struct {
+// tableCollector is the prometheus.Collector behind Table.
+type tableCollector struct {
 	m       *Meter
-	name    string // of the first column
+	name    string // name of the first column, for misuse reports
 	columns []*prometheus.Desc
 	rows    iter.Seq2[string, []float64]
 }
 
 // Describe implements prometheus.Collector.
-func (t tableOf) Describe(to chan<- *prometheus.Desc) {
+func (t tableCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, c := range t.columns {
 		to <- c
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (t tableOf) Collect(to chan<- prometheus.Metric) {
+func (t tableCollector) Collect(to chan<- prometheus.Metric) {
 	n := 0
 	for value, numbers := range t.rows {
 		if n++; n > seriesMax {
-			t.m.fault(t.name, fmt.Sprintf("has %d rows already, more are dropped", seriesMax))
+			t.m.reportMisuse(t.name, fmt.Sprintf("has %d rows already, more are dropped", seriesMax))
 			break
 		}
 		for i, number := range numbers {
@@ -125,45 +124,45 @@ func (t tableOf) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// Count implements rt.Meter. A negative delta is a fault.
+// Count implements rt.Meter. A negative delta is logged as misuse and dropped.
 func (m *Meter) Count(name string, delta float64, labels ...string) {
 	if !(delta >= 0) {
-		m.fault(name, fmt.Sprintf("a counter was given %v", delta))
+		m.reportMisuse(name, fmt.Sprintf("a counter was given %v", delta))
 		return
 	}
-	if s, ok := m.use(name, counter, labels).(prometheus.Counter); ok {
+	if s, ok := m.findSeries(name, counter, labels).(prometheus.Counter); ok {
 		s.Add(delta)
 	}
 }
 
 // Gauge implements rt.Meter.
 func (m *Meter) Gauge(name string, value float64, labels ...string) {
-	if s, ok := m.use(name, gauge, labels).(prometheus.Gauge); ok {
+	if s, ok := m.findSeries(name, gauge, labels).(prometheus.Gauge); ok {
 		s.Set(value)
 	}
 }
 
 // Observe implements rt.Meter.
 func (m *Meter) Observe(name string, value float64, labels ...string) {
-	if s, ok := m.use(name, histogram, labels).(prometheus.Observer); ok {
+	if s, ok := m.findSeries(name, histogram, labels).(prometheus.Observer); ok {
 		s.Observe(value)
 	}
 }
 
-// use returns the series, or nil after a fault.
-func (m *Meter) use(name string, kind metricKind, labels []string) any {
+// findSeries returns the series for the given labels, creating it if needed. It returns nil after misuse.
+func (m *Meter) findSeries(name string, kind metricKind, labels []string) any {
 	m.mu.RLock()
 	x := m.metrics[name]
 	m.mu.RUnlock()
 	if x == nil {
-		if x = m.create(name, kind, labels); x == nil {
+		if x = m.createMetric(name, kind, labels); x == nil {
 			return nil
 		}
 	}
-	if x.kind != kind || !x.names(labels) {
-		m.fault(name, fmt.Sprintf("is a %s with labels %q and was used as a %s with %q", x.kind, x.labels,
+	if x.kind != kind || !x.hasLabelNames(labels) {
+		m.reportMisuse(name, fmt.Sprintf("is a %s with labels %q and was used as a %s with %q", x.kind, x.labels,
 			kind,
-			everySecond(labels, 0)))
+			alternateElements(labels, 0)))
 		return nil
 	}
 	var buf [128]byte
@@ -177,16 +176,16 @@ func (m *Meter) use(name string, kind metricKind, labels []string) any {
 	if s != nil {
 		return s
 	}
-	s, err := x.add(string(key), everySecond(labels, 1))
+	s, err := x.addSeries(string(key), alternateElements(labels, 1))
 	if err != nil {
-		m.fault(name, err.Error())
+		m.reportMisuse(name, err.Error())
 		return nil
 	}
 	return s
 }
 
-// names reports whether labels have the names of the metric, in order.
-func (x *metric) names(labels []string) bool {
+// hasLabelNames reports whether the name-value pairs in labels match the metric's label names, in order.
+func (x *metric) hasLabelNames(labels []string) bool {
 	if len(labels) != 2*len(x.labels) {
 		return false
 	}
@@ -198,8 +197,8 @@ func (x *metric) names(labels []string) bool {
 	return true
 }
 
-// add makes a series.
-func (x *metric) add(key string, values []string) (s any, err error) {
+// addSeries creates the series with the given label values, unless it exists.
+func (x *metric) addSeries(key string, values []string) (s any, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if s := x.series[key]; s != nil {
@@ -226,10 +225,10 @@ func (x *metric) add(key string, values []string) (s any, err error) {
 	return s, nil
 }
 
-// create makes a metric, or returns nil after a fault.
-func (m *Meter) create(name string, kind metricKind, labels []string) *metric {
+// createMetric registers a metric. It returns nil after misuse.
+func (m *Meter) createMetric(name string, kind metricKind, labels []string) *metric {
 	if len(labels)%2 != 0 {
-		m.fault(name, "a label has no value")
+		m.reportMisuse(name, "a label has no value")
 		return nil
 	}
 	m.mu.Lock()
@@ -238,10 +237,10 @@ func (m *Meter) create(name string, kind metricKind, labels []string) *metric {
 		return x
 	}
 	if len(m.metrics) >= metricsMax {
-		m.faultLocked(name, fmt.Sprintf("there are %d metrics already", metricsMax))
+		m.reportMisuseLocked(name, fmt.Sprintf("there are %d metrics already", metricsMax))
 		return nil
 	}
-	x := &metric{kind: kind, labels: everySecond(labels, 0), series: map[string]any{}}
+	x := &metric{kind: kind, labels: alternateElements(labels, 0), series: map[string]any{}}
 	full, help := prefix+name, strings.ReplaceAll(name, "_", " ")
 	switch kind {
 	case counter:
@@ -250,19 +249,19 @@ func (m *Meter) create(name string, kind metricKind, labels []string) *metric {
 		x.vec = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: full, Help: help}, x.labels)
 	case histogram:
 		x.vec = prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: full, Help: help,
-			Buckets: buckets(name)},
+			Buckets: histogramBuckets(name)},
 			x.labels)
 	}
 	if err := m.registry.Register(x.vec); err != nil {
-		m.faultLocked(name, err.Error())
+		m.reportMisuseLocked(name, err.Error())
 		return nil
 	}
 	m.metrics[name] = x
 	return x
 }
 
-// buckets returns the bounds of a histogram, by the unit in which its name ends.
-func buckets(name string) []float64 {
+// histogramBuckets chooses a histogram's bucket bounds from the unit suffix of its name.
+func histogramBuckets(name string) []float64 {
 	switch {
 	case strings.HasSuffix(name, "_seconds"):
 		return []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
@@ -272,7 +271,7 @@ func buckets(name string) []float64 {
 	return prometheus.ExponentialBuckets(1, 2, 13)
 }
 
-func everySecond(list []string, from int) []string {
+func alternateElements(list []string, from int) []string {
 	out := make([]string, 0, len(list)/2)
 	for i := from; i < len(list); i += 2 {
 		out = append(out, list[i])
@@ -280,19 +279,19 @@ func everySecond(list []string, from int) []string {
 	return slices.Clip(out)
 }
 
-// fault logs, once per name and text, that a metric was used wrongly.
-func (m *Meter) fault(name, what string) {
+// reportMisuse logs the misuse of a metric, once per metric name.
+func (m *Meter) reportMisuse(name, problem string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.faultLocked(name, what)
+	m.reportMisuseLocked(name, problem)
 }
 
-func (m *Meter) faultLocked(name, what string) {
-	if m.told[name] || len(m.told) >= metricsMax {
+func (m *Meter) reportMisuseLocked(name, problem string) {
+	if m.reported[name] || len(m.reported) >= metricsMax {
 		return
 	}
-	m.told[name] = true
+	m.reported[name] = true
 	if m.log != nil {
-		m.log.Error("a metric was used wrongly", "metric", name, "fault", what)
+		m.log.Error("a metric was used wrongly", "metric", name, "fault", problem)
 	}
 }

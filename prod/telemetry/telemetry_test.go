@@ -43,22 +43,23 @@ func TestLogLines(t *testing.T) {
 	}
 }
 
-// TestLogThins: many lines of one kind do not suppress others, and the log counts the suppressed ones.
-func TestLogThins(t *testing.T) {
+// TestLogIsRateLimited checks that a flood of one message does not suppress others, and that suppressed lines
+// are counted.
+func TestLogIsRateLimited(t *testing.T) {
 	now := time.Unix(1, 0)
 	l, out := newLog(t, LogOptions{Now: func() time.Time { return now }})
-	for range burst + 7 {
+	for range logBurst + 7 {
 		l.Warn("flood")
 	}
 	l.Warn("other")
-	if got := strings.Count(out.String(), "flood"); got != burst {
-		t.Errorf("%d lines of a flood, want %d", got, burst)
+	if got := strings.Count(out.String(), "flood"); got != logBurst {
+		t.Errorf("%d lines of a flood, want %d", got, logBurst)
 	}
 	if !strings.Contains(out.String(), "msg=other") {
 		t.Error("the other line was lost")
 	}
 	out.Reset()
-	now = now.Add(every)
+	now = now.Add(logInterval)
 	l.Warn("flood")
 	l.Warn("flood")
 	if got, want := strings.Count(out.String(), "\n"), 1; got != want ||
@@ -77,7 +78,7 @@ func TestLogKindsAreBounded(t *testing.T) {
 	for i := range 3 * kindsMax {
 		l.Warn(fmt.Sprint("kind ", i))
 	}
-	if got, most := strings.Count(out.String(), "\n"), kindsMax+burst; got > most {
+	if got, most := strings.Count(out.String(), "\n"), kindsMax+logBurst; got > most {
 		t.Errorf("%d lines of different kinds, want at most %d", got, most)
 	}
 }
@@ -114,8 +115,8 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// TestMeterFaults shows that wrong use is logged once, dropped, and never a panic.
-func TestMeterFaults(t *testing.T) {
+// TestMeterMisuse checks that misuse is logged once and dropped, and never panics.
+func TestMeterMisuse(t *testing.T) {
 	for name, use := range map[string]func(*Meter){
 		"another kind":      func(m *Meter) { m.Gauge("x", 1, "a", "1") },
 		"another label":     func(m *Meter) { m.Count("x", 1, "b", "1") },

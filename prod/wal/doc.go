@@ -1,17 +1,18 @@
-// Package wal is a write-ahead log: a record is on the disk when Append returns, after one sync.
+// Package wal implements a write-ahead log. Append makes a record durable with a single sync.
 //
-// The log is a sequence of segments. Its user seals one, applies the records of it elsewhere, and appends to
-// the next meanwhile. So at most two segments matter, and they take turns in two files. A file is filled with
-// zeros before it is used, and used again: a sync then writes the record and nothing else.
+// The log is a sequence of segments. The caller seals a segment and applies its records elsewhere while
+// appending to the next one. At most two segments are therefore live, and they alternate between two files.
+// Files are preallocated with zeros and reused, so that a sync writes only the record and no file metadata.
 //
-// The rules, which the tests cite:
+// The tests cite these rules:
 //
-//  1. Replay returns every record whose Append returned nil, in order. It may return one more: that of the
-//     Append which a crash interrupted, whole.
-//  2. Only the last record may be torn. Any other damage is an error, never a shorter log.
-//  3. Records of another log, or of a segment that had the file before, are not taken for this log's.
+//  1. Replay returns, in order, every record whose Append returned nil. It may also return the complete
+//     record of an Append that a crash interrupted.
+//  2. Only the last record may be torn. Any other corruption is an error, and never silently truncates the
+//     log.
+//  3. Records of another log, or of an earlier segment in the same file, are ignored.
 //
-// A record is a header and the payload, padded to 4 bytes. The header has the length of the payload, its
-// CRC-32C, and a CRC-32C of both with the log, the segment and the place. All numbers are little-endian. The
-// first record of a segment has the length of the segment before.
+// A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its
+// CRC-32C, and a CRC-32C over those two fields, the log ID, the segment number and the record's offset. All
+// numbers are little-endian. The first record of a segment holds the length of the previous segment.
 package wal

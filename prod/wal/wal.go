@@ -13,12 +13,12 @@ import (
 
 const (
 	headerSize = 12
-	// align is the unit of places, in bytes.
+	// align is the alignment of records, in bytes.
 	align = 4
-	// growth is how much a file grows at a time, in bytes.
-	growth = 1 << 20
-	// zerosSize is how many zeros are written at a time. Linux caches a file in pieces of the size of its
-	// first writes, and each later write and sync walks over a whole piece.
+	// growthStep is the increment by which files are preallocated, in bytes.
+	growthStep = 1 << 20
+	// zerosSize is the size of each preallocation write. It is small because Linux caches a file in units of
+	// the size of its first writes, and every later write and sync traverses a whole unit.
 	zerosSize = 16 << 10
 )
 
@@ -27,57 +27,57 @@ var (
 	zeros      [zerosSize]byte
 )
 
-// segment is the part of a log with one number. Numbers begin at 1.
+// segment identifies a segment by its log ID and its number. Numbers start at 1.
 type segment struct{ log, number uint64 }
 
-// check returns the checksum of a header at a place. Source: CRC-32C, RFC 3720.
-func (s segment) check(at int64, length, sum uint32) uint32 {
+// headerChecksum returns the checksum of the record header at offset. Source: CRC-32C, RFC 3720.
+func (s segment) headerChecksum(offset int64, length, sum uint32) uint32 {
 	var b [32]byte
 	binary.LittleEndian.PutUint64(b[0:], s.log)
 	binary.LittleEndian.PutUint64(b[8:], s.number)
-	binary.LittleEndian.PutUint64(b[16:], uint64(at))
+	binary.LittleEndian.PutUint64(b[16:], uint64(offset))
 	binary.LittleEndian.PutUint32(b[24:], length)
 	binary.LittleEndian.PutUint32(b[28:], sum)
 	return crc32.Checksum(b[:], castagnoli)
 }
 
-// record appends a record to b, whose start is at place 0 of the segment's file minus base. payload appends
-// its payload.
-func (s segment) record(b []byte, base int64, payload func([]byte) []byte) []byte {
+// appendRecord appends a record to b, which will be written at offset base of the segment's file. The payload
+// function appends the record's content.
+func (s segment) appendRecord(b []byte, base int64, payload func([]byte) []byte) []byte {
 	start := len(b)
 	b = payload(append(b, zeros[:headerSize]...))
 	header, body := b[start:], b[start+headerSize:]
 	length, sum := uint32(len(body)), crc32.Checksum(body, castagnoli)
 	binary.LittleEndian.PutUint32(header[0:], length)
 	binary.LittleEndian.PutUint32(header[4:], sum)
-	binary.LittleEndian.PutUint32(header[8:], s.check(base+int64(start), length, sum))
+	binary.LittleEndian.PutUint32(header[8:], s.headerChecksum(base+int64(start), length, sum))
 	return append(b, zeros[:-len(b)&(align-1)]...)
 }
 
-// fileOf returns the path of a segment's file.
-func fileOf(path string, number uint64) string { return path + "-log" + string('0'+rune(number%2)) }
-
-// Files returns the paths of a log's files.
-func Files(path string) []string { return []string{fileOf(path, 0), fileOf(path, 1)} }
-
-// Log is a log to append to. Not safe for concurrent use.
-type Log struct {
-	segment
-	sync  bool
-	files [2]*os.File // by the number of the segment, modulo 2
-	sizes [2]int64    // of the files, in bytes
-	used  int64       // of the current segment, in bytes; 0: it has no record
-	last  int64       // used by the segment before
-	mem   []byte
+// segmentPath returns the path of the file that holds a segment.
+func segmentPath(path string, number uint64) string {
+	return path + "-log" + string('0'+rune(number%2))
 }
 
-// memMax is how much memory for records is kept, in bytes.
-const memMax = 1 << 20
+// Files returns the paths of a log's files.
+func Files(path string) []string { return []string{segmentPath(path, 0), segmentPath(path, 1)} }
 
-// Create starts log id, empty, in new files for path. It removes those that were there: id must be new.
-// Without sync, Append does not wait for the disk.
-//
-// Errors: those of the file system.
+// Log is a write-ahead log that is open for appending. It is not safe for concurrent use.
+type Log struct {
+	segment
+	sync     bool
+	files    [2]*os.File // indexed by segment number modulo 2
+	sizes    [2]int64    // file sizes, in bytes
+	used     int64       // size of the current segment, in bytes; 0 if it has no records
+	prevSize int64       // size of the previous segment
+	buf      []byte
+}
+
+// bufferMax is the capacity of the largest record buffer that is kept for reuse, in bytes.
+const bufferMax = 1 << 20
+
+// Create starts an empty log with the given id, which must not have been used before. It replaces any
+// existing log files for path. If sync is false, Append does not wait for the disk.
 func Create(path string, id uint64, sync bool) (*Log, error) {
 	if err := Remove(path); err != nil {
 		return nil, err
@@ -93,32 +93,33 @@ func Create(path string, id uint64, sync bool) (*Log, error) {
 	if !sync {
 		return l, nil
 	}
-	if err := durable.SyncFolder(filepath.Dir(path)); err != nil {
+	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
 }
 
-// Append adds a record and makes it durable. payload appends the content to a slice and returns it: at least
-// one byte, and less than 4 GiB.
+// Append durably adds a record. payload must append the record's content to its argument and return the
+// result. The content must be at least one byte and less than 4 GiB.
 //
-// Errors: those of the file system. The record may then be in the log or not, and nothing may follow it.
+// Errors: file system errors. The record may or may not be in the log afterwards, and the caller must not
+// append again.
 func (l *Log) Append(payload func([]byte) []byte) error {
-	b := l.mem[:0]
+	b := l.buf[:0]
 	if l.used == 0 {
-		b = l.record(b, 0, func(b []byte) []byte {
-			return binary.LittleEndian.AppendUint64(b, uint64(l.last))
+		b = l.appendRecord(b, 0, func(b []byte) []byte {
+			return binary.LittleEndian.AppendUint64(b, uint64(l.prevSize))
 		})
 	}
-	b = l.record(b, l.used, payload)
-	if cap(b) <= memMax {
-		l.mem = b
+	b = l.appendRecord(b, l.used, payload)
+	if cap(b) <= bufferMax {
+		l.buf = b
 	}
 	if err := point.Pass("wal/append-before"); err != nil {
 		return err
 	}
 	f := l.files[l.number%2]
-	if err := l.grow(f, l.used+int64(len(b))); err != nil {
+	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {
 		return err
 	}
 	if _, err := f.WriteAt(b, l.used); err != nil {
@@ -136,9 +137,9 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	return point.Pass("wal/synced")
 }
 
-// grow fills the current file with zeros up to size, or more.
-func (l *Log) grow(f *os.File, size int64) error {
-	for at := &l.sizes[l.number%2]; *at < size || *at%growth != 0; *at += zerosSize {
+// preallocate extends the current file with zeros to at least size bytes.
+func (l *Log) preallocate(f *os.File, size int64) error {
+	for at := &l.sizes[l.number%2]; *at < size || *at%growthStep != 0; *at += zerosSize {
 		if _, err := f.WriteAt(zeros[:], *at); err != nil {
 			return err
 		}
@@ -146,17 +147,17 @@ func (l *Log) grow(f *os.File, size int64) error {
 	return nil
 }
 
-// Next seals the current segment and begins the next one. It replaces the segment before the sealed one,
-// whose records must be applied.
-func (l *Log) Next() {
+// Rotate seals the current segment and starts the next. The new segment overwrites the predecessor of the
+// sealed one, whose records the caller must already have applied.
+func (l *Log) Rotate() {
 	l.number++
-	l.last, l.used = l.used, 0
+	l.prevSize, l.used = l.used, 0
 }
 
 // Segment returns the number of the current segment, and its size in bytes.
 func (l *Log) Segment() (number uint64, size int64) { return l.number, l.used }
 
-// Close releases the files, and leaves them.
+// Close closes the log files without removing them.
 func (l *Log) Close() (err error) {
 	for _, f := range l.files {
 		if f != nil {
@@ -166,7 +167,7 @@ func (l *Log) Close() (err error) {
 	return err
 }
 
-// Remove removes the files of a log. Missing ones are no error.
+// Remove deletes the files of a log. It ignores missing files.
 func Remove(path string) (err error) {
 	for _, name := range Files(path) {
 		if e := os.Remove(name); e != nil && !errors.Is(e, os.ErrNotExist) {

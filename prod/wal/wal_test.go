@@ -44,8 +44,9 @@ func replay(path string, id, applied uint64) (all string, err error) {
 	return strings.Join(list, " "), err
 }
 
-// TestRule01: every record comes back, in order, from one segment or two; not those that are applied.
-func TestRule01(t *testing.T) {
+// TestReplayReturnsAllRecords checks that Replay returns all unapplied records in order, from one or two
+// segments (rule 1).
+func TestReplayReturnsAllRecords(t *testing.T) {
 	path, l := create(t, 7)
 	want := func(applied uint64, want string) {
 		t.Helper()
@@ -56,12 +57,12 @@ func TestRule01(t *testing.T) {
 	want(0, "")
 	add(t, l, "a", "bcdef")
 	want(0, "a bcdef")
-	l.Next()
+	l.Rotate()
 	want(0, "a bcdef")
 	add(t, l, "g")
 	want(0, "a bcdef g")
 	want(1, "g")
-	l.Next()
+	l.Rotate()
 	add(t, l, "h")
 	want(1, "g h")
 	want(2, "h")
@@ -71,15 +72,15 @@ func TestRule01(t *testing.T) {
 	}
 }
 
-// TestRule02: whatever a crash left of the last record, those before are there, and it is whole or absent.
-// If an earlier record is damaged, that is an error.
-func TestRule02(t *testing.T) {
+// TestOnlyLastRecordMayBeTorn checks that a torn last record is dropped without affecting earlier ones, and
+// that corruption of an earlier record is an error (rule 2).
+func TestOnlyLastRecordMayBeTorn(t *testing.T) {
 	path, l := create(t, 7)
 	add(t, l, "first", "second")
 	_, before := l.Segment()
 	add(t, l, strings.Repeat("third", 8))
 	_, after := l.Segment()
-	file := fileOf(path, 1)
+	file := segmentPath(path, 1)
 	whole, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +109,7 @@ func TestRule02(t *testing.T) {
 	if err := os.WriteFile(file, whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.Next()
+	l.Rotate()
 	add(t, l, "fourth")
 	change(before + headerSize)
 	if _, err := replay(path, 7, 0); !errors.Is(err, ErrDamaged) {
@@ -122,13 +123,14 @@ func TestRule02(t *testing.T) {
 	}
 }
 
-// TestRule03: a log does not have the records of another one, nor those of a segment that had its file.
-func TestRule03(t *testing.T) {
+// TestStaleRecordsAreIgnored checks that Replay ignores records of another log and of an earlier segment in
+// the same file (rule 3).
+func TestStaleRecordsAreIgnored(t *testing.T) {
 	path, l := create(t, 7)
 	add(t, l, "a", "b", "c")
-	l.Next()
+	l.Rotate()
 	add(t, l, "d")
-	l.Next()
+	l.Rotate()
 	add(t, l, "e") // in the file that had a, b and c
 	if got, err := replay(path, 7, 2); err != nil || got != "e" {
 		t.Errorf("%q, %v", got, err)
@@ -147,11 +149,12 @@ func TestRule03(t *testing.T) {
 	}
 }
 
-// TestShortFirstRecord: a segment begins with the length of the one before. Less than that is damage.
+// TestShortFirstRecord checks that a first record too short to hold the previous segment's length is reported
+// as corruption.
 func TestShortFirstRecord(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "store")
-	short := segment{7, 2}.record(nil, 0, func(b []byte) []byte { return append(b, "short"...) })
-	if err := os.WriteFile(fileOf(path, 2), short, 0o600); err != nil {
+	short := segment{7, 2}.appendRecord(nil, 0, func(b []byte) []byte { return append(b, "short"...) })
+	if err := os.WriteFile(segmentPath(path, 2), short, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := replay(path, 7, 1); !errors.Is(err, ErrDamaged) {
@@ -159,7 +162,7 @@ func TestShortFirstRecord(t *testing.T) {
 	}
 }
 
-// TestModel compares the log with a list of its records, over segments and lives.
+// TestModel compares the log with an in-memory list of records, across rotations and restarts.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "wal")
@@ -176,7 +179,7 @@ func TestModel(t *testing.T) {
 		segments := [][]string{nil}
 		for i := range rapid.IntRange(1, 50).Draw(t, "steps") {
 			if rapid.IntRange(0, 5).Draw(t, "seal") == 0 && len(segments[len(segments)-1]) > 0 {
-				l.Next()
+				l.Rotate()
 				segments = append(segments, nil)
 			}
 			r := fmt.Sprint(i, strings.Repeat("x", rapid.IntRange(0, 3000).Draw(t, "length")))
@@ -197,8 +200,8 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// TestPowerCut: of the Append that a power cut interrupts, any pages are on the disk, and the others are as
-// before. What was appended earlier is there.
+// TestPowerCut checks that earlier records survive, whichever subset of an interrupted Append's pages reaches
+// the disk.
 func TestPowerCut(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -207,14 +210,14 @@ func TestPowerCut(t *testing.T) {
 		segments := [][]string{nil}
 		for range r.IntN(30) {
 			if r.IntN(4) == 0 {
-				l.Next()
+				l.Rotate()
 				segments = append(segments, nil)
 			}
 			record := strings.Repeat("y", 1+r.IntN(5)*r.IntN(6000))
 			add(t, l, record)
 			segments[len(segments)-1] = append(segments[len(segments)-1], record)
 		}
-		file := fileOf(path, l.number)
+		file := segmentPath(path, l.number)
 		before, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -255,7 +258,7 @@ func cut(r *rand.Rand, before, after []byte) []byte {
 	return b
 }
 
-// Remove leaves nothing, and a large record fits.
+// A large record can be appended and replayed, and Remove deletes all files.
 func TestLargeAndRemove(t *testing.T) {
 	path, l := create(t, 7)
 	large := strings.Repeat("0123456789", 300_000)
@@ -278,12 +281,12 @@ func TestLargeAndRemove(t *testing.T) {
 //fuzz:others
 func FuzzReplay(f *testing.F) {
 	s := segment{7, 1}
-	two := s.record(s.record(nil, 0, func(b []byte) []byte { return append(b, "first"...) }), 0,
+	two := s.appendRecord(s.appendRecord(nil, 0, func(b []byte) []byte { return append(b, "first"...) }), 0,
 		func(b []byte) []byte { return append(b, "second"...) })
 	f.Add(two)
 	f.Add(two[:len(two)-5])
 	f.Fuzz(func(t *testing.T, file []byte) {
-		end, err := s.replay(file, 0, func(record []byte) error {
+		end, err := s.replayRecords(file, 0, func(record []byte) error {
 			if len(record) == 0 || !bytes.Contains(file, record) {
 				t.Errorf("record %q", record)
 			}
@@ -300,7 +303,7 @@ func BenchmarkAppend(b *testing.B) {
 	record := make([]byte, 5000)
 	for b.Loop() {
 		if _, used := l.Segment(); used > 8<<20 {
-			l.Next()
+			l.Rotate()
 		}
 		if err := l.Append(func(b []byte) []byte { return append(b, record...) }); err != nil {
 			b.Fatal(err)

@@ -8,8 +8,8 @@ import (
 	"granary/sim/fault"
 )
 
-// Total is the summary of a campaign so far.
-type Total struct {
+// Summary aggregates the results of a campaign.
+type Summary struct {
 	Seeds     int
 	Failed    []uint64
 	Ops       int
@@ -19,19 +19,19 @@ type Total struct {
 	Sometimes map[string]int // number of seeds that reached each state
 	Hashes    map[uint64]bool
 	Unknown   int
-	Mail      bool // the seeds are those of mail
+	Mail      bool // the campaign runs mail plans
 
-	reachedBy map[uint64][]string // rare states and kinds of faults, by seed
+	reachedBy map[uint64][]string // rare states and fault kinds reached, by seed
 }
 
-// NewTotal returns an empty total.
-func NewTotal() *Total {
-	return &Total{Faults: map[fault.Kind]int{}, Sometimes: map[string]int{}, Hashes: map[uint64]bool{},
+// NewSummary returns an empty summary.
+func NewSummary() *Summary {
+	return &Summary{Faults: map[fault.Kind]int{}, Sometimes: map[string]int{}, Hashes: map[uint64]bool{},
 		reachedBy: map[uint64][]string{}}
 }
 
-// Add adds a result.
-func (t *Total) Add(r *Result) {
+// Add includes the result of one run in the summary.
+func (t *Summary) Add(r *Result) {
 	t.Seeds++
 	t.Mail = r.Plan.Config.Mail
 	t.Ops += r.Ops
@@ -39,7 +39,7 @@ func (t *Total) Add(r *Result) {
 	t.Virtual += r.Virtual
 	t.Unknown += r.Unknown
 	t.Hashes[r.Hash] = true
-	t.reachedBy[r.Seed] = r.reached()
+	t.reachedBy[r.Seed] = r.reachedGoals()
 	for k, n := range r.Faults {
 		t.Faults[k] += n
 	}
@@ -52,7 +52,7 @@ func (t *Total) Add(r *Result) {
 }
 
 // String returns the summary on one line.
-func (t *Total) String() string {
+func (t *Summary) String() string {
 	var faults []string
 	for _, f := range fault.Kinds() {
 		if n := t.Faults[f.Kind]; n > 0 {

@@ -25,7 +25,7 @@ func TestSeeds(t *testing.T) {
 		for seed := range uint64(seeds) {
 			t.Run("", func(t *testing.T) {
 				t.Parallel()
-				r := Seed(seed, Options{})
+				r := RunSeed(seed, Options{})
 				results <- r
 				if r.Failed() {
 					var b strings.Builder
@@ -39,7 +39,7 @@ func TestSeeds(t *testing.T) {
 		}
 	})
 	close(results)
-	total := NewTotal()
+	total := NewSummary()
 	for r := range results {
 		total.Add(r)
 		if r.Ops < 300 {
@@ -87,16 +87,16 @@ const replayed = 3
 // again replays a seed with all recording on. If the hashes differ, it reports the first event that differs.
 func again(t *testing.T, a *Result) {
 	t.Helper()
-	log := func(sched.Line) {}
+	log := func(sched.LogLine) {}
 	b := Run(a.Plan, Options{Log: log})
 	if a.Hash == b.Hash {
 		return
 	}
 	i := 0
-	for i < min(len(a.Checks), len(b.Checks)) && a.Checks[i] == b.Checks[i] {
+	for i < min(len(a.Checkpoints), len(b.Checkpoints)) && a.Checkpoints[i] == b.Checkpoints[i] {
 		i++
 	}
-	window := [2]uint64{uint64(i) * sched.CheckpointEvery, uint64(i+1) * sched.CheckpointEvery}
+	window := [2]uint64{uint64(i) * sched.CheckpointInterval, uint64(i+1) * sched.CheckpointInterval}
 	x, y := Run(a.Plan, Options{Window: window}), Run(a.Plan, Options{Window: window, Log: log})
 	t.Errorf("seed %d: %s", a.Seed, sched.FirstDifference(x.Trace, y.Trace))
 }
@@ -104,8 +104,8 @@ func again(t *testing.T, a *Result) {
 // small returns the options of a quick simulation.
 func small() Options { return Options{Ops: 40, Span: 15 * time.Second} }
 
-// TestPlanIsText: a plan can be written and read back, and then runs as its seed does.
-func TestPlanIsText(t *testing.T) {
+// TestPlanRoundTrips checks that a plan can be written and parsed back, and then runs exactly like its seed.
+func TestPlanRoundTrips(t *testing.T) {
 	for seed := range uint64(5) {
 		p := Draw(seed, small())
 		q, err := ReadPlan([]byte("# a comment\n\n" + p.String()))
@@ -115,11 +115,11 @@ func TestPlanIsText(t *testing.T) {
 		if d := cmp.Diff(p, q); d != "" {
 			t.Fatalf("seed %d: %s", seed, d)
 		}
-		if seed == 0 && Run(q, Options{}).Hash != Seed(seed, small()).Hash {
+		if seed == 0 && Run(q, Options{}).Hash != RunSeed(seed, small()).Hash {
 			t.Error("the plan that was read does not run as the seed does")
 		}
 	}
-	head := planHead + "\nseed 1\n"
+	head := planHeader + "\nseed 1\n"
 	for text, want := range map[string]string{
 		"":                            "no plan",
 		"seed 1":                      "line 1: a plan begins with",
@@ -137,10 +137,10 @@ func TestPlanIsText(t *testing.T) {
 	}
 }
 
-// TestStreamsAreSplit: each part of a plan is independent of the others.
-func TestStreamsAreSplit(t *testing.T) {
+// TestPlanPartsAreIndependent checks that each part of a plan is drawn independently of the others.
+func TestPlanPartsAreIndependent(t *testing.T) {
 	calm, full := small(), small()
-	calm.Calm = true
+	calm.NoFaults = true
 	a, b := Draw(7, calm), Draw(7, full)
 	if len(a.Faults) > 0 || len(b.Faults) == 0 {
 		t.Fatalf("%d and %d faults", len(a.Faults), len(b.Faults))
@@ -151,7 +151,7 @@ func TestStreamsAreSplit(t *testing.T) {
 	}
 }
 
-// TestRareStatesExist: the code reports each of the rare states that campaigns must reach.
+// TestRareStatesExist checks that every required rare state is reported somewhere in the code.
 func TestRareStatesExist(t *testing.T) {
 	var code strings.Builder
 	for _, dir := range []string{"../../core", "../disk", "../fault", "../campaign", "../workload"} {
@@ -167,16 +167,16 @@ func TestRareStatesExist(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range slices.Concat(Rare, RareInMail) {
+	for _, name := range slices.Concat(RareStates, MailRareStates) {
 		if !strings.Contains(code.String(), `Sometimes("`+name+`"`) {
 			t.Errorf("nothing in core or sim/disk reports %q", name)
 		}
 	}
 }
 
-// TestDisksSyncWherePowerIsCut: if every seed has power cuts, no seed has disks without syncs, since such
+// TestPowerCutsExcludeNoSync: if every seed has power cuts, no seed has disks without syncs, since such
 // disks may lose acknowledged writes.
-func TestDisksSyncWherePowerIsCut(t *testing.T) {
+func TestPowerCutsExcludeNoSync(t *testing.T) {
 	lazy := 0
 	for seed := range uint64(100) {
 		if Draw(seed, Options{}).Config.NoSync {

@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// coverDepth is how many seeds of a cover reach each goal, if that many do. A change of the product alters
-// what a seed does, and the second seed lets most covers survive that.
+// coverDepth is the number of seeds in a cover that should reach each goal. Code changes alter the course of
+// a seed, and the second seed lets most covers survive them.
 const coverDepth = 2
 
-// goals returns the rare states and the kinds of faults that a campaign must reach, as Missing names them.
-func (t *Total) goals() []string {
-	return (&Total{Mail: t.Mail}).Missing()
+// coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in Missing.
+func (t *Summary) coverageGoals() []string {
+	return (&Summary{Mail: t.Mail}).Missing()
 }
 
 // Cover returns a small sorted subset of the campaign's seeds that reaches each rare state and each kind of
 // fault twice, or as often as the whole campaign did if that is less. It is a greedy set cover.
-func (t *Total) Cover() (seeds []uint64) {
+func (t *Summary) Cover() (seeds []uint64) {
 	need := map[string]int{}
-	for _, goal := range t.goals() {
+	for _, goal := range t.coverageGoals() {
 		need[goal] = coverDepth
 	}
 	candidates := slices.Sorted(maps.Keys(t.reachedBy))
@@ -45,8 +45,8 @@ func (t *Total) Cover() (seeds []uint64) {
 	}
 }
 
-// reached returns the rare states and the kinds of faults of a run, as Missing names them.
-func (r *Result) reached() []string {
+// reachedGoals returns the rare states and fault kinds that occurred in a run, named as in Missing.
+func (r *Result) reachedGoals() []string {
 	names := slices.Sorted(maps.Keys(r.Sometimes))
 	for _, kind := range slices.Sorted(maps.Keys(r.Faults)) {
 		if r.Faults[kind] > 0 {

@@ -7,10 +7,11 @@ import (
 	"granary/sim/fault"
 )
 
-// TestCover: a cover has two seeds for a common goal, the only seed of a rare one, and no useless seed.
+// TestCover checks that a cover has two seeds for a common goal, the only seed for a rare goal, and no
+// redundant seed.
 func TestCover(t *testing.T) {
-	common, rare := Rare[0], Rare[1]
-	total := NewTotal()
+	common, rare := RareStates[0], RareStates[1]
+	total := NewSummary()
 	for seed, states := range [][]string{{"not required"}, {common}, {common}, {common, rare}, {common}, {}} {
 		r := &Result{Seed: uint64(seed), Plan: &Plan{}, Sometimes: map[string]int{}}
 		for _, state := range states {

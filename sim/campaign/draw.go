@@ -12,48 +12,48 @@ import (
 	"granary/sim/workload/items"
 )
 
-// lateKinds are the operations that must succeed after everything is healed. They exclude operations that a
-// client cancels, and those that may find no object, or too few.
+// lateKinds are the operation kinds that must succeed after healing. They exclude operations that the client
+// cancels and operations that need an existing or sufficiently large object.
 var lateKinds = []workload.Kind{workload.Put, workload.Get, workload.Head, workload.Delete,
 	workload.DeleteMany, workload.List, workload.Multipart}
 
-// lateID is the id of the first late operation.
+// lateID is the ID of the first operation in Plan.Late.
 const lateID = 1 << 20
 
-// conditionalID is the id of the first operation of the clients that write under conditions.
+// conditionalID is the ID of the first operation of the conditional-write clients.
 const conditionalID = 1 << 21
 
-// versionsID is the id of the first operation on versions.
+// versionsID is the ID of the first operation in Plan.Versions.
 const versionsID = 1 << 22
 
-// Draw draws the plan of a seed: the shape of the cluster, the kinds and times of faults, and the operations
-// of the clients. Half of the seeds check safety only. In the other half, some faults of the victims stay
-// when the others heal, and the other nodes must work without the victims: see [Run].
+// Draw generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
+// operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
+// the remaining nodes must serve requests without them; see [Run].
 func Draw(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
-	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.flags()}
+	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
 	if o.Mail {
 		p.drawMail(stream, o)
 		p.drawLiveness(stream(livenessStream), o)
 		return p
 	}
 	p.Config.drawNodes(stream(1))
-	p.Config.draw(stream(2))
-	p.Config.Resting = p.Config.Resting || o.Resting
-	p.Config.NoSync = p.Config.NoSync && !slices.ContainsFunc(o.Always, fault.Kind.Cuts)
-	p.Config.drawKeep(stream(7), o.Collect)
-	t, err := p.Config.topology()
+	p.Config.drawEnvironment(stream(2))
+	p.Config.PauseAntiEntropy = p.Config.PauseAntiEntropy || o.PauseAntiEntropy
+	p.Config.NoSync = p.Config.NoSync && !slices.ContainsFunc(o.Always, fault.Kind.CutsPower)
+	p.Config.drawGCAge(stream(7), o.FastGC)
+	t, err := p.Config.buildTopology()
 	if err != nil {
-		panic(err) // drawn within bounds
+		panic(err) // unreachable: the values are drawn within bounds
 	}
-	span := o.span()
-	if !o.Calm {
+	span := o.workloadSpan()
+	if !o.NoFaults {
 		r := stream(3)
 		scope := fault.Scope{Topology: t, Length: span, NoSync: p.Config.NoSync,
-			Forever: r.IntN(2) == 0, Always: o.Always}
-		victims := scope.Victims(r)
+			Permanent: r.IntN(2) == 0, Always: o.Always}
+		victims := scope.DrawVictims(r)
 		p.Faults = fault.Draw(r, scope, victims)
-		if scope.Forever {
+		if scope.Permanent {
 			p.Config.Victims = victims
 		}
 	}
@@ -86,12 +86,12 @@ func Draw(seed uint64, o Options) *Plan {
 	return p
 }
 
-// flags returns the flags of the command that draws with these options.
-func (o *Options) flags() (s string) {
+// commandFlags returns the command-line flags of sim that correspond to these options.
+func (o *Options) commandFlags() (s string) {
 	for _, f := range []struct {
 		on   bool
 		text string
-	}{{o.Calm, " -calm"}, {o.Items, " -items"}, {o.Resting, " -resting"}, {o.Collect, " -collect"},
+	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
 		{o.Background, " -background"}} {
 		if f.on {
@@ -104,8 +104,8 @@ func (o *Options) flags() (s string) {
 	return s
 }
 
-// span returns the virtual time in which clients work and faults happen.
-func (o *Options) span() time.Duration {
+// workloadSpan returns the virtual duration of the phase with clients and faults.
+func (o *Options) workloadSpan() time.Duration {
 	if o.Span > 0 {
 		return o.Span
 	}
@@ -122,14 +122,15 @@ func (o *Options) itemOps(ops int) int {
 	return 100
 }
 
-// drawKeep draws the least age of closed timestamps: in most seeds less than the faults last.
-func (c *Config) drawKeep(r *rand.Rand, always bool) {
+// drawGCAge draws the minimum age of closed timestamps. In most seeds it is shorter than the fault phase, so
+// that tombstones are collected under faults.
+func (c *Config) drawGCAge(r *rand.Rand, always bool) {
 	if r.IntN(3) > 0 || always {
-		c.Keep = time.Duration(5+r.IntN(20)) * time.Second
+		c.GCAge = time.Duration(5+r.IntN(20)) * time.Second
 	}
 }
 
-// drawNodes draws 3 to 7 nodes, in at most as many zones as there are replicas, and the distances between
+// drawNodes draws 3 to 7 nodes in at most as many zones as there are replicas, and the latencies between
 // them.
 func (c *Config) drawNodes(r *rand.Rand) {
 	c.Zones = 3
@@ -138,7 +139,7 @@ func (c *Config) drawNodes(r *rand.Rand) {
 	}
 	c.Delay = time.Duration(1+r.IntN(80)) * time.Millisecond
 	c.Jitter = time.Duration(r.Int64N(int64(c.Delay)))
-	c.Inside = time.Duration(100+r.IntN(400)) * time.Microsecond
+	c.IntraZoneDelay = time.Duration(100+r.IntN(400)) * time.Microsecond
 	nodes := max(c.Zones, 3) + r.IntN(8-max(c.Zones, 3))
 	for i := range nodes {
 		c.Nodes = append(c.Nodes, fmt.Sprintf("%c%d", 'a'+i%c.Zones, 1+i/c.Zones))
@@ -148,16 +149,16 @@ func (c *Config) drawNodes(r *rand.Rand) {
 	}
 }
 
-// draw draws the behaviour of the runtime, the disks and the network.
-func (c *Config) draw(r *rand.Rand) {
+// drawEnvironment draws the behavior of the scheduler, the disks and the network.
+func (c *Config) drawEnvironment(r *rand.Rand) {
 	c.Shuffle = r.IntN(2) == 0
 	c.Yield = []int{0, 1, 20, 100}[r.IntN(4)]
 	c.Buggify = r.IntN(2) == 0
-	c.Commit = time.Duration(r.IntN(5_000)) * time.Microsecond
+	c.CommitLatency = time.Duration(r.IntN(5_000)) * time.Microsecond
 	c.SSD = r.IntN(2) == 0
 	c.NoSync = r.IntN(8) == 0
 	c.Compress = r.IntN(3) == 0
 	c.EncodeSelf = r.IntN(4) == 0
 	c.Silent = []int{0, 200, 1000}[r.IntN(3)]
-	c.Resting = r.IntN(8) == 0
+	c.PauseAntiEntropy = r.IntN(8) == 0
 }

@@ -10,7 +10,7 @@ import (
 // changing returns the options of simulations in which layouts change and stores are lost, under all other
 // faults.
 func changing(resting bool) Options {
-	return Options{Always: []fault.Kind{fault.LayoutChange, fault.LostStore}, Resting: resting}
+	return Options{Always: []fault.Kind{fault.LayoutChange, fault.LostStore}, PauseAntiEntropy: resting}
 }
 
 // TestLayoutChanges: no checker finds a violation while layouts change and stores are lost, with anti-entropy
@@ -18,9 +18,9 @@ func changing(resting bool) Options {
 func TestLayoutChanges(t *testing.T) {
 	t.Parallel()
 	const seeds = 6
-	total := NewTotal()
+	total := NewSummary()
 	for seed := range uint64(seeds) {
-		r := Seed(seed, changing(seed%2 == 0))
+		r := RunSeed(seed, changing(seed%2 == 0))
 		total.Add(r)
 		if r.Failed() {
 			var b strings.Builder

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// leakEvery is the time between two checks for leaks. After leakLooks checks, leftovers count as leaked.
-	// That is long enough for several GC rounds, and for all look-ups of references.
-	leakEvery = 20 * time.Second
-	leakLooks = 60
-	// scrubLooks is the number of checks between two scrubs of all disks.
-	scrubLooks = 15
+	// leakCheckInterval is the interval between leak checks. Garbage that remains after leakChecksMax checks
+	// counts as leaked, which allows for several GC rounds and all reference lookups.
+	leakCheckInterval = 20 * time.Second
+	leakChecksMax     = 60
+	// checksPerScrub is the number of leak checks between two scrubs of all disks.
+	checksPerScrub = 15
 )
 
-// scrub starts a scrub of blocks and rows on every node, which finds the damage done by faults.
-func scrub(w *world.World) {
+// startScrubs starts a scrub of blocks and rows on every running node, to detect corruption caused by faults.
+func startScrubs(w *world.World) {
 	for _, m := range w.Machines {
 		if !m.Down() {
 			m.Node.Blocks().StartScrub()
@@ -37,7 +37,7 @@ const scrubRoundsMax = 3
 func scrubAndSettle(w *world.World, duration time.Duration) error {
 	for range scrubRoundsMax {
 		before := processes(w)
-		scrub(w)
+		startScrubs(w)
 		if err := w.Sched.Run(duration); err != nil {
 			return err
 		}
@@ -56,21 +56,22 @@ func processes(w *world.World) (envs []*sched.Env) {
 	return envs
 }
 
-// leaks lets a healed world without clients free its space, and returns what is left over or missing.
-func leaks(w *world.World) ([]check.Violation, error) {
-	for look := 0; ; look++ {
-		if look%scrubLooks == 0 {
-			scrub(w)
+// awaitNoLeaks runs a healed, idle cluster until its garbage is collected, and returns any remaining leaks or
+// missing data.
+func awaitNoLeaks(w *world.World) ([]check.Violation, error) {
+	for attempt := 0; ; attempt++ {
+		if attempt%checksPerScrub == 0 {
+			startScrubs(w)
 		}
-		all, err := w.Holdings()
+		all, err := w.Inventories()
 		if err != nil {
 			return nil, fmt.Errorf("what is kept after everything was healed: %w", err)
 		}
 		left := check.Leaks(all)
-		if len(left) == 0 || look == leakLooks {
+		if len(left) == 0 || attempt == leakChecksMax {
 			return left, nil
 		}
-		if err := w.Sched.Run(leakEvery); err != nil {
+		if err := w.Sched.Run(leakCheckInterval); err != nil {
 			return nil, err
 		}
 	}

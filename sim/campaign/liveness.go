@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	// livenessLimit is the virtual time that a healed cluster gets for each kind of background work. It
-	// covers the longest backoff of notifications, and the time that restarts take from the compliance clock.
+	// livenessLimit is the virtual time allowed for each kind of background work after healing. It covers the
+	// longest notification backoff and the time that the compliance clock loses in restarts.
 	livenessLimit = 10 * time.Minute
-	// livenessInterval is the virtual time between two checks for the end of that work.
+	// livenessInterval is the interval between checks of whether background work has finished.
 	livenessInterval = 10 * time.Second
 
 	// livenessStream is the random stream of drawLiveness.
 	livenessStream = 20
 
-	// expiringBucket has lifecycle rules.
+	// expiringBucket is the name of the bucket with lifecycle rules.
 	expiringBucket = "expiring"
-	// expiringID is the id of the first operation in that bucket.
+	// expiringID is the ID of the first operation in Plan.Expiring.
 	expiringID = 1 << 23
-	// shortDay is the lifecycle day of a plan with that bucket, so that objects expire while faults happen.
+	// shortDay is the length of a lifecycle day in plans with lifecycle rules. It is short so that objects
+	// expire during the fault phase.
 	shortDay = lifecycle.Day(15 * time.Second)
 )
 
-// drawLiveness draws how nodes start, and which background work the cluster has.
+// drawLiveness draws the nodes' startup timing and the cluster's background work.
 func (p *Plan) drawLiveness(r *rand.Rand, o Options) {
 	c := &p.Config
 	c.ClockStart = []time.Duration{time.Second, time.Minute, time.Hour, 10_000 * time.Hour}[r.IntN(4)]
@@ -44,12 +45,12 @@ func (p *Plan) drawLiveness(r *rand.Rand, o Options) {
 	}
 	c.Webhook = r.IntN(3) == 0 || o.Background
 	if r.IntN(4) == 0 || o.Background {
-		p.Expiring = workload.Expiring(r, len(c.Nodes), o.span(), expiringID)
+		p.Expiring = workload.Expiring(r, len(c.Nodes), o.workloadSpan(), expiringID)
 	}
 }
 
 // configureBackgroundWork creates the bucket with lifecycle rules and the webhook, if the plan has them.
-func (r *run) configureBackgroundWork() error {
+func (r *simulation) configureBackgroundWork() error {
 	if len(r.plan.Expiring) > 0 {
 		if err := r.createExpiringBucket(); err != nil {
 			return err
@@ -60,8 +61,8 @@ func (r *run) configureBackgroundWork() error {
 		return nil
 	}
 	r.w.Outside[webhookHost] = &r.webhook
-	for _, c := range r.buckets() {
-		err := r.w.OnBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	for _, c := range r.bucketClients() {
+		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
 				return &bucket.Notification{URL: "http://" + webhookHost + "/"}
 			})
@@ -74,7 +75,7 @@ func (r *run) configureBackgroundWork() error {
 	return nil
 }
 
-func (r *run) createExpiringBucket() (err error) {
+func (r *simulation) createExpiringBucket() (err error) {
 	if r.expiringKey, err = r.w.MakeBucket(expiringBucket); err != nil {
 		return err
 	}
@@ -84,23 +85,23 @@ func (r *run) createExpiringBucket() (err error) {
 	filter := lifecycle.Filter{Prefix: workload.ExpiringPrefix}
 	rules := lifecycle.Rules{{Filter: filter, Days: 1, NoncurrentDays: 1, UploadDays: 1},
 		{Filter: filter, Markers: true}}
-	return errors.Join(err, r.w.OnBucket(expiringBucket,
+	return errors.Join(err, r.w.WithBucket(expiringBucket,
 		func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			return s.SetLifecycle(ctx, b, rules)
 		}))
 }
 
-// expiringClients are the clients of the bucket with lifecycle rules.
-func (r *run) expiringClients() workload.Config {
-	c := r.clients()
+// expiringClients returns the client configuration for the bucket with lifecycle rules.
+func (r *simulation) expiringClients() workload.Config {
+	c := r.clientConfig()
 	c.Bucket, c.Key = expiringBucket, auth.KeyID(r.expiringKey.ID)
 	c.Secret = auth.Secret(r.expiringKey.Secret)
 	return c
 }
 
-// buckets returns a client configuration for each bucket of the plan.
-func (r *run) buckets() []workload.Config {
-	all := []workload.Config{r.clients()}
+// bucketClients returns a client configuration for each bucket of the plan.
+func (r *simulation) bucketClients() []workload.Config {
+	all := []workload.Config{r.clientConfig()}
 	if len(r.plan.Versions) > 0 {
 		all = append(all, r.versionsClients())
 	}
@@ -110,9 +111,9 @@ func (r *run) buckets() []workload.Config {
 	return all
 }
 
-// listContents lists a bucket. It runs the world meanwhile.
-func (r *run) listContents(c workload.Config) (contents *check.Contents, err error) {
-	err = r.w.Do(limit, func(context.Context) (err error) {
+// listContents lists a bucket's versions and uploads, running the simulation until the listing completes.
+func (r *simulation) listContents(c workload.Config) (contents *check.Contents, err error) {
+	err = r.w.Do(phaseTimeout, func(context.Context) (err error) {
 		if contents, err = workload.NewInspector(c).Contents(); err == nil {
 			contents.Versioned = len(r.plan.Versions) > 0
 		}
@@ -121,8 +122,9 @@ func (r *run) listContents(c workload.Config) (contents *check.Contents, err err
 	return contents, err
 }
 
-// await repeats a check until it finds no violation. After livenessLimit it records those that remain.
-func (r *run) await(find func() ([]check.Violation, error)) error {
+// pollUntilClean repeats a check until it finds no violation. After livenessLimit it records the remaining
+// violations.
+func (r *simulation) pollUntilClean(find func() ([]check.Violation, error)) error {
 	for deadline := r.w.Sched.Now() + livenessLimit; ; {
 		left, err := find()
 		if err != nil || len(left) == 0 || r.w.Sched.Now() >= deadline {
@@ -135,14 +137,14 @@ func (r *run) await(find func() ([]check.Violation, error)) error {
 	}
 }
 
-// awaitExpiration checks that lifecycle rules delete everything that they match.
-func (r *run) awaitExpiration() error {
+// awaitExpiration checks that lifecycle expiration deletes all matching objects.
+func (r *simulation) awaitExpiration() error {
 	if len(r.plan.Expiring) == 0 {
 		return nil
 	}
 	r.w.Env.Sometimes("lifecycle rules had objects to expire", slices.ContainsFunc(r.expiring.Ops,
 		func(op check.VersionOp) bool { return op.Kind == check.Put && op.Outcome == check.OK }))
-	return r.await(func() ([]check.Violation, error) {
+	return r.pollUntilClean(func() ([]check.Violation, error) {
 		contents, err := r.listContents(r.expiringClients())
 		if err != nil {
 			return nil, err
@@ -153,9 +155,9 @@ func (r *run) awaitExpiration() error {
 
 // awaitUsageAndEvents checks that the usage of each bucket, and the events at the webhook, come to agree with
 // the bucket's listings.
-func (r *run) awaitUsageAndEvents() error {
-	return r.await(func() (all []check.Violation, _ error) {
-		for _, c := range r.buckets() {
+func (r *simulation) awaitUsageAndEvents() error {
+	return r.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range r.bucketClients() {
 			contents, err := r.listContents(c)
 			if err != nil {
 				return nil, err
@@ -171,7 +173,7 @@ func (r *run) awaitUsageAndEvents() error {
 }
 
 // checkEvents compares the events of a bucket with its contents and with the history of its clients.
-func (r *run) checkEvents(c *check.Contents) []check.Violation {
+func (r *simulation) checkEvents(c *check.Contents) []check.Violation {
 	if !r.plan.Config.Webhook {
 		return nil
 	}
@@ -185,7 +187,7 @@ func (r *run) checkEvents(c *check.Contents) []check.Violation {
 	case versionsBucket:
 		missing, uncertain = check.DeliveredVersions(c, events, r.Versions), r.Versions.UncertainKeys()
 		wrong = append(wrong, check.Phantoms(c, events, r.Versions)...)
-	case expiringBucket: // its rules also delete versions that no client has seen
+	case expiringBucket: // lifecycle rules also delete versions that no client has seen
 		missing, uncertain = check.DeliveredVersions(c, events, &r.expiring), r.expiring.UncertainKeys()
 	default:
 		missing, uncertain = check.Delivered(c, events, r.History), r.History.UncertainKeys()
@@ -199,8 +201,8 @@ func (r *run) checkEvents(c *check.Contents) []check.Violation {
 	return append(missing, wrong...)
 }
 
-// destroysRows has the kinds of faults by which a replica loses rows that it had stored.
-var destroysRows = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.SetBack: true}
+// destroysRows is the set of fault kinds that make a replica lose stored rows.
+var destroysRows = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true}
 
 // retention is a version with the retention date that the store reports for it.
 type retention struct {
@@ -210,7 +212,7 @@ type retention struct {
 
 // awaitRetentions checks that every retained version can be deleted after its date. It deletes those that are
 // due, skips to the last date, and deletes the others.
-func (r *run) awaitRetentions() error {
+func (r *simulation) awaitRetentions() error {
 	if !slices.ContainsFunc(r.plan.Versions, func(op workload.Op) bool { return op.Retain != 0 }) {
 		return nil
 	}
@@ -242,8 +244,8 @@ func (r *run) awaitRetentions() error {
 }
 
 // releaseHolds removes all legal holds, and returns the versions that have a retention.
-func (r *run) releaseHolds(c *check.Contents) (all []retention, err error) {
-	err = r.w.Do(limit, func(context.Context) error {
+func (r *simulation) releaseHolds(c *check.Contents) (all []retention, err error) {
+	err = r.w.Do(phaseTimeout, func(context.Context) error {
 		inspector := workload.NewInspector(r.versionsClients())
 		for _, v := range c.Versions {
 			if v.Marker {
@@ -262,11 +264,11 @@ func (r *run) releaseHolds(c *check.Contents) (all []retention, err error) {
 	return all, err
 }
 
-// deleteRetained deletes versions whose retention dates have passed, and retries while the store refuses.
-func (r *run) deleteRetained(c *check.Contents, pending []retention) error {
+// deleteRetained deletes versions whose retention has expired, retrying while the store denies the deletion.
+func (r *simulation) deleteRetained(c *check.Contents, pending []retention) error {
 	inspector := workload.NewInspector(r.versionsClients())
-	return r.await(func() (left []check.Violation, err error) {
-		err = r.w.Do(limit, func(context.Context) error {
+	return r.pollUntilClean(func() (left []check.Violation, err error) {
+		err = r.w.Do(phaseTimeout, func(context.Context) error {
 			pending = slices.DeleteFunc(pending, func(one retention) bool {
 				err := inspector.DeleteVersion(one.version)
 				if r.w.Env.Sometimes("a retention ended", err == nil); err != nil {
@@ -281,8 +283,9 @@ func (r *run) deleteRetained(c *check.Contents, pending []retention) error {
 	})
 }
 
-// skipTime lets time pass while all machines are paused. Their clocks go on, and it costs no events.
-func (r *run) skipTime(d time.Duration) error {
+// skipTime advances virtual time with all machines paused, so that clocks advance without the cost of
+// simulating events.
+func (r *simulation) skipTime(d time.Duration) error {
 	for _, m := range r.w.Machines {
 		m.SetPaused(true)
 	}

@@ -10,61 +10,61 @@ import (
 	"granary/sim/workload/messages"
 )
 
-// mailSpan is the virtual time in which mail clients work and faults happen. mailSteps is the number of their
-// steps in it.
+// mailSpan is the virtual duration of the phase with mail clients and faults, and mailSteps is the number of
+// client steps in it.
 const (
 	mailSpan  = 20 * time.Second
 	mailSteps = 80
 )
 
-// drawMail draws a plan with three sites, a mail server in every node, and mail clients.
+// drawMail draws a plan with three zones, a mail server on every node, and mail clients.
 func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
 	c.drawNodes(stream(1))
-	c.draw(stream(2))
-	c.drawKeep(stream(7), o.Collect)
+	c.drawEnvironment(stream(2))
+	c.drawGCAge(stream(7), o.FastGC)
 	r := stream(10)
 	c.Mail, c.Zones, c.Nodes, c.Gateways = true, 3, []string{"a1", "b1", "c1"}, nil
 	if r.IntN(6) == 0 {
 		c.Nodes = append(c.Nodes, "a2")
 	}
-	c.Buggify, c.NoSync, c.Resting = r.IntN(3) > 0, false, o.Resting
+	c.Buggify, c.NoSync, c.PauseAntiEntropy = r.IntN(3) > 0, false, o.PauseAntiEntropy
 	p.Mail = messages.Draw(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
-	if o.Calm {
+	if o.NoFaults {
 		return
 	}
-	t, err := c.topology()
+	t, err := c.buildTopology()
 	if err != nil {
-		panic(err) // drawn within bounds
+		panic(err) // unreachable: the values are drawn within bounds
 	}
 	c.MailFaults = []int{0, 5, 15, 40}[r.IntN(4)]
 	scope := fault.Scope{Topology: t, Length: span, Always: o.Always}
-	p.Faults = fault.Draw(r, scope, scope.Victims(r))
+	p.Faults = fault.Draw(r, scope, scope.DrawVictims(r))
 }
 
-// mail runs a plan with mail. The faults of the plan happen on its first day.
-func (r *run) mail() error {
+// runMail runs a mail plan. The plan's faults occur on the first day.
+func (r *simulation) runMail() error {
 	clients, err := messages.Start(messages.Config{World: r.w, Steps: r.plan.Mail,
 		Faults: r.plan.Config.MailFaults, History: r.Mail})
 	if err != nil {
 		return fmt.Errorf("add the user: %w", err)
 	}
-	r.begun = r.w.Sched.Now()
+	r.startedAt = r.w.Sched.Now()
 	r.faults = fault.Start(r.w, r.plan.Faults)
 	r.Faults = r.faults.Counts()
 	for _, day := range clients.Days() {
-		if err := r.suspend(r.begun + time.Duration(day)*24*time.Hour); err != nil {
+		if err := r.pauseUntil(r.startedAt + time.Duration(day)*24*time.Hour); err != nil {
 			return err
 		}
 		if err := clients.Work(day); err != nil {
 			return fmt.Errorf("workload of day %d: %w", day, err)
 		}
-		if err := r.heal(); err != nil {
+		if err := r.healAll(); err != nil {
 			return err
 		}
 	}
 	if r.Faults[fault.RowRot] > 0 { // a node fails all requests while its copy of the access key is corrupted
-		if err := scrubAndSettle(r.w, settle); err != nil {
+		if err := scrubAndSettle(r.w, settleTime); err != nil {
 			return err
 		}
 	}
@@ -74,9 +74,9 @@ func (r *run) mail() error {
 	return nil
 }
 
-// suspend pauses all machines until a time, which costs next to nothing. Their servers wake up with the views
-// and sessions of long ago.
-func (r *run) suspend(until time.Duration) error {
+// pauseUntil pauses all machines until the given virtual time, which is almost free to simulate. Their mail
+// servers resume with long-outdated views and sessions.
+func (r *simulation) pauseUntil(until time.Duration) error {
 	if until <= r.w.Sched.Now() {
 		return nil
 	}

@@ -20,49 +20,49 @@ type mutant struct {
 	name  string
 	seeds uint64 // number of seeds in the campaign; 0: the directed plan in testdata
 	o     Options
-	by    []check.Fault
+	by    []check.ViolationKind
 	// ends, if set, is part of the error with which nodes stop because they detect their own data loss.
 	ends string
 }
 
 var mutants = []mutant{
-	{"quorum of one", 0, Options{}, []check.Fault{check.Stale, check.Lost, check.Resurrected}, ""},
+	{"quorum of one", 0, Options{}, []check.ViolationKind{check.Stale, check.Lost, check.Resurrected}, ""},
 	{"table: superseded counts as newest", 0, Options{},
-		[]check.Fault{check.Lost, check.Stale, check.Resurrected}, ""},
-	{"table: unknown outcome reported as failure", 16, Options{}, []check.Fault{check.TakenBack}, ""},
-	{"anti-entropy: row without its parts", 6, Options{}, []check.Fault{check.Diverged}, ""},
-	{"anti-entropy: differing rows count as equal", 6, Options{}, []check.Fault{check.Diverged}, ""},
-	{"anti-entropy: global tables only", 6, Options{}, []check.Fault{check.Diverged}, ""},
+		[]check.ViolationKind{check.Lost, check.Stale, check.Resurrected}, ""},
+	{"table: unknown outcome reported as failure", 16, Options{}, []check.ViolationKind{check.FailedWriteSeen}, ""},
+	{"anti-entropy: row without its parts", 6, Options{}, []check.ViolationKind{check.Diverged}, ""},
+	{"anti-entropy: differing rows count as equal", 6, Options{}, []check.ViolationKind{check.Diverged}, ""},
+	{"anti-entropy: global tables only", 6, Options{}, []check.ViolationKind{check.Diverged}, ""},
 	{"reclaim: references keyed by upload", 5, Options{}, nil, ""},
 	{"block: reference does not fetch its block", 5, Options{}, nil, ""},
 	{"block: blocks without references stay", 5, Options{}, nil, ""},
-	{"gc: tombstones stay", 2, Options{Collect: true}, []check.Fault{check.Leaked}, ""},
-	{name: "kv: acknowledged before the sync", by: []check.Fault{check.Lost},
+	{"gc: tombstones stay", 2, Options{FastGC: true}, []check.ViolationKind{check.Leaked}, ""},
+	{name: "kv: acknowledged before the sync", by: []check.ViolationKind{check.Lost},
 		ends: "this node's copy may be out of date"},
-	{"block: not verified", 0, Options{}, []check.Fault{check.WrongBytes}, ""},
-	{"object: guessed block not compared", 0, Options{}, []check.Fault{check.WrongBytes}, ""},
-	{"listing: filters before merging", 0, Options{}, []check.Fault{check.ListGhost}, ""},
-	{"listing: one witness is enough", 0, Options{}, []check.Fault{check.ListMissing}, ""},
+	{"block: not verified", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
+	{"object: guessed block not compared", 0, Options{}, []check.ViolationKind{check.WrongBytes}, ""},
+	{"listing: filters before merging", 0, Options{}, []check.ViolationKind{check.ListGhost}, ""},
+	{"listing: one witness is enough", 0, Options{}, []check.ViolationKind{check.ListMissing}, ""},
 	{"membership: a rolled-back store serves", 24,
-		Options{Always: []fault.Kind{fault.SetBack}, Items: true, Span: time.Minute}, nil, ""},
-	{"k2v: the nearest replica judges", 6, Options{Items: true}, []check.Fault{check.ItemUnseen}, ""},
-	{"k2v: token ignored", 6, Options{Items: true}, []check.Fault{check.ItemBack}, ""},
-	{"k2v: the last writer wins", 6, Options{Items: true}, []check.Fault{check.ItemLost}, ""},
-	{"k2v: token covers siblings", 6, Options{Items: true}, []check.Fault{check.ItemLost}, ""},
+		Options{Always: []fault.Kind{fault.Rollback}, Items: true, Span: time.Minute}, nil, ""},
+	{"k2v: the nearest replica judges", 6, Options{Items: true}, []check.ViolationKind{check.ItemUnseen}, ""},
+	{"k2v: token ignored", 6, Options{Items: true}, []check.ViolationKind{check.ItemSuperseded}, ""},
+	{"k2v: the last writer wins", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
+	{"k2v: token covers siblings", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"lock: the end of a retention overflows", 8, Options{Locks: true},
-		[]check.Fault{check.StillRetained}, ""},
+		[]check.ViolationKind{check.StillRetained}, ""},
 	{"lifecycle: a bucket is walked only once", 4, Options{Background: true},
-		[]check.Fault{check.NotExpired}, ""},
+		[]check.ViolationKind{check.NotExpired}, ""},
 	{"notify: a refused message counts as delivered", 4, Options{Background: true},
-		[]check.Fault{check.Undelivered}, ""},
-	{"mail: no look after the claim", 20, Options{Mail: true}, []check.Fault{check.MailReused}, ""},
-	{"mail: entry before raw", 20, Options{Mail: true}, []check.Fault{check.MailUnreadable}, ""},
-	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.Fault{check.MailLost}, ""},
+		[]check.ViolationKind{check.Undelivered}, ""},
+	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
+	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
+	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
 	{"mail: rows deleted as a range", 20, Options{Mail: true},
-		[]check.Fault{check.MailGhost, check.MailFlags}, ""},
-	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.Fault{check.MailStale}, ""},
-	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.Fault{check.MailBelow}, ""},
-	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.Fault{check.MailRefused}, ""},
+		[]check.ViolationKind{check.MailGhost, check.MailFlags}, ""},
+	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
+	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.ViolationKind{check.MailBelowUIDNext}, ""},
+	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.ViolationKind{check.MailRefused}, ""},
 }
 
 // quick returns the options of a mutant's campaign.
@@ -85,11 +85,11 @@ func (m mutant) hunt(t *testing.T) (f found, ok bool) {
 	t.Helper()
 	notices := func(r *Result) bool {
 		if m.ends != "" && r.Err != nil && strings.Contains(r.Err.Error(), m.ends) {
-			f.v.Fault = "the check of the nodes' own stores"
+			f.v.Kind = "the check of the nodes' own stores"
 			return true
 		}
 		for _, v := range r.Violations {
-			if f.v = v; m.by == nil || slices.Contains(m.by, v.Fault) {
+			if f.v = v; m.by == nil || slices.Contains(m.by, v.Kind) {
 				return true
 			}
 		}
@@ -104,7 +104,7 @@ func (m mutant) hunt(t *testing.T) (f found, ok bool) {
 		return f, notices(Run(p, Options{}))
 	}
 	for seed := range m.seeds {
-		if f.seeds = seed + 1; notices(Seed(seed, m.quick())) {
+		if f.seeds = seed + 1; notices(RunSeed(seed, m.quick())) {
 			return f, true
 		}
 	}
@@ -126,8 +126,8 @@ func (m mutant) plan(t *testing.T) *Plan {
 	return p
 }
 
-// TestMutants breaks protocol steps. The right checker must detect each within a few seeds, or in a directed
-// plan. Tests of other packages break the other steps.
+// TestMutants enables mutants that break protocol steps. The expected checker must detect each within a few
+// seeds or in a hand-written plan. The remaining mutants are covered by tests of other packages.
 func TestMutants(t *testing.T) {
 	t.Parallel()
 	for _, m := range mutants {
@@ -140,7 +140,7 @@ func TestMutants(t *testing.T) {
 			if m.seeds == 0 {
 				where = "its plan"
 			}
-			t.Logf("found by %q in %s: %v", f.v.Fault, where, f.v)
+			t.Logf("found by %q in %s: %v", f.v.Kind, where, f.v)
 		})
 	}
 }
@@ -165,32 +165,32 @@ func TestShrink(t *testing.T) {
 	if q.size() > p.size()/2 {
 		t.Errorf("%d lines of %d are left", q.size(), p.size())
 	}
-	same := func(v check.Violation) bool { return v.Fault == check.Stale }
+	same := func(v check.Violation) bool { return v.Kind == check.Stale }
 	if r := Run(q, Options{}); !slices.ContainsFunc(r.Violations, same) {
 		t.Errorf("it does not fail with %q any more: %v", check.Stale, r.Violations)
 	}
 	q.Mutants = nil
-	if _, err := Shrink(q, runs, nil); err != ErrPasses {
+	if _, err := Shrink(q, runs, nil); err != ErrPlanPasses {
 		t.Errorf("a plan that passes: %v", err)
 	}
 }
 
-// TestFiles: the folder of a failure has all files.
-func TestFiles(t *testing.T) {
+// TestReportFiles checks that a failure report contains all its files.
+func TestReportFiles(t *testing.T) {
 	t.Parallel()
 	o := small()
 	o.Mutants = []string{"quorum of one"}
 	for seed := uint64(0); ; seed++ {
-		r := Seed(seed, o)
+		r := RunSeed(seed, o)
 		if len(r.Violations) == 0 || r.Violations[0].Op < 0 {
 			continue
 		}
 		files := map[string]string{}
-		for _, f := range Files(r.Plan) {
+		for _, f := range ReportFiles(r.Plan) {
 			files[f.Name] = string(f.Text)
 		}
 		for name, want := range map[string]string{
-			"report.txt": "replay: go run ./sim/cmd/sim -seed", "failing.plan": planHead,
+			"report.txt": "replay: go run ./sim/cmd/sim -seed", "failing.plan": planHeader,
 			"nodes.log": "info", "history.html": "<html", "space-time.svg": "bytes, ",
 			"trace.json": "traceEvents",
 		} {

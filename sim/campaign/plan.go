@@ -23,23 +23,23 @@ import (
 	"granary/sim/world"
 )
 
-// Plan is a simulation as data: everything that was drawn. Every part has its own random stream, so that
-// removing a line does not change the others.
+// Plan is the complete, serializable input of a simulation. Each part is drawn from its own random stream, so
+// removing one line does not affect the others.
 type Plan struct {
-	File    string   // file that the plan was read from, if any; not written
-	Flags   string   // flags of the command that draws it from its seed; not written
-	Seed    uint64   // seed of the run itself: the network's jitter, the nodes' streams
-	Mutants []string // protocol steps to break
+	File    string   // file the plan was read from, if any; not serialized
+	Flags   string   // command-line flags that regenerate the plan from its seed; not serialized
+	Seed    uint64   // seeds the run itself: network jitter and the nodes' random streams
+	Mutants []string // mutants (deliberate protocol bugs) to enable
 	Config  Config
 	Faults  []fault.Event
 	Ops     []workload.Op // operations of the object clients
-	Late    []workload.Op // operations after the healing; all of them must succeed
+	Late    []workload.Op // operations after healing, all of which must succeed
 	Items   []items.Step  // operations of the K2V clients
-	// Versions are operations in a bucket of their own that keeps versions. If there are some, the other
-	// bucket keeps versions, too.
+	// Versions are operations on a separate versioned bucket. If there are any, versioning is enabled on the
+	// main bucket too.
 	Versions []workload.Op
-	// Expiring are operations in a third bucket, which has lifecycle rules. It keeps versions if the others
-	// do.
+	// Expiring are operations on a third bucket with lifecycle rules. That bucket is versioned if the others
+	// are.
 	Expiring []workload.Op
 	// Mail are the steps of mail clients. A plan with Config.Mail has no other clients.
 	Mail []messages.Step
@@ -49,46 +49,48 @@ type Plan struct {
 type Config struct {
 	Zones int      `json:"zones"`
 	Nodes []string `json:"nodes"` // for example "a1": the first node of zone a
-	// Gateways are nodes that store nothing in the first layout.
-	Gateways []string      `json:"gateways,omitempty"`
-	Delay    time.Duration `json:"delay"` // one way, between zones
-	Jitter   time.Duration `json:"jitter"`
-	Inside   time.Duration `json:"inside"` // one way, in a zone
+	// Gateways are the nodes that store no data in the first layout.
+	Gateways       []string      `json:"gateways,omitempty"`
+	Delay          time.Duration `json:"delay"` // one-way latency between zones
+	Jitter         time.Duration `json:"jitter"`
+	IntraZoneDelay time.Duration `json:"inside"` // one-way latency within a zone
 
-	Shuffle    bool          `json:"shuffle,omitempty"`
-	Yield      int           `json:"yield,omitempty"` // per mille
-	Buggify    bool          `json:"buggify,omitempty"`
-	Commit     time.Duration `json:"commit,omitempty"` // of a node's store
-	SSD        bool          `json:"ssd,omitempty"`    // disks have the latency of an SSD
-	NoSync     bool          `json:"nosync,omitempty"` // syncs of the disks have no effect
-	Compress   bool          `json:"compress,omitempty"`
-	EncodeSelf bool          `json:"encodeself,omitempty"`
-	Resting    bool          `json:"resting,omitempty"` // anti-entropy is off until all is healed
-	Keep       time.Duration `json:"keep,omitempty"`    // least age of closed timestamps; 0: a minute
-	Silent     int           `json:"silent,omitempty"`  // per mille of requests without a reset after a kill
-	Settle     time.Duration `json:"settle,omitempty"`  // from the healing to the verification; 0: a minute
-	Level      check.Level   `json:"level,omitempty"`   // of the bucket; empty: read-after-write
-	Mail       bool          `json:"mail,omitempty"`    // every node has a mail server
+	Shuffle          bool          `json:"shuffle,omitempty"`
+	Yield            int           `json:"yield,omitempty"` // see sched.Options.YieldPerMille
+	Buggify          bool          `json:"buggify,omitempty"`
+	CommitLatency    time.Duration `json:"commit,omitempty"` // latency of a metadata store commit
+	SSD              bool          `json:"ssd,omitempty"`    // disks have the latency of an SSD
+	NoSync           bool          `json:"nosync,omitempty"` // disk syncs have no effect
+	Compress         bool          `json:"compress,omitempty"`
+	EncodeSelf       bool          `json:"encodeself,omitempty"`
+	PauseAntiEntropy bool          `json:"resting,omitempty"` // anti-entropy is paused until all faults are healed
+	GCAge            time.Duration `json:"keep,omitempty"`    // minimum age of closed timestamps; 0 means a minute
+	// per mille of requests that get no reset when their node is killed
+	Silent int           `json:"silent,omitempty"`
+	Settle time.Duration `json:"settle,omitempty"` // time from healing to verification; 0 means a minute
+	// the bucket's consistency level; empty means read-after-write
+	Level check.Level `json:"level,omitempty"`
+	Mail  bool        `json:"mail,omitempty"` // every node has a mail server
 	// ClockStart bounds the value at which a node's monotonic clock starts.
 	ClockStart time.Duration `json:"clockstart,omitempty"`
-	// StartTime bounds how long the start of a node takes.
+	// StartTime bounds the random startup delay of a node.
 	StartTime time.Duration `json:"starttime,omitempty"`
 	// Webhook sends the event notifications of all buckets to a webhook.
 	Webhook bool `json:"webhook,omitempty"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
-	// Victims are the nodes that may lose data, or fail for good. Late operations go to the other nodes, and
-	// so does a first verification while the victims are still gone.
+	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
+	// operations and a first verification are sent to the other nodes.
 	Victims []string `json:"victims,omitempty"`
 }
 
-// topology returns the network of the cluster.
-func (c *Config) topology() (netsim.Topology, error) {
+// buildTopology returns the network topology of the cluster.
+func (c *Config) buildTopology() (netsim.Topology, error) {
 	between := netsim.Path{Delay: c.Delay, Jitter: c.Jitter}
 	if c.Zones < 1 || c.Zones > 26 {
 		return netsim.Topology{}, fmt.Errorf("%d zones, want 1 to 26", c.Zones)
 	}
-	t := netsim.Regular("drawn", c.Zones, 0, between, netsim.Path{Delay: c.Inside})
+	t := netsim.Regular("drawn", c.Zones, 0, between, netsim.Path{Delay: c.IntraZoneDelay})
 	for _, name := range c.Nodes {
 		if len(name) < 2 {
 			return t, fmt.Errorf("node %q, want one as a1", name)
@@ -98,19 +100,19 @@ func (c *Config) topology() (netsim.Topology, error) {
 	return t, t.Validate()
 }
 
-// world returns the options of the cluster.
-func (p *Plan) world(o Options) (world.Options, error) {
+// worldOptions returns the options for building the plan's simulated cluster.
+func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	c := &p.Config
-	t, err := c.topology()
+	t, err := c.buildTopology()
 	w := world.Default(p.Seed, t)
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint"}
 	w.Net.Observe = o.Observe
-	w.Commit, w.NoSync, w.Compress, w.EncodeSelf = c.Commit, c.NoSync, c.Compress, c.EncodeSelf
-	w.Resting, w.Gateways, w.GC = c.Resting, c.Gateways, table.GC{
-		WriteMax: cmp.Or(c.Keep, time.Minute), ReadMax: readMax, Every: gcEvery}
-	w.PingEvery = pingEvery
+	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
+	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GC{
+		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: readMax, Interval: gcInterval}
+	w.PingInterval = pingInterval
 	w.Sched.ClockStartMax, w.StartTimeMax = c.ClockStart, c.StartTime
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay
@@ -121,8 +123,8 @@ func (p *Plan) world(o Options) (world.Options, error) {
 	return w, err
 }
 
-// core returns the indexes of the nodes that are not victims.
-func (c *Config) core() (at []int) {
+// nonVictims returns the indexes of the nodes that are not victims.
+func (c *Config) nonVictims() (at []int) {
 	for i, name := range c.Nodes {
 		if !slices.Contains(c.Victims, name) {
 			at = append(at, i)
@@ -131,31 +133,32 @@ func (c *Config) core() (at []int) {
 	return at
 }
 
-// pingEvery is the time between pings: the longest that rpc.Config allows, since an idle cluster does little
-// else.
-const pingEvery = 1500 * time.Millisecond
+// pingInterval is the longest ping interval that rpc.Config allows. Pings dominate the cost of simulating an
+// idle cluster.
+const pingInterval = 1500 * time.Millisecond
 
 const (
-	// gcEvery is the mean time between two passes of garbage collection.
-	gcEvery = 8 * time.Second
-	// readMax is the longest time of a download.
+	// gcInterval is the mean interval between garbage collection passes.
+	gcInterval = 8 * time.Second
+	// readMax is the maximum duration of a download.
 	readMax = 30 * time.Second
 )
 
-// planHead is the first line of every plan.
-const planHead = "granary simulation 1"
+// planHeader is the first line of every plan file.
+const planHeader = "granary simulation 1"
 
-// Write writes the plan as text: a line for every fault and operation, which [ReadPlan] reads.
+// Write serializes the plan as text, with one line per fault and operation, in the format that [ReadPlan]
+// parses.
 func (p *Plan) Write(w io.Writer) error {
 	b := bufio.NewWriter(w)
-	fmt.Fprintf(b, "%s\nseed %d\n", planHead, p.Seed)
+	fmt.Fprintf(b, "%s\nseed %d\n", planHeader, p.Seed)
 	for _, m := range p.Mutants {
 		fmt.Fprintf(b, "mutant %s\n", m)
 	}
 	line := func(word string, v any) {
 		text, err := json.Marshal(v)
 		if err != nil {
-			panic(err) // plain data
+			panic(err) // plain data always marshals
 		}
 		fmt.Fprintf(b, "%s %s\n", word, text)
 	}
@@ -187,7 +190,7 @@ func (p *Plan) Write(w io.Writer) error {
 // String returns the plan as text.
 func (p *Plan) String() string {
 	var b strings.Builder
-	p.Write(&b) // to memory
+	p.Write(&b) // writing to memory cannot fail
 	return b.String()
 }
 
@@ -201,45 +204,45 @@ func ReadPlan(text []byte) (*Plan, error) {
 			continue
 		}
 		if !headed {
-			if s != planHead {
-				return nil, fmt.Errorf("line %d: a plan begins with %q, this with %q", i+1, planHead, s)
+			if s != planHeader {
+				return nil, fmt.Errorf("line %d: a plan begins with %q, this with %q", i+1, planHeader, s)
 			}
 			headed = true
 			continue
 		}
 		word, rest, _ := strings.Cut(s, " ")
-		if err := p.read(word, rest); err != nil {
+		if err := p.parseLine(word, rest); err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
 	}
 	if !headed {
-		return nil, fmt.Errorf("no plan: the line %q is missing", planHead)
+		return nil, fmt.Errorf("no plan: the line %q is missing", planHeader)
 	}
-	_, err := p.Config.topology()
+	_, err := p.Config.buildTopology()
 	return p, err
 }
 
-func (p *Plan) read(word, rest string) (err error) {
+func (p *Plan) parseLine(word, rest string) (err error) {
 	switch word {
 	case "seed":
 		p.Seed, err = strconv.ParseUint(rest, 10, 64)
 	case "mutant":
 		p.Mutants = append(p.Mutants, rest)
 	case "config":
-		err = strict(rest, &p.Config)
+		err = decodeStrict(rest, &p.Config)
 	case "fault":
 		var e fault.Event
 		e, err = fault.Parse(rest)
 		p.Faults = append(p.Faults, e)
 	case "op", "late", "version", "expiring":
 		var op workload.Op
-		err = strict(rest, &op)
+		err = decodeStrict(rest, &op)
 		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions,
 			"expiring": &p.Expiring}[word]
 		*list = append(*list, op)
 	case "mail":
 		var s messages.Step
-		err = strict(rest, &s)
+		err = decodeStrict(rest, &s)
 		p.Mail = append(p.Mail, s)
 	case "item":
 		var s items.Step
@@ -254,15 +257,15 @@ func (p *Plan) read(word, rest string) (err error) {
 	return err
 }
 
-// strict parses JSON and refuses unknown fields.
-func strict(text string, into any) error {
+// decodeStrict parses JSON and rejects unknown fields.
+func decodeStrict(text string, into any) error {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.DisallowUnknownFields()
 	return d.Decode(into)
 }
 
-// objects returns the plan of the object clients, with dense client ids.
-func objects(ops []workload.Op) workload.Plan {
+// objectPlan wraps operations in a workload plan, deriving the number of clients from their client IDs.
+func objectPlan(ops []workload.Op) workload.Plan {
 	plan := workload.Plan{Ops: ops}
 	for _, op := range ops {
 		plan.Clients = max(plan.Clients, op.Client+1)
@@ -270,7 +273,7 @@ func objects(ops []workload.Op) workload.Plan {
 	return plan
 }
 
-// clone returns a copy that shares no list.
+// clone returns a deep copy of the plan's operation, fault and node lists.
 func (p *Plan) clone() *Plan {
 	q := *p
 	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)

@@ -9,9 +9,9 @@ import (
 	"granary/sim/fault"
 )
 
-// Rare lists the rare states that the seeds in sim/seeds must reach. The code names them by env.Sometimes.
-// If a change disables a fault, or makes a protocol step unreachable, it shows here first.
-var Rare = []string{
+// RareStates lists the env.Sometimes states that the seeds in sim/seeds must reach. It reveals a change that
+// disables a fault or makes a protocol step unreachable.
+var RareStates = []string{
 	"a block's lanes failed it",
 	"a layout was applied under faults",
 	"a look-up found references without an owner",
@@ -68,8 +68,8 @@ var Rare = []string{
 	"write retried with a higher stamp",
 }
 
-// RareInMail is Rare for the seeds of mail. It lacks states that too few of them reach.
-var RareInMail = []string{
+// MailRareStates is the counterpart of RareStates for mail plans. It omits states that too few seeds reach.
+var MailRareStates = []string{
 	"a conditional change of flags was refused",
 	"a mail server crashed at a request",
 	"a poll of a mail server was refused",
@@ -85,19 +85,19 @@ var RareInMail = []string{
 	"mail marker expired",
 }
 
-// rare returns the rare states that the seeds must reach.
-func (t *Total) rare() []string {
+// requiredStates returns the rare states that the campaign must reach.
+func (t *Summary) requiredStates() []string {
 	if t.Mail {
-		return RareInMail
+		return MailRareStates
 	}
-	return Rare
+	return RareStates
 }
 
-// Reached lists the rare states that were reached, with their numbers of seeds, and those of Rare that were
-// not.
-func (t *Total) Reached() string {
+// Reached formats the number of seeds that reached each rare state, including required states that no seed
+// reached.
+func (t *Summary) Reached() string {
 	var b strings.Builder
-	names := append(slices.Sorted(maps.Keys(t.Sometimes)), t.rare()...)
+	names := append(slices.Sorted(maps.Keys(t.Sometimes)), t.requiredStates()...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		fmt.Fprintf(&b, "  %6d  %s\n", t.Sometimes[name], name)
@@ -105,18 +105,18 @@ func (t *Total) Reached() string {
 	return b.String()
 }
 
-// faultGoal is the name of a kind of fault among the rare states.
+// faultGoal returns the name under which a fault kind appears among the coverage goals.
 func faultGoal(k fault.Kind) string { return "fault " + string(k) }
 
-// Missing lists the states of Rare that were never reached, and the kinds of faults that never happened.
-// For mail it lists those of RareInMail.
-func (t *Total) Missing() (names []string) {
+// Missing lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
+// mail campaign it lists only the unreached states in MailRareStates.
+func (t *Summary) Missing() (names []string) {
 	for _, f := range fault.Kinds() {
 		if t.Faults[f.Kind] == 0 && !t.Mail {
 			names = append(names, faultGoal(f.Kind))
 		}
 	}
-	for _, name := range t.rare() {
+	for _, name := range t.requiredStates() {
 		if t.Sometimes[name] == 0 {
 			names = append(names, name)
 		}

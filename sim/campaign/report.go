@@ -53,47 +53,47 @@ func (r *Result) Report(w io.Writer) {
 	fmt.Fprintf(w, "replay: %s\n", replay)
 }
 
-// File is one file of a report.
-type File struct {
+// ReportFile is one file of a failure report.
+type ReportFile struct {
 	Name string
 	Text []byte
 }
 
-// Files runs a plan again and returns the files of a full report. They are the report with the command that
-// replays it, the plan, and the nodes' log. There is also porcupine's picture of the first wrong key, a
-// space-time diagram of the messages, and a trace for Perfetto. For mail there is the history instead.
-func Files(p *Plan) []File {
+// ReportFiles reruns a plan with tracing and returns the files of a full failure report: the summary with the
+// replay command, the plan, the nodes' log, porcupine's visualization of the first violated key, a space-time
+// diagram of the messages and a Perfetto trace. For a mail plan, the history replaces the last three.
+func ReportFiles(p *Plan) []ReportFile {
 	logs := trace.NewTail(logLines)
-	space := trace.NewSpace(p.Config.Nodes)
+	space := trace.NewDiagram(p.Config.Nodes)
 	r := Run(p, Options{Log: logs.Add, Observe: space.Add})
 	var report bytes.Buffer
 	r.Report(&report)
 	fmt.Fprintln(&report, "or:     go run ./sim/cmd/sim -plan failing.plan")
-	files := []File{{"report.txt", report.Bytes()}, {"failing.plan", []byte(p.String())},
+	files := []ReportFile{{"report.txt", report.Bytes()}, {"failing.plan", []byte(p.String())},
 		{"nodes.log", []byte(logs.String())}}
 	if p.Config.Mail {
-		return append(files, File{"history.txt", []byte(r.Mail.String())})
+		return append(files, ReportFile{"history.txt", []byte(r.Mail.String())})
 	}
 	for _, key := range r.Keys() {
-		if page, err := check.HTML(r.History, key); err == nil { // else it is of items, or of no key
-			files = append(files, File{"history.html", page})
+		if page, err := check.HTML(r.History, key); err == nil { // fails for K2V items and for violations without a key
+			files = append(files, ReportFile{"history.html", page})
 			break
 		}
 	}
 	for _, e := range p.Faults {
 		end := r.Virtual
 		if e.For > 0 {
-			end = r.begun + e.At + e.For
+			end = r.startedAt + e.At + e.For
 		}
-		space.Mark(trace.Span{Group: "faults", Track: e.On, Name: e.String(), From: r.begun + e.At, To: end})
+		space.Mark(trace.Span{Group: "faults", Track: e.On, Name: e.String(), From: r.startedAt + e.At, To: end})
 	}
-	from, to := r.window()
-	files = append(files, File{"space-time.svg", space.SVG(r.History, r.Violations, from, to)})
+	from, to := r.diagramWindow()
+	files = append(files, ReportFile{"space-time.svg", space.SVG(r.History, r.Violations, from, to)})
 	if timeline, err := trace.Timeline(r.History, r.Violations, space.Spans(), r.Virtual); err == nil {
-		files = append(files, File{"trace.json", timeline})
+		files = append(files, ReportFile{"trace.json", timeline})
 	}
 	return files
 }
 
-// logLines bounds the lines of the nodes' log.
+// logLines is the maximum number of log lines in a report.
 const logLines = 200_000

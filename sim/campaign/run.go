@@ -1,6 +1,7 @@
-// Package campaign runs whole simulations. A seed becomes a [Plan]: a cluster of 3 to 7 nodes, workloads and
-// faults, as data that can be written, read, made smaller and run again. Checkers judge the history of the
-// clients. After everything is healed, every acknowledged object is read again.
+// Package campaign generates, runs and shrinks whole-cluster simulations. A seed yields a [Plan]: a cluster
+// of 3 to 7 nodes, client workloads and faults, as data that can be saved, loaded, shrunk and replayed. After
+// all faults are healed, every acknowledged object is read back, and package check verifies the clients'
+// histories.
 package campaign
 
 import (
@@ -29,97 +30,96 @@ import (
 )
 
 const (
-	// limit is the virtual time in which the clients must end, and also the time in which the verification
-	// must end.
-	limit = 30 * time.Minute
-	// work is the virtual time after which clients start no more operations. Clients of a node that is gone
-	// for good wait long for every answer.
-	work = 5 * time.Minute
-	// settle is the virtual time between the healing and the verification: enough for a few rounds of
+	// phaseTimeout is the virtual time allowed for the workload, and again for the verification.
+	phaseTimeout = 30 * time.Minute
+	// workloadDuration is the virtual time after which clients start no more operations. It is needed because
+	// clients of a permanently failed node wait a long time for each response.
+	workloadDuration = 5 * time.Minute
+	// settleTime is the virtual time between healing and verification, enough for a few rounds of
 	// anti-entropy.
-	settle = time.Minute
-	// grace is the virtual time from the healing of all but the victims until everything must succeed: enough
-	// for the nodes to reconnect.
-	grace = 30 * time.Second
-	// spread is the virtual time after which every node uses a bucket's new settings.
-	spread = 15 * time.Second
-	// differEvery is the virtual time between two comparisons of the replicas. differLooks is the maximum
-	// number of repeated comparisons.
-	differEvery = 10 * time.Second
-	differLooks = 30
+	settleTime = time.Minute
+	// reconnectTime is the virtual time that nodes get to reconnect after the temporary faults heal, before
+	// all requests must succeed.
+	reconnectTime = 30 * time.Second
+	// propagationTime is the virtual time after which every node uses a bucket's new settings.
+	propagationTime = 15 * time.Second
+	// convergenceInterval is the virtual time between two comparisons of the replicas, and
+	// convergenceChecksMax is the maximum number of repetitions.
+	convergenceInterval  = 10 * time.Second
+	convergenceChecksMax = 30
 	// stepBudget bounds porcupine's search for one key, in steps of the model.
 	stepBudget = 200_000
 
 	bucketName = "bucket"
-	// versionsBucket has objects whose versions clients know.
+	// versionsBucket is the name of the bucket whose clients operate on specific versions.
 	versionsBucket = "versions"
 )
 
-// Options choose what is drawn and what is recorded. Campaigns use the zero value.
+// Options control plan generation and recording. Regular campaigns use the zero value.
 type Options struct {
-	Ops     int           // operations on objects; 0: 300 to 450
-	Span    time.Duration // over which clients work and faults come; 0: a minute
-	Mutants []string      // protocol steps to break
-	Calm    bool          // no faults
-	Always  []fault.Kind  // kinds of faults that every seed has
-	Resting bool          // anti-entropy is off until all is healed; by default only in some seeds
-	Collect bool          // tombstones are collected soon; by default only in some seeds
-	Items   bool          // only K2V clients, and more of them
-	// Versions has buckets keep versions; by default only in some seeds.
+	Ops              int           // operations on objects; 0: 300 to 450
+	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
+	Mutants          []string      // mutants (deliberate protocol bugs) to enable
+	NoFaults         bool          // inject no faults
+	Always           []fault.Kind  // fault kinds to enable in every seed
+	PauseAntiEntropy bool          // pause anti-entropy until healing in every seed, not just some
+	FastGC           bool          // collect tombstones early in every seed, not just some
+	Items            bool          // only K2V clients, and more of them
+	// Versions enables bucket versioning in every seed, not just some.
 	Versions bool
-	Locks    bool // as Versions; versions are locked, too
+	Locks    bool // like Versions, with object lock
 	Mail     bool // only mail servers and their clients
 	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.
 	Background bool
-	Log        func(sched.Line)
-	Observe    func(net.Event) // sees every message
+	Log        func(sched.LogLine)
+	Observe    func(net.Event) // receives every network event
 	Window     [2]uint64       // events to record; see sched.Options
 }
 
 // Result is the outcome of a simulation.
 type Result struct {
-	Seed    uint64
-	Plan    *Plan
-	Hash    uint64
-	Events  uint64
-	Virtual time.Duration
-	Ops     int
-	Answers workload.Stats
-	// VersionAnswers are those to the clients that know versions.
-	VersionAnswers workload.Stats
-	Faults         map[fault.Kind]int
-	Sometimes      map[string]int
-	Violations     []check.Violation
-	Unknown        int   // number of keys for which porcupine found no verdict
-	Err            error // the run failed, or the checkers disagreed
-	History        *check.History
-	Items          *check.ItemHistory
-	Versions       *check.VersionHistory
-	Mail           *check.MailHistory
-	Trace          []string      // the events of Options.Window
-	Checks         []uint64      // hash checkpoints
-	begun          time.Duration // when the clients and the faults began
+	Seed      uint64
+	Plan      *Plan
+	Hash      uint64
+	Events    uint64
+	Virtual   time.Duration
+	Ops       int
+	Responses workload.Stats
+	// VersionResponses counts the responses to the clients of the versioned bucket.
+	VersionResponses workload.Stats
+	Faults           map[fault.Kind]int
+	Sometimes        map[string]int
+	Violations       []check.Violation
+	Unknown          int   // number of keys for which porcupine found no verdict
+	Err              error // the run failed, or the checkers disagreed
+	History          *check.History
+	Items            *check.ItemHistory
+	Versions         *check.VersionHistory
+	Mail             *check.MailHistory
+	Trace            []string      // the events of Options.Window
+	Checkpoints      []uint64      // hash checkpoints
+	startedAt        time.Duration // virtual time at which the clients and the faults started
 }
 
-// Failed reports whether the simulation found anything wrong.
+// Failed reports whether the run ended with an error or a violation.
 func (r *Result) Failed() bool { return r.Err != nil || len(r.Violations) > 0 }
 
-// Seed runs the simulation of a seed. The result is a pure function of seed and options.
-func Seed(seed uint64, o Options) *Result { return Run(Draw(seed, o), o) }
+// RunSeed generates and runs the plan for a seed. The result is a pure function of the seed and the options.
+func RunSeed(seed uint64, o Options) *Result { return Run(Draw(seed, o), o) }
 
-// Run runs a plan in three phases.
+// Run executes a plan in three phases.
 //
-//  1. Clients of objects and items work while faults happen.
-//  2. All faults heal except for the permanent ones. If the plan has victims, everything asked of the other
-//     nodes must succeed, and they must have every acknowledged write.
-//  3. All faults heal. The replicas must become equal, and everything is verified through every node.
-//     Background work must finish: expiration, garbage collection, notifications and retentions.
+//  1. Object and K2V clients run while faults are injected.
+//  2. The temporary faults heal. If the plan has victims, every request to the other nodes must succeed, and
+//     those nodes must return every acknowledged write.
+//  3. All faults heal. The replicas must converge, and all data is verified through every node. Background
+//     work must finish: expiration, garbage collection, notifications and retentions.
 //
-// The result is a pure function of the plan. Of the options, only those for recording are used.
+// The result is a pure function of the plan. Only the recording options in o are used.
 func Run(p *Plan, o Options) *Result {
 	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{},
 		Items: &check.ItemHistory{}, Versions: &check.VersionHistory{}, Mail: &check.MailHistory{}}
-	options, err := p.world(o)
+	options, err := p.worldOptions(o)
 	if err != nil {
 		r.Err = err
 		return r
@@ -130,16 +130,16 @@ func Run(p *Plan, o Options) *Result {
 		return r
 	}
 	defer w.Close()
-	run := &run{Result: r, w: w, plan: p}
-	r.Err = run.all()
+	run := &simulation{Result: r, w: w, plan: p}
+	r.Err = run.runPhases()
 	r.Hash, r.Events, r.Virtual = w.Sched.Hash(), w.Sched.EventCount(), w.Sched.Now()
-	r.Sometimes, r.Trace, r.Checks = w.Sched.Sometimes(), w.Sched.Events(), w.Sched.Checkpoints()
+	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.Sometimes(), w.Sched.Events(), w.Sched.Checkpoints()
 	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops)
 	return r
 }
 
-// run is a running simulation.
-type run struct {
+// simulation is the state of one execution of a plan.
+type simulation struct {
 	*Result
 	w      *world.World
 	plan   *Plan
@@ -148,70 +148,70 @@ type run struct {
 	key    bucket.Key
 	since  int64 // event number at the start of the last phase
 
-	versionsKey bucket.Key // of the bucket with versions
+	versionsKey bucket.Key // access key of the versioned bucket
 
-	expiringKey bucket.Key // of the bucket with lifecycle rules
+	expiringKey bucket.Key // access key of the bucket with lifecycle rules
 	expiring    check.VersionHistory
 	webhook     webhook
 }
 
-func (r *run) all() error {
-	if err := r.w.Form(); err != nil {
+func (r *simulation) runPhases() error {
+	if err := r.w.FormCluster(); err != nil {
 		return fmt.Errorf("form the cluster: %w", err)
 	}
 	if r.plan.Config.Mail {
-		return r.mail()
+		return r.runMail()
 	}
 	var err error
 	if r.key, err = r.w.MakeBucket(bucketName); err != nil {
 		return fmt.Errorf("make the bucket: %w", err)
 	}
-	if err := r.level(); err != nil {
+	if err := r.setConsistency(); err != nil {
 		return fmt.Errorf("set the bucket's level: %w", err)
 	}
-	if err := r.versioned(); err != nil {
+	if err := r.enableVersioning(); err != nil {
 		return fmt.Errorf("keep versions: %w", err)
 	}
 	if err := r.configureBackgroundWork(); err != nil {
 		return fmt.Errorf("configure lifecycle rules and notifications: %w", err)
 	}
-	r.begun = r.w.Sched.Now()
+	r.startedAt = r.w.Sched.Now()
 	r.faults = fault.Start(r.w, r.plan.Faults)
-	err = r.w.Do(limit, r.work)
+	err = r.w.Do(phaseTimeout, r.runWorkload)
 	r.Faults = r.faults.Counts()
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
 	r.faults.Heal()
 	r.webhook.healed = true
-	if err := r.live(); err != nil {
+	if err := r.checkWithoutVictims(); err != nil {
 		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
 	}
-	if err := r.heal(); err != nil {
+	if err := r.healAll(); err != nil {
 		return err
 	}
-	if err := scrubAndSettle(r.w, r.settle()); err != nil {
+	if err := scrubAndSettle(r.w, r.settleDuration()); err != nil {
 		return err
 	}
-	if err := r.rest(); err != nil {
+	if err := r.verifyHealed(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
-	return r.judge()
+	return r.checkHistory()
 }
 
-// heal ends all faults, and waits until all nodes are in sync with one layout.
-func (r *run) heal() error {
+// healAll ends all faults and waits until all nodes are in sync with the same layout.
+func (r *simulation) healAll() error {
 	r.faults.HealAll()
-	r.w.Wake()
+	r.w.ResumeAntiEntropy()
 	settled := func() bool { return !r.faults.Busy() && r.w.Settled() }
-	if err := r.w.Sched.RunUntil(limit, settled); err != nil {
-		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.Progress(), err)
+	if err := r.w.Sched.RunUntil(phaseTimeout, settled); err != nil {
+		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.MigrationProgress(), err)
 	}
 	return nil
 }
 
-// level sets the consistency level of the bucket, and waits until all nodes know it.
-func (r *run) level() error {
+// setConsistency sets the main bucket's consistency level and waits for it to reach all nodes.
+func (r *simulation) setConsistency() error {
 	if r.plan.Config.Level == "" {
 		return nil
 	}
@@ -222,11 +222,12 @@ func (r *run) level() error {
 	if err := r.w.SetConsistency(bucketName, level); err != nil {
 		return err
 	}
-	return r.w.Sched.Run(spread)
+	return r.w.Sched.Run(propagationTime)
 }
 
-// versioned has both buckets keep versions, if the plan has operations on them.
-func (r *run) versioned() (err error) {
+// enableVersioning creates the versioned bucket and enables versioning on both buckets, if the plan has
+// operations on versions.
+func (r *simulation) enableVersioning() (err error) {
 	if len(r.plan.Versions) == 0 {
 		return nil
 	}
@@ -237,12 +238,12 @@ func (r *run) versioned() (err error) {
 		r.w.SetVersioning(versionsBucket, bucket.Versioned), r.w.SetObjectLock(versionsBucket))
 }
 
-// clockError returns how wrong the clocks of most nodes may be at once. If that is so when a version is
-// locked, nobody can tell how long it is until the date.
+// clockError returns the error that the plan's faults may cause in the cluster's median clock. If most clocks
+// are wrong when a version is locked, the cluster cannot know the true time until the retention date.
 func (p *Plan) clockError() time.Duration {
 	wrong := map[string]bool{}
 	for _, e := range p.Faults {
-		if e.Kind == fault.Clock || e.Kind == fault.ClockJumps {
+		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
 			wrong[e.On] = true
 		}
 	}
@@ -252,95 +253,96 @@ func (p *Plan) clockError() time.Duration {
 	return hlc.SkewMax
 }
 
-// versionsClients are those of the bucket with versions.
-func (r *run) versionsClients() workload.Config {
-	c := r.clients()
+// versionsClients returns the client configuration for the versioned bucket.
+func (r *simulation) versionsClients() workload.Config {
+	c := r.clientConfig()
 	c.Bucket, c.Key = versionsBucket, auth.KeyID(r.versionsKey.ID)
 	c.Secret = auth.Secret(r.versionsKey.Secret)
 	return c
 }
 
-func (r *run) settle() time.Duration {
+func (r *simulation) settleDuration() time.Duration {
 	if d := r.plan.Config.Settle; d > 0 {
 		return d
 	}
-	return settle
+	return settleTime
 }
 
-func (r *run) clients() workload.Config {
-	return workload.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.Serve, Nodes: len(r.w.Machines),
+func (r *simulation) clientConfig() workload.Config {
+	return workload.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeS3, Nodes: len(r.w.Machines),
 		Bucket: bucketName, Region: world.Region, Key: auth.KeyID(r.key.ID),
 		Secret: auth.Secret(r.key.Secret), Silent: r.plan.Config.Silent, Level: r.plan.Config.Level,
 		Link: wire.Link{Delay: time.Millisecond}, History: r.History}
 }
 
-// work runs the clients under faults.
-func (r *run) work(context.Context) error {
+// runWorkload runs all clients while faults are injected.
+func (r *simulation) runWorkload(context.Context) error {
 	r.items = items.Start(items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
 		Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(r.key.ID),
 		Secret: auth.Secret(r.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: r.plan.Seed,
-		Steps: r.plan.Items, Until: r.begun + work, History: r.Items})
+		Steps: r.plan.Items, Until: r.startedAt + workloadDuration, History: r.Items})
 	g := rt.NewGroup(r.w.Env, r.w.Env.Background())
 	g.Go("objects", func(context.Context) error {
-		c := r.clients()
-		c.Until = r.begun + work
-		r.Answers = workload.Run(c, objects(r.plan.Ops))
+		c := r.clientConfig()
+		c.Until = r.startedAt + workloadDuration
+		r.Responses = workload.Run(c, objectPlan(r.plan.Ops))
 		return nil
 	})
 	g.Go("items", func(context.Context) error { r.items.Do(); return nil })
 	g.Go("versions", func(context.Context) error {
 		if len(r.plan.Versions) > 0 {
 			c := r.versionsClients()
-			c.Until = r.begun + work
-			r.VersionAnswers = workload.RunVersions(c, r.Versions, objects(r.plan.Versions))
+			c.Until = r.startedAt + workloadDuration
+			r.VersionResponses = workload.RunVersions(c, r.Versions, objectPlan(r.plan.Versions))
 		}
 		return nil
 	})
 	if len(r.plan.Expiring) > 0 {
 		g.Go("expiring", func(context.Context) error {
 			c := r.expiringClients()
-			c.Until = r.begun + work
-			workload.RunVersions(c, &r.expiring, objects(r.plan.Expiring))
+			c.Until = r.startedAt + workloadDuration
+			workload.RunVersions(c, &r.expiring, objectPlan(r.plan.Expiring))
 			return nil
 		})
 	}
 	return g.Wait()
 }
 
-// live is the phase without the victims.
-func (r *run) live() error {
+// checkWithoutVictims checks availability and durability while the victims' permanent faults are still
+// active.
+func (r *simulation) checkWithoutVictims() error {
 	if len(r.plan.Config.Victims) == 0 || len(r.plan.Ops) == 0 {
 		return nil
 	}
-	if err := r.w.Sched.Run(grace); err != nil {
+	if err := r.w.Sched.Run(reconnectTime); err != nil {
 		return err
 	}
-	if r.waits() {
+	if r.migrationNeedsVictims() {
 		r.w.Env.Sometimes("a change of the layout waits for those who are gone", true)
 		return nil
 	}
-	c := r.clients()
-	c.At = r.plan.Config.core()
+	c := r.clientConfig()
+	c.Reachable = r.plan.Config.nonVictims()
 	var since int64
-	err := r.w.Do(limit, func(context.Context) error {
+	err := r.w.Do(phaseTimeout, func(context.Context) error {
 		since = r.History.Tick()
-		workload.Run(c, objects(r.plan.Late))
+		workload.Run(c, objectPlan(r.plan.Late))
 		workload.Verify(c)
 		return nil
 	})
-	r.Violations = append(r.Violations, check.Alive(r.History, since)...)
+	r.Violations = append(r.Violations, check.Available(r.History, since)...)
 	r.Violations = append(r.Violations, check.Durable(r.History, since)...)
 	return err
 }
 
-// waits reports whether a layout change cannot finish without the victims. That is so if too few of the other
-// nodes hold the data that the layout gives them: fewer than a read quorum of all storing nodes, or of the
-// replicas of some partition.
-func (r *run) waits() bool {
+// migrationNeedsVictims reports whether a layout migration cannot finish without the victims. That is the
+// case if the non-victims that are in sync form less than a read quorum, either of all storage nodes or of
+// some partition's replicas.
+func (r *simulation) migrationNeedsVictims() bool {
 	var newest membership.Status
-	var set layout.Set
-	whole := map[rt.NodeID]bool{}
-	for _, i := range r.plan.Config.core() {
+	var set layout.QuorumSet
+	inSync := map[rt.NodeID]bool{}
+	for _, i := range r.plan.Config.nonVictims() {
 		m := r.w.Machines[i]
 		if m.Down() {
 			continue
@@ -349,9 +351,9 @@ func (r *run) waits() bool {
 		if v, err := c.GlobalView(); err == nil && v.Live[len(v.Live)-1].Version >= set.Version {
 			set, newest = v.Live[len(v.Live)-1], c.Status()
 		}
-		whole[m.ID] = m.Whole()
+		inSync[m.ID] = m.InSync()
 	}
-	if !set.Reads(func(id rt.NodeID) bool { return whole[id] }) {
+	if !set.HasReadQuorum(func(id rt.NodeID) bool { return inSync[id] }) {
 		return true
 	}
 	if newest.Before == nil {
@@ -365,15 +367,15 @@ func (r *run) waits() bool {
 	return false
 }
 
-// rest compares the replicas, verifies everything, and waits for the background work.
-func (r *run) rest() error {
-	differ, err := r.differ() // before the verification, whose reads repair rows
+// verifyHealed compares the replicas, reads back all data and waits for background work to finish.
+func (r *simulation) verifyHealed() error {
+	differ, err := r.awaitConvergence() // first, because the verification triggers read repair
 	if err != nil {
 		return err
 	}
 	r.Violations = append(r.Violations, differ...)
-	err = r.w.Do(limit, func(context.Context) error {
-		r.since, _ = workload.Verify(r.clients())
+	err = r.w.Do(phaseTimeout, func(context.Context) error {
+		r.since, _ = workload.Verify(r.clientConfig())
 		if len(r.plan.Versions) > 0 {
 			since := workload.VerifyVersions(r.versionsClients(), r.Versions)
 			r.Violations = append(r.Violations, check.Versions(r.Versions, since)...)
@@ -386,7 +388,7 @@ func (r *run) rest() error {
 	if err != nil {
 		return err
 	}
-	steps := []func() error{r.awaitExpiration, r.sound, r.awaitUsageAndEvents, r.awaitRetentions}
+	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitRetentions}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -395,35 +397,36 @@ func (r *run) rest() error {
 	return nil
 }
 
-// differ compares the replicas. Garbage collection goes on meanwhile, so a difference counts only if it is
-// still there after some rounds of anti-entropy.
-func (r *run) differ() (left []check.Violation, err error) {
-	for look := 0; ; look++ {
+// awaitConvergence compares the replicas. Because garbage collection is still running, a difference counts
+// only if it persists for several rounds of anti-entropy.
+func (r *simulation) awaitConvergence() (left []check.Violation, err error) {
+	for attempt := 0; ; attempt++ {
 		replicas, err := r.w.Replicas()
 		if err != nil {
 			return nil, err
 		}
 		left = check.Converged(replicas)
-		if len(left) == 0 || look == differLooks {
+		if len(left) == 0 || attempt == convergenceChecksMax {
 			return left, nil
 		}
-		if err := r.w.Sched.Run(differEvery); err != nil {
+		if err := r.w.Sched.Run(convergenceInterval); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// staysConsistent has the harmful faults after which a check must still find nothing. A lost store is empty,
-// rotten rows are repaired, and an old image has everything that was synced.
-var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.SetBack: true}
+// staysConsistent is the set of destructive faults after which the integrity check must still pass: a lost
+// store is empty, corrupt rows are repaired, and an old image contains all data that was synced.
+var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true}
 
-// sound checks the data of every node, as granary check does. Damaged blocks are excused, since nothing has
-// repaired them; damaged rows are not.
-func (r *run) sound() error {
-	unsound, err := r.w.Check()
-	for _, v := range unsound {
+// checkIntegrity runs "granary check" on every node and then checks for leaks. Nodes whose blocks a fault has
+// damaged are exempt from the former, because the blocks may not have been repaired; corrupt rows are no
+// excuse.
+func (r *simulation) checkIntegrity() error {
+	found, err := r.w.Check()
+	for _, v := range found {
 		harmed := slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool {
-			return e.Kind.Harms() && !staysConsistent[e.Kind] && v.Key == "store of "+e.On
+			return e.Kind.Destructive() && !staysConsistent[e.Kind] && v.Key == "store of "+e.On
 		})
 		if !harmed {
 			r.Violations = append(r.Violations, v)
@@ -432,15 +435,15 @@ func (r *run) sound() error {
 	if err != nil {
 		return err
 	}
-	left, err := leaks(r.w)
+	left, err := awaitNoLeaks(r.w)
 	r.Violations = append(r.Violations, left...)
 	return err
 }
 
-func (r *run) judge() error {
-	verdict, err := check.Agree(r.History, stepBudget)
+func (r *simulation) checkHistory() error {
+	verdict, err := check.CrossCheck(r.History, stepBudget)
 	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.Durable(r.History, r.since),
-		check.Alive(r.History, r.since), check.Items(r.Items))
+		check.Available(r.History, r.since), check.Items(r.Items))
 	r.Unknown = len(verdict.Report.Unknown)
 	if err != nil {
 		return err
@@ -460,16 +463,17 @@ func (r *run) judge() error {
 	return nil
 }
 
-// window returns the period that a picture shows: around the first violation, at most half a minute.
-func (r *Result) window() (from, to time.Duration) {
-	from, to = r.begun, r.Virtual
+// diagramWindow returns the time range of the space-time diagram: about half a minute at most, around the
+// first violation.
+func (r *Result) diagramWindow() (from, to time.Duration) {
+	from, to = r.startedAt, r.Virtual
 	for _, v := range r.Violations {
 		if v.Op < 0 || v.Op >= len(r.History.Ops) {
 			continue
 		}
 		op := &r.History.Ops[v.Op]
 		from, to = op.CalledAt, op.ReturnedAt
-		if op.Return == check.Forever {
+		if op.Return == check.Never {
 			to = from + 10*time.Second
 		}
 		if v.By >= 0 {

@@ -9,80 +9,80 @@ import (
 	"granary/sim/fault"
 )
 
-// ErrPasses is returned by Shrink for a plan that does not fail.
-var ErrPasses = errors.New("the plan does not fail")
+// ErrPlanPasses is returned by Shrink for a plan that does not fail.
+var ErrPlanPasses = errors.New("the plan does not fail")
 
-// partsMax is larger than the number of lines of any list.
+// partsMax exceeds the length of any list in a plan.
 const partsMax = 1 << 20
 
-// shrinker makes a failing plan smaller, by delta debugging.
+// shrinker minimizes a failing plan by delta debugging.
 type shrinker struct {
-	best   *Plan
-	kind   check.Fault // of the failure; empty for an error of the run
-	runs   int         // number of runs left
-	parts  int         // maximum number of parts of a list; it grows with every pass
-	report func(string)
+	best     *Plan
+	kind     check.ViolationKind // kind of the original violation; empty if the run failed with an error
+	runsLeft int                 // remaining budget of simulations
+	parts    int                 // maximum number of chunks a list is split into; grows with every pass
+	report   func(string)
 }
 
-// Shrink returns a smaller plan that fails in the same way: with a violation of the same kind as the first
-// one of p, or with an error. It drops faults, operations, nodes and special settings of the cluster: first
-// all of them, then halves, quarters and so on (delta debugging). It runs at most that many simulations, and
-// returns the smallest failing plan that it found. It calls report, if not nil, with its progress.
+// Shrink returns a smaller plan that fails like p: with a violation of the same kind as p's first, or with an
+// error. It removes faults, operations, nodes and non-default settings by delta debugging, trying whole lists
+// first, then halves, quarters and so on. It uses at most runs simulations and returns the smallest failing
+// plan found. If report is not nil, it receives progress messages.
 //
-// Errors: ErrPasses.
+// Errors: ErrPlanPasses.
 func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 	first := Run(p, Options{})
 	if !first.Failed() {
-		return nil, ErrPasses
+		return nil, ErrPlanPasses
 	}
-	s := &shrinker{best: p.clone(), runs: runs - 1, parts: 4, report: report}
+	s := &shrinker{best: p.clone(), runsLeft: runs - 1, parts: 4, report: report}
 	if len(first.Violations) > 0 {
-		s.kind = first.Violations[0].Fault
+		s.kind = first.Violations[0].Kind
 	}
-	for size := -1; s.runs > 0 && (size != s.best.size() || s.parts < partsMax); s.parts *= 8 {
+	for size := -1; s.runsLeft > 0 && (size != s.best.size() || s.parts < partsMax); s.parts *= 8 {
 		size = s.best.size()
-		minimize(s, "faults", s.best.Faults, func(q *Plan, part []int) { q.Faults = pick(q.Faults, part) })
-		s.lines()
-		s.nodes()
-		s.config()
+		minimizeList(s, "faults", s.best.Faults, func(q *Plan, part []int) { q.Faults = selectIndexes(q.Faults, part) })
+		s.dropOperations()
+		s.dropNodes()
+		s.simplifyConfig()
 	}
 	return s.best, nil
 }
 
-// size is the number of lines of a plan.
-func (p *Plan) size() int { return len(p.Faults) + p.operations() + len(p.Config.Nodes) }
+// size returns the total number of faults, operations and nodes in the plan.
+func (p *Plan) size() int { return len(p.Faults) + p.operationCount() + len(p.Config.Nodes) }
 
-// operations is the number of operations of all clients.
-func (p *Plan) operations() int {
+// operationCount returns the number of operations of all clients.
+func (p *Plan) operationCount() int {
 	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail)
 }
 
-// lines drops operations.
-func (s *shrinker) lines() {
-	minimize(s, "items", s.best.Items, func(q *Plan, part []int) {
-		kept := pick(q.Items, part)
-		carry(part, func(i, j int) bool { return q.Items[i].Client == q.Items[j].Client },
+// dropOperations minimizes each list of client operations.
+func (s *shrinker) dropOperations() {
+	minimizeList(s, "items", s.best.Items, func(q *Plan, part []int) {
+		kept := selectIndexes(q.Items, part)
+		carryPauses(part, func(i, j int) bool { return q.Items[i].Client == q.Items[j].Client },
 			func(i, j int) { kept[i].Pause += q.Items[j].Pause })
 		q.Items = kept
 	})
-	minimize(s, "operations on versions", s.best.Versions,
-		func(q *Plan, part []int) { q.Versions = pick(q.Versions, part) })
-	minimize(s, "operations under lifecycle rules", s.best.Expiring,
-		func(q *Plan, part []int) { q.Expiring = pick(q.Expiring, part) })
-	minimize(s, "mail steps", s.best.Mail, func(q *Plan, part []int) { q.Mail = pick(q.Mail, part) })
-	minimize(s, "late operations", s.best.Late, func(q *Plan, part []int) { q.Late = pick(q.Late, part) })
-	minimize(s, "operations", s.best.Ops, func(q *Plan, part []int) {
-		kept := pick(q.Ops, part)
-		carry(part, func(i, j int) bool { return q.Ops[i].Client == q.Ops[j].Client },
+	minimizeList(s, "operations on versions", s.best.Versions,
+		func(q *Plan, part []int) { q.Versions = selectIndexes(q.Versions, part) })
+	minimizeList(s, "operations under lifecycle rules", s.best.Expiring,
+		func(q *Plan, part []int) { q.Expiring = selectIndexes(q.Expiring, part) })
+	minimizeList(s, "mail steps", s.best.Mail, func(q *Plan, part []int) { q.Mail = selectIndexes(q.Mail, part) })
+	minimizeList(s, "late operations", s.best.Late, func(q *Plan, part []int) { q.Late = selectIndexes(q.Late, part) })
+	minimizeList(s, "operations", s.best.Ops, func(q *Plan, part []int) {
+		kept := selectIndexes(q.Ops, part)
+		carryPauses(part, func(i, j int) bool { return q.Ops[i].Client == q.Ops[j].Client },
 			func(i, j int) { kept[i].Pause += q.Ops[j].Pause })
 		q.Ops = kept
 	})
 }
 
-// carry keeps operations at their time when others are dropped: their pauses go to the client's next
-// operation. For the i-th kept line it calls add(i, j) for every dropped line j of the same client, back to
-// the last kept one.
-func carry(part []int, same func(i, j int) bool, add func(i, j int)) {
+// carryPauses preserves the timing of the kept operations by adding each dropped operation's pause to the
+// same client's next operation. For the i-th kept line it calls add(i, j) for every dropped line j of that
+// client since its previous kept line.
+func carryPauses(part []int, same func(i, j int) bool, add func(i, j int)) {
 	for i, at := range part {
 		for j := at - 1; j >= 0; j-- {
 			if !same(at, j) {
@@ -96,8 +96,9 @@ func carry(part []int, same func(i, j int) bool, add func(i, j int)) {
 	}
 }
 
-// nodes drops nodes. Their operations go to the first node, and faults that name them are dropped.
-func (s *shrinker) nodes() {
+// dropNodes tries to remove each node, redirecting its operations to the first node and dropping the faults
+// that target it.
+func (s *shrinker) dropNodes() {
 	for i := len(s.best.Config.Nodes) - 1; i >= 0; i-- {
 		q := s.best.clone()
 		name := q.Config.Nodes[i]
@@ -113,35 +114,36 @@ func (s *shrinker) nodes() {
 			}
 		}
 		q.Faults = slices.DeleteFunc(q.Faults, func(e fault.Event) bool { return e.On == name })
-		if len(q.Config.Nodes) >= 3 && s.fails(q) {
-			s.take(q, "a node")
+		if len(q.Config.Nodes) >= 3 && s.stillFails(q) {
+			s.acceptPlan(q, "a node")
 		}
 	}
 }
 
-// config makes the cluster simpler.
-func (s *shrinker) config() {
+// simplifyConfig tries to reset each optional setting of the cluster.
+func (s *shrinker) simplifyConfig() {
 	for _, f := range []func(c *Config){
 		func(c *Config) { c.Shuffle = false }, func(c *Config) { c.Yield = 0 },
-		func(c *Config) { c.Buggify = false }, func(c *Config) { c.Commit = 0 },
+		func(c *Config) { c.Buggify = false }, func(c *Config) { c.CommitLatency = 0 },
 		func(c *Config) { c.SSD = false }, func(c *Config) { c.NoSync = false },
 		func(c *Config) { c.Compress = false }, func(c *Config) { c.EncodeSelf = false },
 		func(c *Config) { c.Jitter = 0 }, func(c *Config) { c.Gateways = nil },
-		func(c *Config) { c.Level = "" }, func(c *Config) { c.Resting = false },
-		func(c *Config) { c.Keep = 0 }, func(c *Config) { c.MailFaults = 0 },
+		func(c *Config) { c.Level = "" }, func(c *Config) { c.PauseAntiEntropy = false },
+		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 	} {
 		q := s.best.clone()
-		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.fails(q) {
-			s.take(q, "an option")
+		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.stillFails(q) {
+			s.acceptPlan(q, "an option")
 		}
 	}
 }
 
 func (c *Config) equal(o *Config) bool { return fmt.Sprint(*c) == fmt.Sprint(*o) }
 
-// minimize drops parts of a list of the smallest plan: all of it, halves, quarters, at last single lines.
-func minimize[T any](s *shrinker, what string, list []T, cut func(q *Plan, part []int)) {
+// minimizeList tries to drop chunks of one list of the best plan: the whole list, then halves, quarters and
+// finally single lines.
+func minimizeList[T any](s *shrinker, what string, list []T, cut func(q *Plan, part []int)) {
 	kept := make([]int, len(list))
 	for i := range kept {
 		kept[i] = i
@@ -150,19 +152,19 @@ func minimize[T any](s *shrinker, what string, list []T, cut func(q *Plan, part 
 	try := func(part []int) bool {
 		q := base.clone()
 		cut(q, part)
-		if len(part) == len(kept) || !s.fails(q) {
+		if len(part) == len(kept) || !s.stillFails(q) {
 			return false
 		}
 		kept = part
-		s.take(q, what)
+		s.acceptPlan(q, what)
 		return true
 	}
 	if len(kept) > 0 && try(nil) {
 		return
 	}
-	for parts := 2; len(kept) > 1 && parts <= min(len(kept), s.parts) && s.runs > 0; {
+	for parts := 2; len(kept) > 1 && parts <= min(len(kept), s.parts) && s.runsLeft > 0; {
 		smaller := false
-		for i := 0; i < parts && s.runs > 0; i++ {
+		for i := 0; i < parts && s.runsLeft > 0; i++ {
 			from, to := i*len(kept)/parts, (i+1)*len(kept)/parts
 			if part := slices.Delete(slices.Clone(kept), from, to); to > from && try(part) {
 				smaller, parts = true, max(parts-1, 2)
@@ -178,8 +180,8 @@ func minimize[T any](s *shrinker, what string, list []T, cut func(q *Plan, part 
 	}
 }
 
-// pick returns the elements at the places of part.
-func pick[T any](list []T, part []int) []T {
+// selectIndexes returns the elements of list at the indexes in part.
+func selectIndexes[T any](list []T, part []int) []T {
 	var kept []T
 	for _, i := range part {
 		kept = append(kept, list[i])
@@ -187,23 +189,23 @@ func pick[T any](list []T, part []int) []T {
 	return kept
 }
 
-// fails runs a plan and reports whether it fails in the same way as the first one.
-func (s *shrinker) fails(p *Plan) bool {
-	if s.runs <= 0 {
+// stillFails runs a plan and reports whether it fails in the same way as the original.
+func (s *shrinker) stillFails(p *Plan) bool {
+	if s.runsLeft <= 0 {
 		return false
 	}
-	s.runs--
+	s.runsLeft--
 	r := Run(p, Options{})
 	if s.kind == "" {
 		return r.Err != nil
 	}
-	return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Fault == s.kind })
+	return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == s.kind })
 }
 
-func (s *shrinker) take(p *Plan, what string) {
+func (s *shrinker) acceptPlan(p *Plan, what string) {
 	s.best = p
 	if s.report != nil {
 		s.report(fmt.Sprintf("without some %s: %d faults, %d operations, %d nodes; %d runs left", what,
-			len(p.Faults), p.operations(), len(p.Config.Nodes), s.runs))
+			len(p.Faults), p.operationCount(), len(p.Config.Nodes), s.runsLeft))
 	}
 }

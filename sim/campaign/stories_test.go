@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestEveryStoryIsTold: each row of STORIES.md names a test, and each test that it names exists.
-// TestStories/x is the file testdata/stories/x.txt.
-func TestEveryStoryIsTold(t *testing.T) {
+// TestEveryStoryHasATest checks that each row of STORIES.md names a test and that each named test exists.
+// TestStories/x stands for the file testdata/stories/x.txt.
+func TestEveryStoryHasATest(t *testing.T) {
 	text, err := os.ReadFile("../STORIES.md")
 	if err != nil {
 		t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 // webhookHost is the host name of the webhook of all buckets.
 const webhookHost = "webhook"
 
-// webhook records the event notifications of all buckets. Until it is healed, it refuses some messages, and
-// breaks the connection after it has accepted others.
+// webhook records the event notifications of all buckets. Until it is healed, it rejects some deliveries and
+// drops the connection after accepting others.
 type webhook struct {
 	random *rand.Rand
 	healed bool

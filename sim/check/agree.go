@@ -5,21 +5,21 @@ import (
 	"slices"
 )
 
-// Verdict has the results of both checkers of a history.
+// Verdict holds the results of the two consistency checkers for one history.
 type Verdict struct {
-	Violations []Violation // of Direct
-	Report     Report      // of Porcupine
+	Violations []Violation // found by Direct
+	Report     Report      // result of Porcupine
 }
 
-// Agree runs [Direct] and [Porcupine] and compares their verdicts on every key. Keys for which porcupine
-// found no verdict are not compared, but counted in the report.
+// CrossCheck runs [Direct] and [Porcupine] and verifies that they agree on every key. Keys on which Porcupine
+// exhausted its budget are listed in the report and not compared.
 //
-// Errors: the checkers disagree, which is a fault of this package. The verdict is then still that of both.
-func Agree(h *History, budget int) (Verdict, error) {
+// Errors: the checkers disagree, which indicates a bug in this package. The verdict still holds both results.
+func CrossCheck(h *History, budget int) (Verdict, error) {
 	v := Verdict{Violations: Direct(h), Report: Porcupine(h, budget)}
 	var broken []string
 	for _, x := range v.Violations {
-		if x.promise() && !slices.Contains(v.Report.Unknown, x.Key) {
+		if x.concernsRegister() && !slices.Contains(v.Report.Unknown, x.Key) {
 			broken = append(broken, x.Key)
 		}
 	}

@@ -2,27 +2,30 @@ package check
 
 import "slices"
 
-// Stuck: an operation failed although there was no fault.
-const Stuck Fault = "operation failed although all was healed"
+// Stuck means that an operation failed after all faults had been healed.
+const Stuck ViolationKind = "operation failed although all was healed"
 
-// Alive demands that every operation called after the event number since has succeeded: reads got an answer,
-// also one that nothing exists, and writes were acknowledged. There is one exception at the monotonic level.
-// If two writes of one key overlap while a replica is silent, one of them may have an unknown outcome. It
-// gets no new stamp, since the silent replica may have it.
-func Alive(h *History, since int64) (all []Violation) {
+// Available checks that every operation called after event number since succeeded: reads got a response,
+// possibly "not found", and writes were acknowledged.
+//
+// The one exception is at the monotonic level. If two writes to a key overlap while a replica is
+// unresponsive, one may end with an unknown outcome: it cannot be retried with a new timestamp, because the
+// unresponsive replica may have stored it.
+func Available(h *History, since int64) (all []Violation) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Call > since && op.Outcome != OK && !(op.Level == Monotonic && h.waits(op)) {
-			all = append(all, Violation{Fault: Stuck, Key: op.Key, Op: i, By: -1, Text: op.String()})
+		if op.Call > since && op.Outcome != OK && !(op.Level == Monotonic && h.mayBlockOnReplica(op)) {
+			all = append(all, Violation{Kind: Stuck, Key: op.Key, Op: i, By: -1, Text: op.String()})
 		}
 	}
 	return all
 }
 
-// waits reports whether the operation is a monotonic write that may have to wait for a silent replica.
-func (h *History) waits(op *Op) bool {
-	return op.Kind.writes() && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
-		return w.Kind.writes() && w.Call != op.Call && w.Key == op.Key && w.Call < op.Return &&
+// mayBlockOnReplica reports whether op is a write with an unknown outcome that overlaps another write to its
+// key. At the monotonic level such a write may have to wait for an unresponsive replica.
+func (h *History) mayBlockOnReplica(op *Op) bool {
+	return op.Kind.isWrite() && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
+		return w.Kind.isWrite() && w.Call != op.Call && w.Key == op.Key && w.Call < op.Return &&
 			op.Call < w.Return
 	})
 }

@@ -6,28 +6,28 @@ import (
 	"strings"
 )
 
-// effect tells which writes a read accepts.
+// effect classifies the state that a write produces or a read observes.
 type effect uint8
 
 const (
-	absence  effect = iota + 1 // nothing was there
-	content                    // the value
-	anything                   // some value was there
+	absence        effect = iota + 1 // the key has no object
+	content                          // the key has a specific value
+	unknownContent                   // the key has an object with an unidentified value
 )
 
-// write is one possible content of a key over time.
+// write is a put or delete that may have taken effect on a key.
 type write struct {
-	op        int // index in the history, -1 for the deletion that every key begins with
+	op        int // index in the history; -1 for the implicit initial deletion
 	call, ret int64
-	effect    effect // absence or content; anything for a copy of which only the source is known
+	effect    effect // unknownContent for a copy of which only the source key is known
 	value     ValueID
 	etag      string
-	from      string // of a copy
+	from      string // source key, for a copy
 }
 
-// sighting is what one read shows about one key. Its value identifies the content, or its ETag if the value
-// is zero.
-type sighting struct {
+// observation is the state of one key as seen by one read. The content is identified by value or, if that is
+// zero, by etag.
+type observation struct {
 	op        int
 	call, ret int64
 	effect    effect
@@ -39,25 +39,26 @@ type sighting struct {
 
 // register is the history of one key.
 type register struct {
-	key    string
-	writes []write // ordered by call
-	seen   []sighting
-	failed map[ValueID]int // values of the puts that failed for certain, with their index
-	index  *index
+	key          string
+	writes       []write // ordered by call
+	observations []observation
+	failed       map[ValueID]int // index of each definitely failed put, by value
+	index        *writeIndex
 }
 
-// book is a history sorted by keys.
-type book struct {
-	h      *History
-	keys   []string // sorted; all keys in the history
-	of     map[string]*register
-	byETag map[string][]ValueID // small values may share one
-	origin map[ValueID]int      // the put that wrote the value first
+// keyedHistory is a History split into one register per key.
+type keyedHistory struct {
+	h         *History
+	keys      []string // sorted; all keys in the history
+	registers map[string]*register
+	byETag    map[string][]ValueID // small values may share an ETag
+	origin    map[ValueID]int      // index of the first put of each value
 }
 
-// newBook sorts a history by keys. Listings are added later.
-func newBook(h *History) *book {
-	b := &book{h: h, of: map[string]*register{}, byETag: map[string][]ValueID{}, origin: map[ValueID]int{}}
+// newKeyedHistory groups the reads and writes of h by key. Listings are added separately by addListings.
+func newKeyedHistory(h *History) *keyedHistory {
+	b := &keyedHistory{h: h, registers: map[string]*register{}, byETag: map[string][]ValueID{},
+		origin: map[ValueID]int{}}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Kind != Put || op.Value == 0 {
@@ -73,34 +74,34 @@ func newBook(h *History) *book {
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		switch {
-		case op.Kind.writes():
+		case op.Kind.isWrite():
 			b.addWrite(i, op)
-		case op.Kind.reads() && op.Outcome == OK:
+		case op.Kind.isRead() && op.Outcome == OK:
 			b.addRead(i, op)
 		}
 	}
 	for _, key := range b.keys {
-		r := b.of[key]
+		r := b.registers[key]
 		slices.SortFunc(r.writes, func(x, y write) int { return cmp.Compare(x.call, y.call) })
 	}
 	slices.Sort(b.keys)
 	return b
 }
 
-// at returns the register of a key, and creates it if necessary.
-func (b *book) at(key string) *register {
-	r := b.of[key]
+// registerFor returns the register of a key, creating it if necessary.
+func (b *keyedHistory) registerFor(key string) *register {
+	r := b.registers[key]
 	if r == nil {
 		r = &register{key: key, failed: map[ValueID]int{}}
 		r.writes = []write{{op: -1, effect: absence}}
-		b.of[key] = r
+		b.registers[key] = r
 		b.keys = append(b.keys, key)
 	}
 	return r
 }
 
-func (b *book) addWrite(i int, op *Op) {
-	r := b.at(op.Key)
+func (b *keyedHistory) addWrite(i int, op *Op) {
+	r := b.registerFor(op.Key)
 	if op.Outcome == Failed {
 		if op.Value != 0 {
 			r.failed[op.Value] = i
@@ -108,70 +109,73 @@ func (b *book) addWrite(i int, op *Op) {
 		return
 	}
 	w := write{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
-		from: op.From}
+		from: op.CopySource}
 	if op.Outcome == Unknown {
-		w.ret = Forever
+		w.ret = Never
 	}
 	switch {
 	case op.Kind == Delete:
 		w.effect = absence
 	case op.Value == 0 && (op.Outcome != OK || len(b.byETag[op.ETag]) == 0):
-		w.effect = anything
+		w.effect = unknownContent
 	}
 	r.writes = append(r.writes, w)
 }
 
-func (b *book) addRead(i int, op *Op) {
-	s := sighting{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
+func (b *keyedHistory) addRead(i int, op *Op) {
+	s := observation{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
 		level: op.Level}
 	if op.Absent {
 		s.effect = absence
 	} else if op.Value != 0 {
 		s.etag = b.etagOf(op.Value)
 	}
-	r := b.at(op.Key)
-	r.seen = append(r.seen, s)
+	r := b.registerFor(op.Key)
+	r.observations = append(r.observations, s)
 }
 
 // etagOf returns the ETag of a value, empty if it has none.
-func (b *book) etagOf(v ValueID) string {
+func (b *keyedHistory) etagOf(v ValueID) string {
 	if first, known := b.origin[v]; known {
 		return b.h.Ops[first].ETag
 	}
 	return ""
 }
 
-// values returns the values that a sighting of content can have.
-func (b *book) values(s *sighting) []ValueID {
+// candidateValues returns the values that an observation of content may refer to.
+func (b *keyedHistory) candidateValues(s *observation) []ValueID {
 	if s.value != 0 {
 		return []ValueID{s.value}
 	}
 	return b.byETag[s.etag]
 }
 
-// wrote reports whether w can have the effect that s saw.
-func (b *book) wrote(w *write, s *sighting) bool {
+// explains reports whether w could have produced the state that s observed.
+func (b *keyedHistory) explains(w *write, s *observation) bool {
 	switch {
 	case s.effect == absence || w.effect == absence:
 		return s.effect == w.effect
-	case s.effect == anything:
+	case s.effect == unknownContent:
 		return true
 	case w.effect == content && w.value != 0 && s.value != 0:
 		return w.value == s.value
 	case w.effect == content:
 		return w.etag != "" && w.etag == s.etag
 	}
-	return slices.ContainsFunc(b.values(s), func(v ValueID) bool {
+	return slices.ContainsFunc(b.candidateValues(s), func(v ValueID) bool {
 		first, known := b.origin[v]
 		return known && (w.from == "" || b.h.Ops[first].Key == w.from)
 	})
 }
 
-// asks reports whether a listing covers a key.
-func (l *Listing) asks(key string) bool { return strings.HasPrefix(key, l.Prefix) && key > l.After }
+// coversKey reports whether key is within the listing's prefix and after its start key.
+func (l *Listing) coversKey(key string) bool {
+	return strings.HasPrefix(key, l.Prefix) && key > l.After
+}
 
-// group returns the common prefix under which a listing shows a key, or the key itself.
-func (l *Listing) group(key string) (name string, common bool) {
+// rollUp returns the common prefix that represents key in the listing, or the key itself if it is listed
+// individually.
+func (l *Listing) rollUp(key string) (name string, common bool) {
 	if l.Delimiter == "" {
 		return key, false
 	}

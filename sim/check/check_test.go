@@ -33,7 +33,7 @@ func play(t *testing.T, story string) *History {
 				op.Value = value(f[3])
 				op.ETag, op.Size = "e"+f[3][1:], int64(op.Value)
 			case "copy":
-				op.From = f[3]
+				op.CopySource = f[3]
 			case "list":
 				op.Key = ""
 				op.Listing = &Listing{Prefix: strings.Trim(f[2], "-")}
@@ -64,13 +64,13 @@ func play(t *testing.T, story string) *History {
 					p.Prefixes = append(p.Prefixes, name)
 				}
 			}
-		case len(f) > 2 && op.From != "":
+		case len(f) > 2 && op.CopySource != "":
 			op.ETag = "e" + f[2][1:]
 		case len(f) > 2:
 			op.Value = value(f[2])
 			op.Absent = f[2] == "-"
 			if len(f) > 3 {
-				op.Fault = strings.Join(f[3:], " ")
+				op.Mismatch = strings.Join(f[3:], " ")
 			}
 		}
 		h.End(0, at, outcome)
@@ -81,41 +81,42 @@ func play(t *testing.T, story string) *History {
 	return h
 }
 
-// TestPlanted has one violation of each kind, and legal histories that are close to one.
-func TestPlanted(t *testing.T) {
+// TestEachViolationKindIsDetected has one history per violation kind, and similar legal histories.
+func TestEachViolationKindIsDetected(t *testing.T) {
 	tests := []struct {
 		name, story string
-		want        []Fault
+		want        []ViolationKind
 	}{
 		{"quorum of one: the write went to one replica, the read to another",
-			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1", []Fault{Stale}},
-		{"resurrection", "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 get a\n2 ok v1", []Fault{Resurrected}},
+			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1", []ViolationKind{Stale}},
+		{"resurrection", "1 put a v1\n1 ok\n1 delete a\n1 ok\n2 get a\n2 ok v1", []ViolationKind{Resurrected}},
 		{"stale read",
-			"1 put a v1\n1 ok\n2 put a v2\n2 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1", []Fault{Stale}},
-		{"lost update", "1 put a v1\n1 ok\n2 put a v2\n2 ok\n3 get a\n3 ok v1", []Fault{Lost}},
-		{"lost object", "1 put a v1\n1 ok\n2 get a\n2 ok -", []Fault{Lost}},
-		{"thin air", "1 put a v1\n1 ok\n2 get a\n2 ok v7", []Fault{ThinAir}},
-		{"another key's value", "1 put b v1\n1 ok\n2 get a\n2 ok v1", []Fault{ThinAir}},
-		{"future", "2 get a\n2 ok v1\n1 put a v1\n1 ok", []Fault{Future}},
-		{"failed write seen", "1 put a v1\n1 failed\n2 head a\n2 ok v1", []Fault{TakenBack}},
-		{"wrong bytes", "1 put a v1\n1 ok\n2 get a\n2 ok v1 byte 5 is wrong", []Fault{WrongBytes}},
-		{"listing misses a key", "1 put a v1\n1 ok\n2 list -\n2 ok", []Fault{ListMissing}},
+			"1 put a v1\n1 ok\n2 put a v2\n2 ok\n2 get a\n2 ok v2\n3 get a\n3 ok v1", []ViolationKind{Stale}},
+		{"lost update", "1 put a v1\n1 ok\n2 put a v2\n2 ok\n3 get a\n3 ok v1", []ViolationKind{Lost}},
+		{"lost object", "1 put a v1\n1 ok\n2 get a\n2 ok -", []ViolationKind{Lost}},
+		{"thin air", "1 put a v1\n1 ok\n2 get a\n2 ok v7", []ViolationKind{NeverWritten}},
+		{"another key's value", "1 put b v1\n1 ok\n2 get a\n2 ok v1", []ViolationKind{NeverWritten}},
+		{"future", "2 get a\n2 ok v1\n1 put a v1\n1 ok", []ViolationKind{FutureRead}},
+		{"failed write seen", "1 put a v1\n1 failed\n2 head a\n2 ok v1", []ViolationKind{FailedWriteSeen}},
+		{"wrong bytes", "1 put a v1\n1 ok\n2 get a\n2 ok v1 byte 5 is wrong", []ViolationKind{WrongBytes}},
+		{"listing misses a key", "1 put a v1\n1 ok\n2 list -\n2 ok", []ViolationKind{ListMissing}},
 		{"listing misses a key between others",
 			"1 put a v1\n1 ok\n1 put b v2\n1 ok\n1 put c v3\n1 ok\n2 list -\n2 ok a=v1 c=v3 ...",
-			[]Fault{ListMissing}},
+			[]ViolationKind{ListMissing}},
 		{"listing shows a deleted key",
-			"1 put a v1\n1 ok\n1 delete a\n1 ok\n2 list -\n2 ok a=v1", []Fault{ListGhost}},
+			"1 put a v1\n1 ok\n1 delete a\n1 ok\n2 list -\n2 ok a=v1", []ViolationKind{ListGhost}},
 		{"listing shows a replaced version",
-			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 list -\n2 ok a=v1", []Fault{ListStale}},
+			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 list -\n2 ok a=v1", []ViolationKind{ListStale}},
 		{"listing out of order",
-			"1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok b=v2 a=v1", []Fault{ListShape}},
-		{"listing outside of the prefix", "1 put a v1\n1 ok\n2 list x\n2 ok a=v1", []Fault{ListShape}},
-		{"listing ignores the delimiter", "1 put x/a v1\n1 ok\n2 list - /\n2 ok x/a=v1", []Fault{ListShape}},
+			"1 put a v1\n1 ok\n1 put b v2\n1 ok\n2 list -\n2 ok b=v2 a=v1", []ViolationKind{ListMalformed}},
+		{"listing outside of the prefix", "1 put a v1\n1 ok\n2 list x\n2 ok a=v1", []ViolationKind{ListMalformed}},
+		{"listing ignores the delimiter", "1 put x/a v1\n1 ok\n2 list - /\n2 ok x/a=v1",
+			[]ViolationKind{ListMalformed}},
 		{"listing shows an empty prefix",
-			"1 put x/a v1\n1 ok\n1 delete x/a\n1 ok\n2 list - /\n2 ok x/", []Fault{ListGhost}},
-		{"listing misses a prefix", "1 put x/a v1\n1 ok\n2 list - /\n2 ok", []Fault{ListMissing}},
+			"1 put x/a v1\n1 ok\n1 delete x/a\n1 ok\n2 list - /\n2 ok x/", []ViolationKind{ListGhost}},
+		{"listing misses a prefix", "1 put x/a v1\n1 ok\n2 list - /\n2 ok", []ViolationKind{ListMissing}},
 		{"copy holds another value",
-			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 copy b a\n2 ok v1\n3 get b\n3 ok v2", []Fault{ThinAir}},
+			"1 put a v1\n1 ok\n1 put a v2\n1 ok\n2 copy b a\n2 ok v1\n3 get b\n3 ok v2", []ViolationKind{NeverWritten}},
 
 		{"concurrent write seen", "1 put a v1\n2 get a\n2 ok v1\n1 ok", nil},
 		{"concurrent write not seen", "1 put a v1\n2 get a\n2 ok -\n1 ok", nil},
@@ -135,13 +136,13 @@ func TestPlanted(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			h := play(t, tt.story)
-			v, err := Agree(h, 0)
+			v, err := CrossCheck(h, 0)
 			if err != nil {
 				t.Error(err)
 			}
-			var got []Fault
+			var got []ViolationKind
 			for _, x := range v.Violations {
-				got = append(got, x.Fault)
+				got = append(got, x.Kind)
 			}
 			if d := cmp.Diff(tt.want, got); d != "" {
 				t.Errorf("faults (-want +got):\n%s%v", d, v.Violations)
@@ -170,7 +171,7 @@ func TestPagesOfAListing(t *testing.T) {
 		g := &History{Ops: append([]Op(nil), h.Ops...), events: h.events}
 		i := g.Begin(0, Op{Kind: List, Size: -1, Listing: &Listing{Pages: p, Max: maxLines}})
 		g.End(0, i, OK)
-		v, err := Agree(g, 0)
+		v, err := CrossCheck(g, 0)
 		if err != nil {
 			t.Error(err)
 		}
@@ -180,15 +181,15 @@ func TestPagesOfAListing(t *testing.T) {
 	if v := list(pages(c, d), 2); len(v) > 0 {
 		t.Error(v)
 	}
-	if v := list(pages(d), 2); len(v) != 1 || v[0].Fault != ListMissing || v[0].Key != "c" {
+	if v := list(pages(d), 2); len(v) != 1 || v[0].Kind != ListMissing || v[0].Key != "c" {
 		t.Errorf("a key lost between pages: %v", v)
 	}
-	if v := list(pages(c, d), 1); len(v) != 1 || v[0].Fault != ListShape {
+	if v := list(pages(c, d), 1); len(v) != 1 || v[0].Kind != ListMalformed {
 		t.Errorf("too many lines: %v", v)
 	}
 	wrong := d
 	wrong.Size = 5
-	if v := list(pages(c, wrong), 2); len(v) != 1 || v[0].Fault != WrongBytes {
+	if v := list(pages(c, wrong), 2); len(v) != 1 || v[0].Kind != WrongBytes {
 		t.Errorf("wrong size: %v", v)
 	}
 }
@@ -202,7 +203,7 @@ func TestDurable(t *testing.T) {
 	}
 	var got []string
 	for _, v := range Durable(h, since) {
-		got = append(got, fmt.Sprint(v.Fault, " ", v.Key))
+		got = append(got, fmt.Sprint(v.Kind, " ", v.Key))
 	}
 	want := []string{"unreadable at the end d", "unreadable at the end b"}
 	if d := cmp.Diff(want, got); d != "" {
@@ -210,8 +211,8 @@ func TestDurable(t *testing.T) {
 	}
 }
 
-// TestPictureOfLongHistory: the picture of a long history shows only the part around the fault.
-func TestPictureOfLongHistory(t *testing.T) {
+// TestHTMLOfLongHistory checks that only the operations around the violation are rendered.
+func TestHTMLOfLongHistory(t *testing.T) {
 	h := regular(rand.New(rand.NewPCG(3, 2)), 6, 700, 1)
 	i := h.Begin(0, Op{Kind: Get, Key: "a", Value: 1, Size: -1})
 	h.End(0, i, OK)
@@ -224,7 +225,7 @@ func TestPictureOfLongHistory(t *testing.T) {
 	if err != nil || len(page) > 400_000 {
 		t.Errorf("%d bytes, %v", len(page), err)
 	}
-	if !bytes.Contains(page, []byte(string(v[0].Fault))) {
+	if !bytes.Contains(page, []byte(string(v[0].Kind))) {
 		t.Error("the picture does not name the fault")
 	}
 	if _, err := HTML(h, "nobody"); err == nil {
@@ -232,8 +233,8 @@ func TestPictureOfLongHistory(t *testing.T) {
 	}
 }
 
-// Replicas have diverged if one lacks a row, has another state of it, or lacks its parts. Equal replicas have
-// not, in whatever order they are compared.
+// Replicas have diverged if one lacks a row, has a different version of it or lacks its parts. Equal replicas
+// pass in any order of comparison.
 func TestConverged(t *testing.T) {
 	replica := func(node string, rows map[string]uint64) Replica {
 		return Replica{Partition: "0", Node: node, Rows: rows}

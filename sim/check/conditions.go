@@ -9,14 +9,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// WasAbsent is the condition of a write that needs a missing object. Other conditions are ETags.
+// WasAbsent is the Op.Condition of a write that requires the object not to exist. Any other condition is an
+// ETag.
 const WasAbsent = "absent"
 
-// Conditions judges the keys of which every write had a condition: each must be one linearizable register,
-// for reads of the default level, too. Its state is an ETag, "" for no object. A write with a condition must
-// have happened if and only if the condition held at one point between call and return. Conditions returns
-// the violations, and the number of keys without a verdict. Budget is the number of model steps for each key;
-// 0 means BudgetDefault.
+// Conditions checks the keys that are written only conditionally. Each such key must behave as a linearizable
+// register, even for reads at the default consistency level. The register's state is an ETag, or "" for no
+// object, and a conditional write takes effect if and only if its condition holds at some point between its
+// call and its return.
+//
+// Conditions returns the violations and the number of keys on which the budget ran out. The budget is in
+// model steps per key; 0 means BudgetDefault.
 func Conditions(h *History, budget int) (all []Violation, unknown int) {
 	if budget <= 0 {
 		budget = BudgetDefault
@@ -25,29 +28,29 @@ func Conditions(h *History, budget int) (all []Violation, unknown int) {
 	plain := map[string]bool{}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		plain[op.Key] = plain[op.Key] || op.Kind.writes() && op.If == "" && op.Outcome != Failed
-		if !op.judged() {
+		plain[op.Key] = plain[op.Key] || op.Kind.isWrite() && op.Condition == "" && op.Outcome != Failed
+		if !op.constrainsRegister() {
 			continue
 		}
 		ret := op.Return
 		if op.Outcome == Unknown {
-			ret = Forever
+			ret = Never
 		}
 		of[op.Key] = append(of[op.Key], porcupine.Operation{ClientId: op.Client, Input: op, Call: op.Call,
 			Return: ret})
 	}
 	for key, ops := range of { //det:ok sorted below
 		if plain[key] || !slices.ContainsFunc(ops,
-			func(o porcupine.Operation) bool { return o.Input.(*Op).If != "" }) {
+			func(o porcupine.Operation) bool { return o.Input.(*Op).Condition != "" }) {
 			continue
 		}
 		steps := budget
 		switch {
-		case porcupine.CheckOperations(conditional(&steps), ops):
+		case porcupine.CheckOperations(conditionalModel(&steps), ops):
 		case steps < 0:
 			unknown++
 		default:
-			all = append(all, Violation{Fault: Unconditional, Key: key, Op: -1, By: -1,
+			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
 				Text: fmt.Sprintf("no order of its %d operations explains what they were answered",
 					len(ops))})
 		}
@@ -56,43 +59,46 @@ func Conditions(h *History, budget int) (all []Violation, unknown int) {
 	return all, unknown
 }
 
-// judged reports whether the operation tells something about a register.
-func (op *Op) judged() bool {
+// constrainsRegister reports whether the operation's result constrains the state of a conditionally written
+// key.
+func (op *Op) constrainsRegister() bool {
 	switch {
-	case op.Kind.writes():
-		return op.Outcome != Failed || op.Refused
-	case op.Kind.reads():
+	case op.Kind.isWrite():
+		return op.Outcome != Failed || op.ConditionFailed
+	case op.Kind.isRead():
 		return op.Outcome == OK && op.Level != Eventual && (op.Absent || op.ETag != "")
 	}
 	return false
 }
 
-// conditional is the register. It stops when the steps are used up.
-func conditional(steps *int) porcupine.Model {
+// conditionalModel returns the model of a compare-and-swap register. Every step fails once *steps is
+// exhausted.
+func conditionalModel(steps *int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			return applied(state.(string), input.(*Op))
+			return applyConditional(state.(string), input.(*Op))
 		},
 		DescribeOperation: func(input, _ any) string { return input.(*Op).String() },
 	}
 }
 
-// applied applies an operation to the ETag of an object.
-func applied(now string, op *Op) (ok bool, next string) {
-	if op.Kind.reads() {
-		return op.ETag == now, now // that of an absent object is empty
+// applyConditional applies op to a register whose current ETag is now. It reports whether op's result is
+// legal in that state, and returns the next state.
+func applyConditional(now string, op *Op) (ok bool, next string) {
+	if op.Kind.isRead() {
+		return op.ETag == now, now // an absent object has an empty ETag
 	}
 	next = op.ETag
 	if op.Kind == Delete {
 		next = ""
 	}
-	holds := op.If == now || op.If == WasAbsent && now == ""
+	holds := op.Condition == now || op.Condition == WasAbsent && now == ""
 	switch {
-	case op.Refused:
+	case op.ConditionFailed:
 		return !holds, now
 	case holds:
 		return true, next

@@ -2,12 +2,12 @@ package check
 
 import "testing"
 
-// TestConditions: histories that a register with conditions explains, and others.
+// TestConditions has legal and illegal histories of a compare-and-swap register.
 func TestConditions(t *testing.T) {
-	create := func(etag string) Op { return Op{Kind: Put, ETag: etag, If: WasAbsent, Outcome: OK} }
-	swap := func(from, to string) Op { return Op{Kind: Put, ETag: to, If: from, Outcome: OK} }
+	create := func(etag string) Op { return Op{Kind: Put, ETag: etag, Condition: WasAbsent, Outcome: OK} }
+	swap := func(from, to string) Op { return Op{Kind: Put, ETag: to, Condition: from, Outcome: OK} }
 	read := func(etag string) Op { return Op{Kind: Get, ETag: etag, Absent: etag == "", Outcome: OK} }
-	refused := func(op Op) Op { op.Outcome, op.Refused = Failed, true; return op }
+	refused := func(op Op) Op { op.Outcome, op.ConditionFailed = Failed, true; return op }
 	unknown := func(op Op) Op { op.Outcome = Unknown; return op }
 	for _, tc := range []struct {
 		name string
@@ -21,7 +21,7 @@ func TestConditions(t *testing.T) {
 		{"a write that came late", true, []Op{unknown(create("a")), read(""), read("a"),
 			refused(create("b"))}},
 		{"one that came back", false, []Op{create("a"), swap("a", "b"), read("b"), read("a")}},
-		{"a deletion", true, []Op{create("a"), {Kind: Delete, If: "a", Outcome: OK}, create("b"), read("b")}},
+		{"a deletion", true, []Op{create("a"), {Kind: Delete, Condition: "a", Outcome: OK}, create("b"), read("b")}},
 		{"a plain write, which is not judged", true, []Op{create("a"), {Kind: Put, ETag: "b", Outcome: OK},
 			create("c")}},
 	} {

@@ -14,8 +14,8 @@ type Replica struct {
 	Rows      map[string]uint64
 }
 
-// Converged demands that all replicas of every partition have the same rows, with the same parts. It is for a
-// cluster that was healed and had enough time without requests.
+// Converged checks that all replicas of each partition have identical rows and parts. The cluster must have
+// been healed and left idle long enough for anti-entropy to finish.
 func Converged(replicas []Replica) []Violation {
 	first := map[string]Replica{}
 	var all []Violation
@@ -25,8 +25,8 @@ func Converged(replicas []Replica) []Violation {
 			first[r.Partition] = r
 			continue
 		}
-		if diff := difference(f, r); diff != "" {
-			all = append(all, Violation{Fault: Diverged, Op: -1, By: -1, Key: "partition " + r.Partition,
+		if diff := describeDiff(f, r); diff != "" {
+			all = append(all, Violation{Kind: Diverged, Op: -1, By: -1, Key: "partition " + r.Partition,
 				Text: fmt.Sprintf("%s and %s differ: %s", f.Node, r.Node, diff)})
 		}
 	}
@@ -34,8 +34,8 @@ func Converged(replicas []Replica) []Violation {
 	return all
 }
 
-// difference returns the number of different rows, and one example; empty if there is none.
-func difference(a, b Replica) string {
+// describeDiff returns the number of differing rows and an example, or "" if the replicas are equal.
+func describeDiff(a, b Replica) string {
 	n, named := 0, ""
 	for _, key := range slices.Sorted(maps.Keys(a.Rows)) {
 		theirs, ok := b.Rows[key]

@@ -7,29 +7,30 @@ import (
 	"sort"
 )
 
-// Direct judges a history by the rule of the package and returns every violation, ordered by operation. It
-// judges reads, their bytes, and listings. [Durable] judges whether reads succeed.
+// Direct checks a history against the regular-register rule in the package documentation and returns all
+// violations, ordered by operation. It covers reads, their content and listings. [Durable] checks that reads
+// succeed at all.
 //
-// Cost: O(n log n) for reads and writes, O(k log n) for each listing over k keys. About 1 µs an operation.
+// Cost: O(n log n) for reads and writes, and O(k log n) per listing of k keys; about 1 µs per operation.
 func Direct(h *History) []Violation {
-	b := newBook(h)
-	all := b.listings()
+	b := newKeyedHistory(h)
+	all := b.addListings()
 	for _, key := range b.keys {
-		all = append(all, b.judge(b.of[key])...)
+		all = append(all, b.checkRegister(b.registers[key])...)
 	}
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.Outcome == OK && !op.Absent {
-			all = append(all, b.bytes(i, op)...)
+			all = append(all, b.checkContent(i, op)...)
 		}
 	}
 	sortViolations(all)
 	return all
 }
 
-// index answers in O(log n) which writes of a key a read may see.
-type index struct {
+// writeIndex determines in O(log n) which writes of a key a read may return.
+type writeIndex struct {
 	acked   []int // acknowledged writes, ordered by return
-	latest  []int // the write of acked[:i+1] that was called last
+	latest  []int // latest[i] is the write in acked[:i+1] with the latest call
 	byValue map[ValueID][]int
 	byETag  map[string][]int
 	absent  prefixMax
@@ -48,8 +49,8 @@ func (p *prefixMax) add(w *write) {
 	p.calls, p.rets = append(p.calls, w.call), append(p.rets, ret)
 }
 
-// before returns the latest return among the writes called before t, -1 if there is none.
-func (p *prefixMax) before(t int64) int64 {
+// maxReturnBefore returns the latest return among the writes called before t, or -1 if there is none.
+func (p *prefixMax) maxReturnBefore(t int64) int64 {
 	n := sort.Search(len(p.calls), func(i int) bool { return p.calls[i] >= t })
 	if n == 0 {
 		return -1
@@ -57,19 +58,20 @@ func (p *prefixMax) before(t int64) int64 {
 	return p.rets[n-1]
 }
 
-// lookup returns the index of a key. It is created once, after all writes are known.
-func (r *register) lookup() *index {
+// getIndex returns the register's write index, building it on first use. All writes must have been added by
+// then.
+func (r *register) getIndex() *writeIndex {
 	if r.index == nil {
-		r.index = newIndex(r)
+		r.index = newWriteIndex(r)
 	}
 	return r.index
 }
 
-func newIndex(r *register) *index {
-	x := &index{byValue: map[ValueID][]int{}, byETag: map[string][]int{}}
+func newWriteIndex(r *register) *writeIndex {
+	x := &writeIndex{byValue: map[ValueID][]int{}, byETag: map[string][]int{}}
 	for i := range r.writes {
 		w := &r.writes[i]
-		if w.ret != Forever {
+		if w.ret != Never {
 			x.acked = append(x.acked, i)
 		}
 		if w.effect == absence {
@@ -94,10 +96,10 @@ func newIndex(r *register) *index {
 	return x
 }
 
-// bar returns the write that was called last among those acknowledged before t. A write acknowledged before
-// its call is superseded for reads called at t; none is for eventual reads. The deletion that every key
-// begins with is always acknowledged.
-func (x *index) bar(r *register, t int64, level Level) *write {
+// supersedingWrite returns the write with the latest call among those acknowledged before t. For a read
+// called at t, every write acknowledged before that call is superseded. No write is superseded for eventual
+// reads. The implicit initial deletion counts as acknowledged, so a result always exists.
+func (x *writeIndex) supersedingWrite(r *register, t int64, level Level) *write {
 	if level == Eventual {
 		return &r.writes[0]
 	}
@@ -105,14 +107,14 @@ func (x *index) bar(r *register, t int64, level Level) *write {
 	return &r.writes[x.latest[max(n, 1)-1]]
 }
 
-// best returns the latest return among the writes that s accepts and that were called before it returned, -1
-// if there is none.
-func (x *index) best(b *book, r *register, s *sighting) int64 {
+// latestCandidateReturn returns the latest return among the writes that explain s and were called before s
+// returned, or -1 if there is none.
+func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *register, s *observation) int64 {
 	switch s.effect {
 	case absence:
-		return x.absent.before(s.ret)
-	case anything:
-		return x.present.before(s.ret)
+		return x.absent.maxReturnBefore(s.ret)
+	case unknownContent:
+		return x.present.maxReturnBefore(s.ret)
 	}
 	best, named := int64(-1), x.byValue[s.value]
 	if s.value == 0 {
@@ -120,7 +122,7 @@ func (x *index) best(b *book, r *register, s *sighting) int64 {
 	}
 	for _, list := range [][]int{named, x.copies} {
 		for _, i := range list {
-			if w := &r.writes[i]; w.call < s.ret && b.wrote(w, s) {
+			if w := &r.writes[i]; w.call < s.ret && b.explains(w, s) {
 				best = max(best, w.ret)
 			}
 		}
@@ -128,66 +130,66 @@ func (x *index) best(b *book, r *register, s *sighting) int64 {
 	return best
 }
 
-// judge returns the violations in the sightings of a key.
-func (b *book) judge(r *register) []Violation {
-	x := r.lookup()
-	met := map[ValueID]bool{}
-	for i := range r.seen {
-		for _, v := range b.values(&r.seen[i]) {
-			met[v] = true
+// checkRegister returns the violations among the observations of one key.
+func (b *keyedHistory) checkRegister(r *register) []Violation {
+	x := r.getIndex()
+	observed := map[ValueID]bool{}
+	for i := range r.observations {
+		for _, v := range b.candidateValues(&r.observations[i]) {
+			observed[v] = true
 		}
 	}
 	var all []Violation
-	for i := range r.seen {
-		s := &r.seen[i]
-		bar := x.bar(r, s.call, s.level)
-		best := x.best(b, r, s)
-		if best >= bar.call {
+	for i := range r.observations {
+		s := &r.observations[i]
+		superseding := x.supersedingWrite(r, s.call, s.level)
+		best := x.latestCandidateReturn(b, r, s)
+		if best >= superseding.call {
 			continue
 		}
 		v := Violation{Key: r.key, Op: s.op, By: -1}
 		if best >= 0 {
-			b.nameSuperseded(&v, s, bar, met)
+			b.describeSuperseded(&v, s, superseding, observed)
 		} else {
-			b.nameUnfounded(&v, r, s)
+			b.describeUnexplained(&v, r, s)
 		}
 		if s.list {
-			v.Fault = listFault(v.Fault, s)
+			v.Kind = listViolationKind(v.Kind, s)
 		}
 		all = append(all, v)
 	}
 	return all
 }
 
-// nameSuperseded describes a sighting of a write that bar had superseded.
-func (b *book) nameSuperseded(v *Violation, s *sighting, bar *write, met map[ValueID]bool) {
-	v.By = bar.op
+// describeSuperseded fills in v for an observation of a write that had already been superseded.
+func (b *keyedHistory) describeSuperseded(v *Violation, s *observation, superseding *write, observed map[ValueID]bool) {
+	v.By = superseding.op
 	switch {
-	case bar.effect == absence:
-		v.Fault = Resurrected
-	case bar.value != 0 && !met[bar.value]:
-		v.Fault = Lost
+	case superseding.effect == absence:
+		v.Kind = Resurrected
+	case superseding.value != 0 && !observed[superseding.value]:
+		v.Kind = Lost
 	default:
-		v.Fault = Stale
+		v.Kind = Stale
 	}
-	v.Text = fmt.Sprintf("saw %s, which was superseded before #%d was called: %s", b.sawText(s), bar.op,
-		b.h.Ops[bar.op])
+	v.Text = fmt.Sprintf("saw %s, which was superseded before #%d was called: %s", b.observationText(s), superseding.op,
+		b.h.Ops[superseding.op])
 }
 
-// nameUnfounded describes a sighting that no write explains. Absence always has an explanation: every key
-// begins with a deletion.
-func (b *book) nameUnfounded(v *Violation, r *register, s *sighting) {
-	v.Fault, v.Text = ThinAir, "saw "+b.sawText(s)+", which was never written"
-	for _, value := range b.values(s) {
+// describeUnexplained fills in v for an observation that no write explains. This never applies to absence,
+// because every key starts with an implicit deletion.
+func (b *keyedHistory) describeUnexplained(v *Violation, r *register, s *observation) {
+	v.Kind, v.Text = NeverWritten, "saw "+b.observationText(s)+", which was never written"
+	for _, value := range b.candidateValues(s) {
 		first, known := b.origin[value]
 		failed, isFailed := r.failed[value]
 		switch {
 		case isFailed:
-			v.Fault, v.By = TakenBack, failed
+			v.Kind, v.By = FailedWriteSeen, failed
 			v.Text = fmt.Sprintf("saw %s of #%d, which failed: %s", value, failed, b.h.Ops[failed])
 			return
 		case known && b.h.Ops[first].Key == r.key:
-			v.Fault, v.By = Future, first
+			v.Kind, v.By = FutureRead, first
 			v.Text = fmt.Sprintf("saw %s of #%d before it was called", value, first)
 			return
 		case known:
@@ -197,11 +199,11 @@ func (b *book) nameUnfounded(v *Violation, r *register, s *sighting) {
 	}
 }
 
-func (b *book) sawText(s *sighting) string {
+func (b *keyedHistory) observationText(s *observation) string {
 	switch {
 	case s.effect == absence:
 		return "absence"
-	case s.effect == anything:
+	case s.effect == unknownContent:
 		return "something"
 	case s.value != 0:
 		return s.value.String()
@@ -209,27 +211,27 @@ func (b *book) sawText(s *sighting) string {
 	return fmt.Sprintf("etag %q", s.etag)
 }
 
-// listFault returns the name of a fault in a listing.
-func listFault(f Fault, s *sighting) Fault {
+// listViolationKind maps the kind of a read violation to its counterpart for listings.
+func listViolationKind(f ViolationKind, s *observation) ViolationKind {
 	switch {
 	case s.effect == absence:
 		return ListMissing
-	case f == Resurrected, f == ThinAir, f == Future, f == TakenBack:
+	case f == Resurrected, f == NeverWritten, f == FutureRead, f == FailedWriteSeen:
 		return ListGhost
 	}
 	return ListStale
 }
 
-// bytes compares the result of a read with the content of the write.
-func (b *book) bytes(i int, op *Op) []Violation {
+// checkContent compares the bytes, size and ETag returned by a read with those of the write.
+func (b *keyedHistory) checkContent(i int, op *Op) []Violation {
 	wrong := func(format string, args ...any) []Violation {
-		return []Violation{{Fault: WrongBytes, Key: op.Key, Op: i, By: -1, Text: fmt.Sprintf(format,
+		return []Violation{{Kind: WrongBytes, Key: op.Key, Op: i, By: -1, Text: fmt.Sprintf(format,
 			args...)}}
 	}
 	first, known := b.origin[op.Value]
-	if op.Fault != "" {
-		return wrong("%s", op.Fault)
-	} else if !known || !op.Kind.reads() {
+	if op.Mismatch != "" {
+		return wrong("%s", op.Mismatch)
+	} else if !known || !op.Kind.isRead() {
 		return nil
 	}
 	w := &b.h.Ops[first]

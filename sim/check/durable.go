@@ -2,9 +2,9 @@ package check
 
 import "fmt"
 
-// Durable demands that every key with an acknowledged put was read successfully by a Get that was called at
-// or after the event number since. No Get from then on may fail. [Direct] judges the results of those reads:
-// a read after all other operations passes only if it returns the acknowledged write, byte for byte.
+// Durable checks that every key with an acknowledged put was read successfully by a Get called at or after
+// event number since, and that no such Get of those keys failed. [Direct] checks the results: a read that
+// follows all other operations is legal only if it returns the acknowledged write, byte for byte.
 func Durable(h *History, since int64) []Violation {
 	read, failed := map[string]bool{}, map[string]int{}
 	for i := range h.Ops {
@@ -27,10 +27,10 @@ func Durable(h *History, since int64) []Violation {
 		at, tried := failed[op.Key]
 		switch {
 		case tried:
-			all = append(all, Violation{Fault: Unreadable, Key: op.Key, Op: at, By: i,
+			all = append(all, Violation{Kind: Unreadable, Key: op.Key, Op: at, By: i,
 				Text: h.Ops[at].String()})
 		case !read[op.Key]:
-			all = append(all, Violation{Fault: Unreadable, Key: op.Key, Op: -1, By: i,
+			all = append(all, Violation{Kind: Unreadable, Key: op.Key, Op: -1, By: i,
 				Text: fmt.Sprintf("acknowledged by #%d and never read afterwards", i)})
 		}
 	}

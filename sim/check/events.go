@@ -9,14 +9,14 @@ import (
 	"granary/core/store/bucket"
 )
 
-// The faults of event notifications.
+// Violation kinds for event notifications.
 const (
-	// Undelivered: the webhook has received no event for an acknowledged write.
-	Undelivered Fault = "change not delivered"
-	// MirrorDiffers: applying the events in the order of their sequencers does not yield the bucket.
-	MirrorDiffers Fault = "mirror differs from the bucket"
-	// PhantomVersion: an event names a version id that never existed; see [Phantoms].
-	PhantomVersion Fault = "event names a version that never existed"
+	// Undelivered means that the webhook received no event for an acknowledged write.
+	Undelivered ViolationKind = "change not delivered"
+	// MirrorDiffers means that applying the events in sequencer order does not reproduce the bucket.
+	MirrorDiffers ViolationKind = "mirror differs from the bucket"
+	// PhantomVersion means that an event refers to a version ID that never existed; see [Phantoms].
+	PhantomVersion ViolationKind = "event names a version that never existed"
 )
 
 // nullVersion is the id of a version that was written while versioning was not enabled.
@@ -36,7 +36,7 @@ func (e Event) createsObject() bool { return strings.HasPrefix(e.Name, "ObjectCr
 // Delivered checks that there is an event for each acknowledged write of a history.
 func Delivered(c *Contents, events []Event, h *History) (all []Violation) {
 	for i, op := range h.Ops {
-		if !op.Kind.writes() || op.Outcome != OK {
+		if !op.Kind.isWrite() || op.Outcome != OK {
 			continue
 		}
 		announces := func(e Event) bool {
@@ -53,7 +53,7 @@ func Delivered(c *Contents, events []Event, h *History) (all []Violation) {
 // DeliveredVersions checks that there is an event for each acknowledged creation or deletion of a version.
 func DeliveredVersions(c *Contents, events []Event, h *VersionHistory) (all []Violation) {
 	for i, op := range h.Ops {
-		if !op.Kind.writes() || op.Outcome != OK {
+		if !op.Kind.isWrite() || op.Outcome != OK {
 			continue
 		}
 		name := bucket.EventDeleted
@@ -122,7 +122,7 @@ func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) 
 		known[versionName(v.Key, v.Version)] = true
 	}
 	for _, op := range h.Ops {
-		if op.Kind.writes() && op.Outcome == OK {
+		if op.Kind.isWrite() && op.Outcome == OK {
 			known[versionName(op.Key, op.Version)] = true
 		}
 	}
@@ -133,7 +133,7 @@ func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) 
 		retracts := func(o Event) bool {
 			return o.Key == e.Key && o.Version == e.Version && o.Name == bucket.EventDeleted
 		}
-		retries := func(o Event) bool { // a retraction does not say what was written
+		retries := func(o Event) bool { // a retraction does not identify the content
 			return o.Key == e.Key && known[versionName(o.Key, o.Version)] && o.Sequencer > e.Sequencer &&
 				(retracts(e) || o.Name == e.Name && o.ETag == e.ETag)
 		}
@@ -148,7 +148,7 @@ func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) 
 func (h *History) UncertainKeys() map[string]bool {
 	keys := map[string]bool{}
 	for _, op := range h.Ops {
-		if op.Kind.writes() && op.Outcome == Unknown {
+		if op.Kind.isWrite() && op.Outcome == Unknown {
 			keys[op.Key] = true
 		}
 	}
@@ -159,7 +159,7 @@ func (h *History) UncertainKeys() map[string]bool {
 func (h *VersionHistory) UncertainKeys() map[string]bool {
 	keys := map[string]bool{}
 	for _, op := range h.Ops {
-		if op.Kind.writes() && op.Outcome == Unknown {
+		if op.Kind.isWrite() && op.Outcome == Unknown {
 			keys[op.Key] = true
 		}
 	}

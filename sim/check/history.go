@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// ValueID identifies the content of one write. Only copies share one. Zero means unknown.
+// ValueID identifies the content of a write. It is unique except among copies. Zero means unknown.
 type ValueID uint64
 
 // String returns the id as it is shown in reports.
 func (v ValueID) String() string { return fmt.Sprintf("v%d", uint64(v)) }
 
-// Kind is what an operation does.
+// Kind is the type of a client operation.
 type Kind uint8
 
-// The kinds. Zero is none.
+// Operation kinds. The zero value is invalid.
 const (
 	Put Kind = iota + 1 // stores a value: PutObject, CopyObject, CompleteMultipartUpload
 	Delete
 	Get
 	Head
 	List
-	Lock // of a version
+	Lock // sets a retention or legal hold on a version
 )
 
 // String returns the kind's name.
@@ -30,17 +30,18 @@ func (k Kind) String() string {
 	return [...]string{"none", "put", "delete", "get", "head", "list", "lock"}[min(k, 6)]
 }
 
-func (k Kind) writes() bool { return k == Put || k == Delete }
-func (k Kind) reads() bool  { return k == Get || k == Head }
+func (k Kind) isWrite() bool { return k == Put || k == Delete }
+func (k Kind) isRead() bool  { return k == Get || k == Head }
 
-// Outcome is what the client knows about the effect of an operation.
+// Outcome is the client's knowledge of whether an operation took effect.
 type Outcome uint8
 
-// The outcomes. Zero means unknown: a write may have taken effect, or may do so later; a read has no result.
+// Operation outcomes. The zero value is Unknown: a write may have taken effect or may still do so, and a read
+// has no result.
 const (
 	Unknown Outcome = iota
-	OK              // acknowledged; of a read: answered, absent included
-	Failed          // it certainly had no effect and will have none
+	OK              // a write was acknowledged, or a read got a response (including "not found")
+	Failed          // the operation definitely had no effect and never will
 )
 
 // String returns the outcome's name.
@@ -49,61 +50,64 @@ func (o Outcome) String() string { return [...]string{"unknown", "ok", "failed"}
 // Level is the consistency level of an operation.
 type Level string
 
-// The levels, by the names that the store gives them. Empty is ReadAfterWrite.
+// Consistency levels, spelled as in the store's API. The empty string means ReadAfterWrite.
 const (
-	ReadAfterWrite Level = "read-after-write" // no version that was superseded before the call
-	Monotonic      Level = "monotonic"        // nor one older than an earlier read returned; see [Registers]
-	Eventual       Level = "eventual"         // any version that was ever written, or absence
+	ReadAfterWrite Level = "read-after-write" // never returns a version superseded before the call
+	// also never returns a version older than an earlier read did; see [Registers]
+	Monotonic Level = "monotonic"
+	Eventual  Level = "eventual" // may return any version ever written, or absence
 )
 
-// Forever is the Return of an operation that has not returned.
-const Forever = math.MaxInt64
+// Never is the Return of an operation that has not returned.
+const Never = math.MaxInt64
 
-// Op is one operation of a client.
+// Op is one client operation in a History.
 //
-// Call and Return are event numbers: positions in the total order of all calls and returns of the history,
-// from 1; virtual times may be equal, event numbers are not. Operations on several keys at once are one Op
-// for each key and may share numbers.
+// Call and Return are event numbers: positions, starting at 1, in the total order of all calls and returns.
+// Unlike virtual times, they never tie. A request for several keys is recorded as one Op per key, and those
+// may share event numbers.
 type Op struct {
 	Client int
 	Kind   Kind
 	Key    string
-	// Value is what a Put wrote or a read returned. Zero in a read that found an object: the ETag identifies
-	// the content.
+	// Value is the content that a Put wrote or a read returned. If it is zero in a read that found an object,
+	// the ETag identifies the content.
 	Value ValueID
-	// From is set in a Put that is a copy: the key of its source. Its Value is zero, and the ETag identifies
-	// the content once the outcome is OK.
-	From string
+	// CopySource is the source key of a Put that is a copy. Such a Put has a zero Value; once its outcome is
+	// OK, the ETag identifies the content.
+	CopySource string
 	// Absent means that a read found no object.
 	Absent bool
-	// ETag is that of the object, without quotes, and Size its whole size in bytes; empty and -1 if unknown.
+	// ETag is the object's ETag without quotes, or empty if unknown. Size is the object's total size in
+	// bytes, or -1 if unknown.
 	ETag string
 	Size int64
-	// Fault describes what is wrong with the result, above all with its bytes; empty if nothing is.
-	Fault   string
-	Outcome Outcome
-	Level   Level
-	// If is the condition of a write: WasAbsent, or the ETag that the object must have; empty for none.
-	// Refused says that it did not hold.
-	If      string
-	Refused bool
+	// Mismatch describes a defect that the client found in the response, such as wrong bytes. It is empty for
+	// a valid response.
+	Mismatch string
+	Outcome  Outcome
+	Level    Level
+	// Condition is the precondition of a write: WasAbsent, the required ETag, or empty for none.
+	// ConditionFailed is set if the store rejected the write because of it.
+	Condition       string
+	ConditionFailed bool
 
 	Call, Return         int64
-	CalledAt, ReturnedAt time.Duration // virtual or real, for reports
+	CalledAt, ReturnedAt time.Duration // virtual or real time, used only in reports
 
 	Listing *Listing // List only
 	Note    string   // for reports
 }
 
-// Listing is the request of a List, with all its pages.
+// Listing holds the parameters of a List operation and all pages of its response.
 type Listing struct {
 	Prefix, Delimiter string
-	After             string // only names greater than this one
-	Max               int    // entries of a page, 0 for no limit known
+	After             string // start-after key; only greater names are listed
+	Max               int    // maximum entries per page; 0 if unknown
 	Pages             []Page
 }
 
-// Page is one answer of a listing, with its own event numbers.
+// Page is one response of a paginated listing, with its own event numbers.
 type Page struct {
 	Call, Return int64
 	Entries      []Entry
@@ -120,7 +124,7 @@ type Entry struct {
 // String describes the operation in one line.
 func (o Op) String() string {
 	ret := "never"
-	if o.Return < Forever {
+	if o.Return < Never {
 		ret = fmt.Sprint(o.Return)
 	}
 	s := fmt.Sprintf("[%d, %s] client %d %s %q", o.Call, ret, o.Client, o.Kind, o.Key)
@@ -128,10 +132,10 @@ func (o Op) String() string {
 	case o.Kind == List && o.Listing != nil:
 		s += fmt.Sprintf(" delimiter %q after %q: %d pages", o.Listing.Delimiter, o.Listing.After,
 			len(o.Listing.Pages))
-	case o.Kind.reads() && o.Absent:
+	case o.Kind.isRead() && o.Absent:
 		s += " absent"
-	case o.From != "":
-		s += fmt.Sprintf(" copy of %q, etag %s", o.From, o.ETag)
+	case o.CopySource != "":
+		s += fmt.Sprintf(" copy of %q, etag %s", o.CopySource, o.ETag)
 	case o.Value != 0:
 		s += fmt.Sprintf(" %s, %d bytes", o.Value, o.Size)
 	case o.ETag != "":
@@ -141,7 +145,7 @@ func (o Op) String() string {
 	if o.Level == Monotonic || o.Level == Eventual {
 		s += " " + string(o.Level)
 	}
-	for _, more := range []string{o.Fault, o.Note} {
+	for _, more := range []string{o.Mismatch, o.Note} {
 		if more != "" {
 			s += " (" + more + ")"
 		}
@@ -163,7 +167,7 @@ func (h *History) Tick() int64 {
 
 // Begin records the call of an operation and returns its index. Its outcome is unknown until End.
 func (h *History) Begin(now time.Duration, op Op) int {
-	op.Call, op.Return, op.CalledAt, op.Outcome = h.Tick(), Forever, now, Unknown
+	op.Call, op.Return, op.CalledAt, op.Outcome = h.Tick(), Never, now, Unknown
 	h.Ops = append(h.Ops, op)
 	return len(h.Ops) - 1
 }
@@ -174,12 +178,12 @@ func (h *History) End(now time.Duration, i int, o Outcome) {
 	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
 }
 
-// Lines describes the operations on a key, in order of their calls. They include listings that cover the key.
+// Lines formats the operations on a key, including listings that cover it, in call order.
 func (h *History) Lines(key string) []string {
 	var lines []string
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Key == key && op.Kind != List || op.Kind == List && op.Listing != nil && op.Listing.asks(key) {
+		if op.Key == key && op.Kind != List || op.Kind == List && op.Listing != nil && op.Listing.coversKey(key) {
 			lines = append(lines, fmt.Sprintf("#%d %s", i, op))
 		}
 	}

@@ -9,30 +9,32 @@ import (
 	"granary/core/store/k2v"
 )
 
-// The faults of K2V items.
+// Violation kinds for K2V items.
 const (
-	// ItemLost: a read shows neither an acknowledged value nor one that replaced it.
-	ItemLost Fault = "lost item value"
-	// ItemBack: a read shows a value after an acknowledged write had replaced it, or next to the value that
-	// replaced it.
-	ItemBack Fault = "superseded item value"
-	// ItemThinAir: a read shows a value that nobody wrote there, or one of a failed write.
-	ItemThinAir Fault = "item value from nowhere"
-	// ItemToken: a token does not cover a write that was acknowledged before.
-	ItemToken Fault = "token misses a write"
-	// PollMissed: a poll did not return a change.
-	PollMissed Fault = "poll missed a change"
-	// ItemUnseen: a conditional write succeeded, although its client had not seen all that the item had.
-	ItemUnseen Fault = "conditional write beside an unseen value"
-	// ItemsDiffer: nodes show different states of an item at the end.
-	ItemsDiffer Fault = "items differ at rest"
-	// IndexWrong: the index does not match the items at the end.
-	IndexWrong Fault = "index differs from the items"
+	// ItemLost means that a read returned neither an acknowledged value nor a value that superseded it.
+	ItemLost ViolationKind = "lost item value"
+	// ItemSuperseded means that a read returned a value after an acknowledged write had superseded it, or
+	// alongside the value that superseded it.
+	ItemSuperseded ViolationKind = "superseded item value"
+	// ItemNeverWritten means that a read returned a value that was never written to the item, or whose write
+	// failed.
+	ItemNeverWritten ViolationKind = "item value from nowhere"
+	// ItemTokenStale means that a causality token does not cover a previously acknowledged write.
+	ItemTokenStale ViolationKind = "token misses a write"
+	// PollMissed means that a poll failed to return a change.
+	PollMissed ViolationKind = "poll missed a change"
+	// ItemUnseen means that a conditional write succeeded although its client had not seen all of the item's
+	// values.
+	ItemUnseen ViolationKind = "conditional write beside an unseen value"
+	// ItemsDiffer means that nodes return different states of an item at the end of the run.
+	ItemsDiffer ViolationKind = "items differ at rest"
+	// IndexWrong means that the K2V index does not match the items at the end of the run.
+	IndexWrong ViolationKind = "index differs from the items"
 )
 
-// Seen is the causal context of a token: the values that were read with it, whether a deletion was among
-// them, and the later writes with tokens that derive from it.
-type Seen struct {
+// CausalContext describes the writes that a causality token covers: the values returned with it and whether a
+// deletion was among them. It also applies to tokens derived from it by later writes.
+type CausalContext struct {
 	Values  []string
 	Deleted bool
 	At      int64 // event number of the read's return; 0: no read
@@ -43,26 +45,26 @@ type Seen struct {
 type ItemOp struct {
 	Write bool
 	Key   string
-	Value string // of a write; empty: a deletion
-	From  Seen   // of a write: what its token covers
-	// Conditional: a write that must happen only if the item has nothing else than From.
+	Value string        // for a write, the value; empty for a deletion
+	From  CausalContext // for a write or poll, the context of the token it sent
+	// Conditional marks a write that may take effect only if the item has no values beyond From.
 	Conditional bool
-	Sweep       bool // a deletion of all values that the store found, at some time between call and return
-	Got         Seen // of a read: its result; of a write: the returned token, if any
+	Sweep       bool          // a batch deletion of all values present at some point between call and return
+	Got         CausalContext // the result of a read, or the token returned by a write, if any
 	Outcome     Outcome
-	Wait        bool // a poll: a read that waited for something newer than From
-	Nothing     bool // the poll ended without a change
+	Poll        bool // a read that waited for a change after From
+	NoChange    bool // the poll ended without a change
 	// Call and Return are event numbers, as in Op.
 	Call, Return         int64
 	CalledAt, ReturnedAt time.Duration
-	Node                 int // the node that a final read asked, from 1; 0: not a final read
+	Node                 int // for a final read, the 1-based index of the node asked; otherwise 0
 }
 
 // String describes the operation in one line.
 func (o ItemOp) String() string {
 	what := fmt.Sprintf("read %q, deleted %v", o.Got.Values, o.Got.Deleted)
 	switch {
-	case o.Nothing:
+	case o.NoChange:
 		what = "poll got nothing"
 	case o.Write:
 		what = fmt.Sprintf("write %q in place of %q, deleted %v", o.Value, o.From.Values, o.From.Deleted)
@@ -74,9 +76,9 @@ func (o ItemOp) String() string {
 // ItemHistory is the history of the K2V clients.
 type ItemHistory struct {
 	Ops []ItemOp
-	// Told has, for each item, the last causal context that a poll of its range returned.
-	Told map[string]crdt.Context
-	last int64
+	// Polled holds, for each item, the latest causal context returned by a range poll.
+	Polled map[string]crdt.Context
+	last   int64
 }
 
 // Tick returns the next event number.
@@ -85,14 +87,14 @@ func (h *ItemHistory) Tick() int64 {
 	return h.last
 }
 
-// Begin records a call and returns its index for End.
+// Begin records the call of an operation and returns its index for End.
 func (h *ItemHistory) Begin(now time.Duration, op ItemOp) int {
-	op.Call, op.CalledAt, op.Return = h.Tick(), now, Forever
+	op.Call, op.CalledAt, op.Return = h.Tick(), now, Never
 	h.Ops = append(h.Ops, op)
 	return len(h.Ops) - 1
 }
 
-// End records a return.
+// End records the return of operation i.
 func (h *ItemHistory) End(now time.Duration, i int, o Outcome) {
 	op := &h.Ops[i]
 	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
@@ -108,41 +110,41 @@ func (h *ItemHistory) Lines(key string) (lines []string) {
 	return lines
 }
 
-// itemJudge judges one key.
-type itemJudge struct {
-	key     string
-	ops     []*ItemOp
-	writes  map[string]*ItemOp // writes by value
-	deletes []*ItemOp
-	pasts   map[bool]map[string]map[string]bool // causal pasts of values, with sweeps and without
-	found   []Violation
+// itemChecker checks the history of one K2V item.
+type itemChecker struct {
+	key        string
+	ops        []*ItemOp
+	writes     map[string]*ItemOp // writes by value
+	deletes    []*ItemOp
+	pasts      map[bool]map[string]map[string]bool // memoized causal pasts by value, with and without sweeps
+	violations []Violation
 }
 
-// Items judges the operations on K2V items, key by key. It uses the values, which are unique, and the tokens
-// as version vectors. The causal past of a value has every value that its writer had read, and their causal
-// pasts. Let R be a read, and w a write that was acknowledged before R was called.
+// Items checks the operations on K2V items, key by key. It relies on values being unique and treats causality
+// tokens as version vectors. The causal past of a value consists of the values that its writer had read, and
+// their causal pasts. For a read R and a write w acknowledged before R was called, it reports:
 //
-//   - ItemLost: R shows neither the value of w nor one with w in its causal past.
-//   - ItemBack: R shows a value that w replaced, or two values of which one is in the causal past of the
-//     other.
-//   - ItemToken: the token of R does not cover the token with which w was made, or the one that w returned.
-//   - ItemUnseen: a conditional write succeeded without w in its causal past, acknowledged before; or two
-//     succeeded of which neither is in the causal past of the other.
-//   - PollMissed: a poll ended without a change, although it had not seen w, acknowledged pollSlack before.
+//   - ItemLost: R returns neither w's value nor a value with w in its causal past.
+//   - ItemSuperseded: R returns a value that w superseded, or two values of which one is in the causal past
+//     of the other.
+//   - ItemTokenStale: R's token does not cover the token that w sent or the token that w returned.
+//   - ItemUnseen: a conditional write succeeded without an earlier acknowledged w in its causal past, or two
+//     succeeded and neither is in the causal past of the other.
+//   - PollMissed: a poll timed out although it had not seen w, which was acknowledged at least pollSlack
+//     earlier.
 //
-// Some histories are ambiguous, and then the rules are lenient. If tombstones are collected, every read may
-// have included a collected deletion, and the token disappears with the last value. Deletions have no
-// identity: if a read shows one, it may be any deletion that was called before. So the rules cannot tell
-// several deletions of one item apart. A sweep deletes every value that was acknowledged before its call, and
-// may delete any whose write was called before the sweep returned.
+// The rules are lenient where a history is ambiguous. With tombstone collection, any read may have included a
+// collected deletion, and the token disappears with the last value. Deletions have no identity, so a deletion
+// returned by a read may be any deletion called earlier. A sweep deletes every value acknowledged before its
+// call, and may delete any value whose write was called before the sweep returned.
 func Items(h *ItemHistory) []Violation {
-	keys := map[string]*itemJudge{}
+	keys := map[string]*itemChecker{}
 	var order []string
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		j := keys[op.Key]
 		if j == nil {
-			j = &itemJudge{key: op.Key, writes: map[string]*ItemOp{},
+			j = &itemChecker{key: op.Key, writes: map[string]*ItemOp{},
 				pasts: map[bool]map[string]map[string]bool{false: {}, true: {}}}
 			keys[op.Key], order = j, append(order, op.Key)
 		}
@@ -160,35 +162,35 @@ func Items(h *ItemHistory) []Violation {
 		j := keys[key]
 		for _, op := range j.ops {
 			if !op.Write && op.Outcome == OK {
-				j.read(op)
+				j.checkRead(op)
 			}
 		}
-		j.conditions()
-		j.rest()
-		all = append(all, j.found...)
+		j.checkConditionalWrites()
+		j.checkFinalReads()
+		all = append(all, j.violations...)
 	}
-	return append(all, h.told()...)
+	return append(all, h.checkRangePolls()...)
 }
 
-func (j *itemJudge) fail(f Fault, op *ItemOp, format string, args ...any) {
-	j.found = append(j.found, Violation{Fault: f, Key: j.key, Op: -1, By: -1,
+func (j *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, args ...any) {
+	j.violations = append(j.violations, Violation{Kind: f, Key: j.key, Op: -1, By: -1,
 		Text: fmt.Sprintf(format, args...) + "; " + op.String()})
 }
 
-// past returns all values that s covers: those that were read, and their causal pasts. If swept is set, it
+// causalPast returns all values that s covers: the values read and their causal pasts. If swept is set, it
 // includes values that a sweep may have deleted.
-func (j *itemJudge) past(s Seen, swept bool) map[string]bool {
+func (j *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
 	all := map[string]bool{}
 	for _, v := range s.Values {
 		all[v] = true
-		for u := range j.pastOf(v, swept) {
+		for u := range j.causalPastOfValue(v, swept) {
 			all[u] = true
 		}
 	}
 	if s.Deleted {
 		for _, d := range j.deletes {
 			if d.Call < s.At && d.Outcome != Failed && d.From.At < s.At {
-				for u := range j.past(d.From, swept) {
+				for u := range j.causalPast(d.From, swept) {
 					all[u] = true
 				}
 				for u, w := range j.writes {
@@ -202,8 +204,8 @@ func (j *itemJudge) past(s Seen, swept bool) map[string]bool {
 	return all
 }
 
-// pastOf returns the causal past of a value.
-func (j *itemJudge) pastOf(v string, swept bool) map[string]bool {
+// causalPastOfValue returns the causal past of a value, memoized.
+func (j *itemChecker) causalPastOfValue(v string, swept bool) map[string]bool {
 	pasts := j.pasts[swept]
 	if p, ok := pasts[v]; ok {
 		return p
@@ -213,32 +215,32 @@ func (j *itemJudge) pastOf(v string, swept bool) map[string]bool {
 		return nil
 	}
 	pasts[v] = nil // there are no cycles: a write follows its reads
-	p := j.past(w.From, swept)
+	p := j.causalPast(w.From, swept)
 	pasts[v] = p
 	return p
 }
 
-// maybe returns s extended by what the client may also have known: a deletion that was collected before its
-// read.
-func maybe(s Seen, r *ItemOp) Seen {
+// withCollectedDeletion extends s by a deletion that may have been garbage-collected before r returned, and
+// that the client therefore could not see.
+func withCollectedDeletion(s CausalContext, r *ItemOp) CausalContext {
 	s.Deleted, s.At = true, r.Return
 	return s
 }
 
-func (j *itemJudge) read(r *ItemOp) {
-	if r.Wait && r.Nothing {
-		j.nothing(r)
+func (j *itemChecker) checkRead(r *ItemOp) {
+	if r.Poll && r.NoChange {
+		j.checkEmptyPoll(r)
 		return
 	}
-	past := j.past(maybe(r.Got, r), true)
+	past := j.causalPast(withCollectedDeletion(r.Got, r), true)
 	seen, _ := k2v.ParseToken(r.Got.Token)
 	for _, v := range r.Got.Values {
 		if w := j.writes[v]; w == nil || w.Outcome == Failed || w.Call > r.Return {
-			j.fail(ItemThinAir, r, "value %q", v)
+			j.addViolation(ItemNeverWritten, r, "value %q", v)
 		}
 		for _, u := range r.Got.Values {
-			if u != v && j.pastOf(v, false)[u] {
-				j.fail(ItemBack, r, "%q is still there beside %q, whose writer had read it", u, v)
+			if u != v && j.causalPastOfValue(v, false)[u] {
+				j.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
 			}
 		}
 	}
@@ -247,24 +249,24 @@ func (j *itemJudge) read(r *ItemOp) {
 			continue
 		}
 		if w.Value != "" && !past[w.Value] {
-			j.fail(ItemLost, r, "%q is missing, written by %v", w.Value, w)
+			j.addViolation(ItemLost, r, "%q is missing, written by %v", w.Value, w)
 		}
 		for _, token := range []string{w.From.Token, w.Got.Token} {
-			if c, _ := k2v.ParseToken(token); c.Newer(seen) && r.Got.Token != "" {
-				j.fail(ItemToken, r, "its token does not cover that of %v", w)
+			if c, _ := k2v.ParseToken(token); c.NewerThan(seen) && r.Got.Token != "" {
+				j.addViolation(ItemTokenStale, r, "its token does not cover that of %v", w)
 			}
 		}
 		for _, v := range r.Got.Values {
 			swept := w.Sweep && j.writes[v] != nil && j.writes[v].Outcome == OK && j.writes[v].Return < w.Call
 			if swept || slices.Contains(w.From.Values, v) && v != w.Value {
-				j.fail(ItemBack, r, "%q was replaced by %v", v, w)
+				j.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
 			}
 		}
 	}
 }
 
-// conditions judges the conditional writes that succeeded.
-func (j *itemJudge) conditions() {
+// checkConditionalWrites checks that each successful conditional write had seen the writes it had to.
+func (j *itemChecker) checkConditionalWrites() {
 	var done []*ItemOp
 	pasts := map[*ItemOp]map[string]bool{}
 	for _, w := range j.ops {
@@ -273,7 +275,7 @@ func (j *itemJudge) conditions() {
 		}
 		done = append(done, w)
 		if w.Conditional {
-			pasts[w] = j.past(maybe(w.From, w), true)
+			pasts[w] = j.causalPast(withCollectedDeletion(w.From, w), true)
 		}
 	}
 	for _, w := range done {
@@ -281,27 +283,27 @@ func (j *itemJudge) conditions() {
 			switch past := pasts[w]; {
 			case u == w || !w.Conditional || past[u.Value]:
 			case u.Return < w.Call, u.Conditional && !pasts[u][w.Value]:
-				j.fail(ItemUnseen, w, "%q was not seen, written by %v", u.Value, u)
+				j.addViolation(ItemUnseen, w, "%q was not seen, written by %v", u.Value, u)
 			}
 		}
 	}
 }
 
-// pollSlack is the maximum time after which polls must know an acknowledged write.
+// pollSlack is the time within which polls must observe an acknowledged write.
 const pollSlack = 15 * time.Second
 
-func (j *itemJudge) nothing(r *ItemOp) {
-	past := j.past(maybe(r.From, r), true)
+func (j *itemChecker) checkEmptyPoll(r *ItemOp) {
+	past := j.causalPast(withCollectedDeletion(r.From, r), true)
 	for _, w := range j.ops {
 		if w.Write && w.Outcome == OK && w.Value != "" && !past[w.Value] &&
 			(w.Return < r.Call || w.ReturnedAt+pollSlack < r.ReturnedAt) && w.Call > r.From.At {
-			j.fail(PollMissed, r, "the poll missed %v", w)
+			j.addViolation(PollMissed, r, "the poll missed %v", w)
 		}
 	}
 }
 
-// rest compares the final reads of all nodes.
-func (j *itemJudge) rest() {
+// checkFinalReads checks that the final reads through all nodes agree.
+func (j *itemChecker) checkFinalReads() {
 	var first *ItemOp
 	for _, op := range j.ops {
 		switch {
@@ -309,23 +311,23 @@ func (j *itemJudge) rest() {
 		case first == nil:
 			first = op
 		case len(op.Got.Values)+len(first.Got.Values) == 0:
-			// One node may have the tombstone, and the other one has collected it.
+			// One node may still have a tombstone that the other has collected.
 		case op.Got.Token != first.Got.Token || !slices.Equal(op.Got.Values, first.Got.Values):
-			j.fail(ItemsDiffer, op, "node %d shows %q, node %d %q", op.Node, op.Got.Values, first.Node,
+			j.addViolation(ItemsDiffer, op, "node %d shows %q, node %d %q", op.Node, op.Got.Values, first.Node,
 				first.Got.Values)
 		}
 	}
 }
 
-// told demands that polls have returned the last state of every item.
-func (h *ItemHistory) told() (all []Violation) {
+// checkRangePolls checks that range polls have returned the final state of every item.
+func (h *ItemHistory) checkRangePolls() (all []Violation) {
 	for _, op := range h.Ops {
 		if op.Node == 0 || op.Outcome != OK {
 			continue
 		}
 		last, _ := k2v.ParseToken(op.Got.Token)
-		if told := h.Told[op.Key]; last.Named().Newer(told) {
-			all = append(all, Violation{Fault: PollMissed, Key: op.Key, Op: -1, By: -1,
+		if told := h.Polled[op.Key]; last.WithoutAllNodes().NewerThan(told) {
+			all = append(all, Violation{Kind: PollMissed, Key: op.Key, Op: -1, By: -1,
 				Text: fmt.Sprintf("polls of its range returned context %v, the item has %v", told, last)})
 		}
 	}

@@ -7,46 +7,46 @@ import (
 	"granary/core/store/block"
 )
 
-// Claim is a reference of an owner to a block.
-type Claim struct {
+// BlockRef is a reference from an owner to a block.
+type BlockRef struct {
 	Hash  block.Hash
 	Owner block.Owner
 }
 
-// Holding has the objects and blocks of one node.
-type Holding struct {
-	Node  string
-	Needs map[block.Owner][]block.Hash // blocks that its objects and open uploads need
-	Loose []string                     // orphaned rows
-	// Miscounted says for which buckets the node's usage is not that of their rows.
+// Inventory lists the objects, block references and blocks stored on one node.
+type Inventory struct {
+	Node    string
+	Needs   map[block.Owner][]block.Hash // blocks that its objects and open uploads need
+	Orphans []string                     // orphaned rows
+	// Miscounted describes the buckets whose usage counters on the node do not match their rows.
 	Miscounted []string
-	Refs       map[Claim]bool // live references
-	// Blocks are the blocks on the node; nil: not checked.
+	Refs       map[BlockRef]bool // live references
+	// Blocks is the set of blocks on the node; nil skips the block checks.
 	Blocks map[block.Hash]bool
-	// Mine reports whether the node should hold a block.
-	Mine func(block.Hash) bool
+	// IsReplica reports whether the layout assigns a block to the node.
+	IsReplica func(block.Hash) bool
 }
 
-// Leaks demands that nothing is left over and nothing is missing:
+// Leaks checks that no garbage remains and no needed data is missing:
 //
 //   - every live reference belongs to an object or an open upload;
-//   - for each block that one of these needs, every replica has the reference and the block;
-//   - no block is without a reference, and no row is an orphan;
-//   - the usage of each bucket is that of a recount.
+//   - every replica of a needed block has both the reference and the block;
+//   - no block is unreferenced, and no row is orphaned;
+//   - each bucket's usage equals a recount.
 //
-// It is for a cluster that was healed and had time for garbage collection and orphan scans.
-func Leaks(nodes []Holding) []Violation {
-	needed := map[Claim]string{} // the node that needs each claim
+// The cluster must have been healed and given time for garbage collection and orphan scans.
+func Leaks(nodes []Inventory) []Violation {
+	needed := map[BlockRef]string{} // for each reference, a node that needs it
 	for _, n := range nodes {
 		for owner, hashes := range n.Needs { //det:ok a set
 			for _, h := range hashes {
-				needed[Claim{h, owner}] = n.Node // any one of them
+				needed[BlockRef{h, owner}] = n.Node // any one of them
 			}
 		}
 	}
 	var all []Violation
 	found := func(format string, args ...any) {
-		all = append(all, Violation{Fault: Leaked, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
+		all = append(all, Violation{Kind: Leaked, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
 	}
 	for _, n := range nodes {
 		referred := map[block.Hash]bool{}
@@ -58,7 +58,7 @@ func Leaks(nodes []Holding) []Violation {
 			}
 		}
 		for c, by := range needed { //det:ok sorted below
-			if n.Mine(c.Hash) && !n.Refs[c] {
+			if n.IsReplica(c.Hash) && !n.Refs[c] {
 				found("%s lacks the reference of owner %x to block %v, which %s needs", n.Node, c.Owner,
 					c.Hash, by)
 			}
@@ -73,7 +73,7 @@ func Leaks(nodes []Holding) []Violation {
 				found("%s lacks block %v", n.Node, h)
 			}
 		}
-		for _, row := range n.Loose {
+		for _, row := range n.Orphans {
 			found("%s keeps the %s", n.Node, row)
 		}
 		for _, b := range n.Miscounted {

@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// The faults of a healed cluster that has had time to finish its background work.
+// Violation kinds for background work that a healed cluster failed to finish.
 const (
-	// StillRetained: a version cannot be deleted although its retention date has passed.
-	StillRetained Fault = "retention does not end"
-	// NotExpired: a version or an upload is still stored although a lifecycle rule has expired it.
-	NotExpired Fault = "expired object stays"
-	// WrongUsage: the reported usage of a bucket differs from a recount of its listings.
-	WrongUsage Fault = "usage differs from a recount"
+	// StillRetained means that a version cannot be deleted although its retention date has passed.
+	StillRetained ViolationKind = "retention does not end"
+	// NotExpired means that a version or an upload still exists although a lifecycle rule should have expired
+	// it.
+	NotExpired ViolationKind = "expired object stays"
+	// WrongUsage means that a bucket's reported usage differs from a recount of its listings.
+	WrongUsage ViolationKind = "usage differs from a recount"
 )
 
 // Contents is the state of a bucket according to its listings.
@@ -27,13 +28,14 @@ type Contents struct {
 }
 
 // Violation returns a violation that concerns a key of the bucket, or the whole bucket if key is empty.
-func (c *Contents) Violation(f Fault, key, format string, args ...any) Violation {
-	return Violation{Fault: f, Key: key, Op: -1, By: -1,
+func (c *Contents) Violation(f ViolationKind, key, format string, args ...any) Violation {
+	return Violation{Kind: f, Key: key, Op: -1, By: -1,
 		Text: fmt.Sprintf("bucket %s: ", c.Bucket) + fmt.Sprintf(format, args...)}
 }
 
-// Expired checks a bucket whose lifecycle rules expire everything under a prefix. Nothing may be left there,
-// and every other key with an acknowledged write must still exist. Clients must not delete those keys.
+// Expired checks a bucket whose lifecycle rules expire all keys under prefix. No version or upload may remain
+// under the prefix, and every other key with an acknowledged write must still exist. Clients must not delete
+// those other keys.
 func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
 	for _, v := range c.Versions {
 		if strings.HasPrefix(v.Key, prefix) {
@@ -57,13 +59,13 @@ func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
 	return all
 }
 
-// Counts is the usage of a bucket.
-type Counts struct{ Objects, Versions, Bytes, Uploads int64 }
+// UsageCounts holds the usage counters of a bucket.
+type UsageCounts struct{ Objects, Versions, Bytes, Uploads int64 }
 
 // Usage compares the usage that the store reports for a bucket with a recount of its listings. [Leaks] only
 // compares each replica's counters with its own rows, which misses rows that contradict each other.
-func Usage(c *Contents, reported Counts) []Violation {
-	want := Counts{Uploads: int64(len(c.Uploads))}
+func Usage(c *Contents, reported UsageCounts) []Violation {
+	want := UsageCounts{Uploads: int64(len(c.Uploads))}
 	for _, v := range c.Versions {
 		want.Bytes += v.Size
 		if v.Latest && !v.Marker {

@@ -7,9 +7,9 @@ import (
 	"granary/core/store/bucket"
 )
 
-func expectFaults(t *testing.T, name string, got []Violation, want ...Fault) {
+func expectFaults(t *testing.T, name string, got []Violation, want ...ViolationKind) {
 	t.Helper()
-	if !slices.EqualFunc(got, want, func(v Violation, f Fault) bool { return v.Fault == f }) {
+	if !slices.EqualFunc(got, want, func(v Violation, f ViolationKind) bool { return v.Kind == f }) {
 		t.Errorf("%s: %v, want %v", name, got, want)
 	}
 }
@@ -32,8 +32,8 @@ func TestExpired(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	expectFaults(t, "equal", Usage(deletedKey(), Counts{Versions: 2, Bytes: 5}))
-	for name, u := range map[string]Counts{
+	expectFaults(t, "equal", Usage(deletedKey(), UsageCounts{Versions: 2, Bytes: 5}))
+	for name, u := range map[string]UsageCounts{
 		"objects": {Objects: 1, Versions: 2, Bytes: 5}, "versions": {Versions: 1, Bytes: 5},
 		"bytes": {Versions: 2}, "uploads": {Versions: 2, Bytes: 5, Uploads: 1},
 	} {

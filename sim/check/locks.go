@@ -5,30 +5,30 @@ import (
 	"time"
 )
 
-// locked is a lock that was acknowledged.
-type locked struct {
+// ackedLock is an acknowledged retention or legal hold on a version.
+type ackedLock struct {
 	key, version string
-	from         int64 // the event of its acknowledgement
+	from         int64 // event number of the acknowledgement
 	until        time.Duration
 }
 
-// Locked demands that each version can be read by its id until its acknowledged lock ends, whatever was
-// deleted. slack is how much earlier that may be, by the true time.
+// Locked checks that each version stays readable by its ID until its acknowledged lock expires, regardless of
+// deletions. slack is how much earlier, in true time, a lock may expire.
 func Locked(h *VersionHistory, slack time.Duration) (all []Violation) {
-	var locks []locked
+	var locks []ackedLock
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.Outcome == OK && op.Until > 0 {
-			locks = append(locks, locked{op.Key, op.Version, op.Return, op.Until - slack})
+			locks = append(locks, ackedLock{op.Key, op.Version, op.Return, op.Until - slack})
 		}
 	}
 	for i := range h.Ops {
 		for _, l := range locks {
 			op := &h.Ops[i]
 			early := op.Outcome == OK && op.Call > l.from && op.ReturnedAt < l.until
-			if !early || !op.gone(l.key, l.version) {
+			if !early || !op.showsDeleted(l.key, l.version) {
 				continue
 			}
-			all = append(all, Violation{Fault: Unlocked, Key: l.key, Op: -1, By: -1,
+			all = append(all, Violation{Kind: LockViolated, Key: l.key, Op: -1, By: -1,
 				Text: "version " + l.version + " was locked until " + l.until.String() + ", and is gone at " +
 					op.ReturnedAt.String() + ", says a " + op.Kind.String()})
 		}
@@ -36,8 +36,8 @@ func Locked(h *VersionHistory, slack time.Duration) (all []Violation) {
 	return all
 }
 
-// gone reports whether an operation shows that a version is not there, or has deleted it.
-func (op *VersionOp) gone(key, version string) bool {
+// showsDeleted reports whether the operation deleted the version or observed that it does not exist.
+func (op *VersionOp) showsDeleted(key, version string) bool {
 	if op.Kind == List {
 		return !slices.ContainsFunc(op.Listed,
 			func(v ListedVersion) bool { return v.Key == key && v.Version == version })

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestLocked: a locked version may neither be gone for a read or a listing, nor be deleted, before the lock
-// ends.
+// TestLocked checks that a locked version may be neither deleted nor missing from a read or listing before
+// its lock expires.
 func TestLocked(t *testing.T) {
 	held := VersionOp{Kind: Put, Key: "k", Version: "v", Value: 1, Until: time.Minute}
 	for _, c := range []struct {

@@ -6,118 +6,121 @@ import (
 	"slices"
 )
 
-// The faults of mail. The numbers are those of the rules in core/mail/DESIGN.md.
+// Violation kinds for mail. The numbers refer to the invariants in core/mail/DESIGN.md.
 const (
-	// MailLost (1): an acknowledged message is missing, and nobody has removed it.
-	MailLost Fault = "message lost"
-	// MailUnreadable (1): a mailbox shows a message whose bytes are missing or wrong.
-	MailUnreadable Fault = "message unreadable"
-	// MailRefused (1): a valid request got a final refusal. A message that is refused so bounces.
-	MailRefused Fault = "refused for good"
-	// MailGhost (1): a mailbox shows a message that was expunged, or that nobody added.
-	MailGhost Fault = "ghost message"
-	// MailReused (2): a UID names two messages.
-	MailReused Fault = "UID names two messages"
-	// MailBelow (3): a new message is below a UIDNEXT that a client was told, or such a number fell.
-	MailBelow Fault = "message below UIDNEXT"
-	// MailValidity (4): UIDVALIDITY changed without a reason, or names two mailboxes.
-	MailValidity Fault = "wrong UIDVALIDITY"
-	// MailDiffers (5): servers show different mailboxes after rest.
-	MailDiffers Fault = "servers differ at the end"
-	// MailStale (5): the cache of a client has missed a change for good.
-	MailStale Fault = "cache misses a change"
-	// MailFlags (5): a message has flags that follow from no order of the changes.
-	MailFlags Fault = "wrong flags"
-	// MailExposed (6): a disk has text of the user in clear.
-	MailExposed Fault = "mail in clear"
+	// MailLost (1) means that an acknowledged message is missing although no client removed it.
+	MailLost ViolationKind = "message lost"
+	// MailUnreadable (1) means that a mailbox lists a message whose content is missing or wrong.
+	MailUnreadable ViolationKind = "message unreadable"
+	// MailRefused (1) means that a valid request failed permanently, which would bounce a delivered message.
+	MailRefused ViolationKind = "refused for good"
+	// MailGhost (1) means that a mailbox lists a message that was expunged or never added.
+	MailGhost ViolationKind = "ghost message"
+	// MailUIDReused (2) means that one UID refers to two messages.
+	MailUIDReused ViolationKind = "UID names two messages"
+	// MailBelowUIDNext (3) means that a new message got a UID below a UIDNEXT already reported to a client,
+	// or that a session's UIDNEXT or HIGHESTMODSEQ decreased.
+	MailBelowUIDNext ViolationKind = "message below UIDNEXT"
+	// MailValidity (4) means that UIDVALIDITY changed without cause or refers to two mailboxes.
+	MailValidity ViolationKind = "wrong UIDVALIDITY"
+	// MailDiffers (5) means that servers still disagree about a mailbox after an idle period.
+	MailDiffers ViolationKind = "servers differ at the end"
+	// MailStale (5) means that a client's cache permanently missed a change.
+	MailStale ViolationKind = "cache misses a change"
+	// MailFlags (5) means that no order of the flag changes explains a message's flags.
+	MailFlags ViolationKind = "wrong flags"
+	// MailExposed (6) means that a disk contains the user's data in plaintext.
+	MailExposed ViolationKind = "mail in clear"
 )
 
-// mailJudge collects the violations of a history.
-type mailJudge struct {
-	ops   []*MailOp
-	found []Violation
+// mailChecker collects the violations of a mail history.
+type mailChecker struct {
+	ops        []*MailOp
+	violations []Violation
 }
 
-// Mail judges a history of mail. It must end with a Final view of every mailbox. It reports the first
-// violation of each kind for each mailbox, since later views repeat it.
+// Mail checks a mail history, which must end with a Final view of every mailbox. It reports only the first
+// violation of each kind per mailbox, because later views repeat it.
 func Mail(h *MailHistory) []Violation {
-	j := &mailJudge{ops: h.Ops}
-	j.numbers()
-	j.validities()
-	j.conditions()
-	j.kept()
-	j.mailboxes()
+	j := &mailChecker{ops: h.Ops}
+	j.checkUIDs()
+	j.checkUIDValidity()
+	j.checkConditionalStores()
+	j.checkRetained()
+	j.checkMailboxesExist()
 	for i, op := range j.ops {
 		if op.Kind == MailView {
-			j.ghosts(i)
+			j.checkNoGhosts(i)
 		}
 		if op.Kind == MailView && op.Fresh {
-			j.complete(i)
-			j.flags(i)
+			j.checkComplete(i)
+			j.checkFlags(i)
 		}
 		if op.Final {
-			j.same(i)
+			j.checkConverged(i)
 		}
 	}
-	sortViolations(j.found)
-	return j.found
+	sortViolations(j.violations)
+	return j.violations
 }
 
-// report records a violation that operation i shows.
-func (j *mailJudge) report(f Fault, i int, format string, args ...any) {
+// addViolation records a violation revealed by operation i, unless its mailbox already has one of that kind.
+func (j *mailChecker) addViolation(f ViolationKind, i int, format string, args ...any) {
 	name := j.ops[i].Name
-	if !slices.ContainsFunc(j.found, func(v Violation) bool { return v.Fault == f && v.Key == name }) {
-		j.found = append(j.found, Violation{Fault: f, Key: name, Op: i, By: -1,
+	if !slices.ContainsFunc(j.violations, func(v Violation) bool { return v.Kind == f && v.Key == name }) {
+		j.violations = append(j.violations, Violation{Kind: f, Key: name, Op: i, By: -1,
 			Text: fmt.Sprintf(format, args...)})
 	}
 }
 
-// any reports whether some operation passes a test.
-func (j *mailJudge) any(test func(*MailOp) bool) bool { return slices.ContainsFunc(j.ops, test) }
+// anyOp reports whether any operation satisfies test.
+func (j *mailChecker) anyOp(test func(*MailOp) bool) bool { return slices.ContainsFunc(j.ops, test) }
 
-// place is a UID in a mailbox.
-type place struct {
+// mailboxUID identifies a message by mailbox and UID.
+type mailboxUID struct {
 	box uint64
 	uid uint32
 }
 
-// numbers judges rules 2 and 3. A UID names one text. The numbers of a session never fall. A message gets a
-// UID from every UIDNEXT on that was told before it was sent.
-func (j *mailJudge) numbers() {
-	texts := map[place]int{}
+// checkUIDs checks invariants 2 and 3: a UID always refers to the same content, a session's UIDNEXT and
+// HIGHESTMODSEQ never decrease, and a new message's UID is at least every UIDNEXT reported before it was
+// sent.
+func (j *mailChecker) checkUIDs() {
+	texts := map[mailboxUID]int{}
 	sessions := map[int]*MailOp{}
 	for i, op := range j.ops {
 		for _, m := range op.Messages {
 			if m.UID == 0 {
 				continue
 			}
-			if text, ok := texts[place{op.Box, m.UID}]; ok && text != m.Text {
-				j.report(MailReused, i, "UID %d names text %d, and before text %d", m.UID, m.Text, text)
+			if text, ok := texts[mailboxUID{op.Box, m.UID}]; ok && text != m.Text {
+				j.addViolation(MailUIDReused, i, "UID %d names text %d, and before text %d", m.UID, m.Text, text)
 			}
-			texts[place{op.Box, m.UID}] = m.Text
+			texts[mailboxUID{op.Box, m.UID}] = m.Text
 			if op.Kind == MailView && m.UID >= op.UIDNext {
-				j.report(MailBelow, i, "UIDNEXT is %d, but UID %d exists", op.UIDNext, m.UID)
+				j.addViolation(MailBelowUIDNext, i, "UIDNEXT is %d, but UID %d exists", op.UIDNext, m.UID)
 			}
-			if op.Kind == MailAdd && j.any(func(v *MailOp) bool {
+			if op.Kind == MailAdd && j.anyOp(func(v *MailOp) bool {
 				return v.Kind == MailView && v.Box == op.Box && v.Return < op.Call && v.UIDNext > m.UID
 			}) {
-				j.report(MailBelow, i, "text %d got UID %d, below a UIDNEXT from before", m.Text, m.UID)
+				j.addViolation(MailBelowUIDNext, i, "text %d got UID %d, below a UIDNEXT from before", m.Text, m.UID)
 			}
 		}
 		if op.Session == 0 {
 			continue
 		}
 		if was := sessions[op.Session]; was != nil && (op.UIDNext < was.UIDNext || op.ModSeq < was.ModSeq) {
-			j.report(MailBelow, i, "UIDNEXT and HIGHESTMODSEQ of a session fell from %d and %d to %d and %d",
+			j.addViolation(MailBelowUIDNext, i,
+				"UIDNEXT and HIGHESTMODSEQ of a session fell from %d and %d to %d and %d",
 				was.UIDNext, was.ModSeq, op.UIDNext, op.ModSeq)
 		}
 		sessions[op.Session] = op
 	}
 }
 
-// validities judges rule 4. A name and a UIDVALIDITY identify one mailbox. The UIDVALIDITY of a name changes
-// only if somebody renames or deletes that name.
-func (j *mailJudge) validities() {
+// checkUIDValidity checks invariant 4: a name and a UIDVALIDITY identify one mailbox, and a name's
+// UIDVALIDITY changes only if that name is renamed or deleted.
+func (j *mailChecker) checkUIDValidity() {
 	type version struct {
 		name     string
 		validity uint32
@@ -128,60 +131,61 @@ func (j *mailJudge) validities() {
 			continue
 		}
 		if box, ok := boxes[version{op.Name, op.Validity}]; ok && box != op.Box {
-			j.report(MailValidity, i, "UIDVALIDITY %d names mailboxes %d and %d", op.Validity, box, op.Box)
+			j.addViolation(MailValidity, i, "UIDVALIDITY %d names mailboxes %d and %d", op.Validity, box, op.Box)
 		}
 		boxes[version{op.Name, op.Validity}] = op.Box
 		first[op.Name] = cmp.Or(first[op.Name], op.Validity)
-		if first[op.Name] != op.Validity && !j.any(func(o *MailOp) bool {
+		if first[op.Name] != op.Validity && !j.anyOp(func(o *MailOp) bool {
 			return (o.Kind == MailRename || o.Kind == MailDelete) && o.Name == op.Name && o.Call < op.Return
 		}) {
-			j.report(MailValidity, i, "UIDVALIDITY changed from %d to %d", first[op.Name], op.Validity)
+			j.addViolation(MailValidity, i, "UIDVALIDITY changed from %d to %d", first[op.Name], op.Validity)
 		}
 	}
 }
 
-// same judges rule 5 for a final view or cache: it equals the first final view of its mailbox.
-func (j *mailJudge) same(i int) {
+// checkConverged checks invariant 5: the final view or cache at index i must equal the first final view of
+// its mailbox.
+func (j *mailChecker) checkConverged(i int) {
 	op := j.ops[i]
 	at := slices.IndexFunc(j.ops, func(v *MailOp) bool {
 		return v.Kind == MailView && v.Final && v.Box == op.Box
 	})
 	if at < 0 {
-		j.report(MailDiffers, i, "no server shows the mailbox of this cache")
+		j.addViolation(MailDiffers, i, "no server shows the mailbox of this cache")
 		return
 	}
 	want := j.ops[at]
 	if op.Kind == MailView {
 		if !slices.Equal(op.Messages, want.Messages) || op.UIDNext != want.UIDNext ||
 			op.ModSeq != want.ModSeq {
-			j.report(MailDiffers, i, "%s does not show what %s does in #%d", op.Who, want.Who, at)
+			j.addViolation(MailDiffers, i, "%s does not show what %s does in #%d", op.Who, want.Who, at)
 		}
 		return
 	}
 	for _, m := range want.Messages {
-		if got, ok := op.find(m.UID); !ok {
-			j.report(MailBelow, i, "%s never hears of UID %d", op.Who, m.UID)
+		if got, ok := op.findMessage(m.UID); !ok {
+			j.addViolation(MailBelowUIDNext, i, "%s never hears of UID %d", op.Who, m.UID)
 		} else if got.Flags != m.Flags {
-			j.report(MailStale, i, "%s has flags %q for UID %d, want %q", op.Who, got.Flags, m.UID, m.Flags)
+			j.addViolation(MailStale, i, "%s has flags %q for UID %d, want %q", op.Who, got.Flags, m.UID, m.Flags)
 		}
 	}
 	for _, m := range op.Messages {
-		if _, ok := want.find(m.UID); !ok {
-			j.report(MailStale, i, "%s never hears that UID %d is gone", op.Who, m.UID)
+		if _, ok := want.findMessage(m.UID); !ok {
+			j.addViolation(MailStale, i, "%s never hears that UID %d is gone", op.Who, m.UID)
 		}
 	}
 }
 
-// find returns the operation's message with a UID.
-func (op *MailOp) find(uid uint32) (MailMessage, bool) {
+// findMessage returns the operation's message with a UID.
+func (op *MailOp) findMessage(uid uint32) (MailMessage, bool) {
 	if i := slices.IndexFunc(op.Messages, func(m MailMessage) bool { return m.UID == uid }); i >= 0 {
 		return op.Messages[i], true
 	}
 	return MailMessage{}, false
 }
 
-// copies returns the number of the operation's messages with a text.
-func (op *MailOp) copies(text int) (n int) {
+// countCopies returns how many of the operation's messages have the given content.
+func (op *MailOp) countCopies(text int) (n int) {
 	for _, m := range op.Messages {
 		if m.Text == text {
 			n++

@@ -48,7 +48,7 @@ func (op *MailOp) readWord(word string) (err error) {
 	case numbers[name] != nil:
 		_, err = fmt.Sscan(value, numbers[name])
 	case word == "?":
-		op.Return = Forever
+		op.Return = Never
 	case word == "overlaps":
 		op.Call -= 7
 	case word == "stale":
@@ -75,7 +75,7 @@ func (op *MailOp) readWord(word string) (err error) {
 // TestMail has, for each rule, histories that break it, and similar ones that do not.
 func TestMail(t *testing.T) {
 	for _, c := range []struct {
-		want  Fault
+		want  ViolationKind
 		story string
 	}{
 		{"", "add A 1=7; view A 1=7 final"},
@@ -103,14 +103,14 @@ func TestMail(t *testing.T) {
 		{MailGhost, "add A 1=7; expunge A 1=7; view A 1=7 final"},
 		{"", "add A 1=7; expunge A 1=7; view A 1=7 stale; view A final"},
 
-		{MailReused, "add A 1=7 ?; add A 0=8 ?; view A 1=8 final"},
+		{MailUIDReused, "add A 1=7 ?; add A 0=8 ?; view A 1=8 final"},
 		{"", "add A 1=7; add B 1=8; view A 1=7 final; view B 1=8 final"},
 
-		{MailBelow, "view A next/5; add A 4=7; view A 4=7 final"},
+		{MailBelowUIDNext, "view A next/5; add A 4=7; view A 4=7 final"},
 		{"", "view A next/5; add A 4=7 overlaps; view A 4=7 final"},
-		{MailBelow, "add A 4=7; view A 4=7 next/4 final"},
-		{MailBelow, "view A modseq/5 session; view A modseq/4 session final"},
-		{MailBelow, "add A 1=7; view A 1=7 final; cache A final"},
+		{MailBelowUIDNext, "add A 4=7; view A 4=7 next/4 final"},
+		{MailBelowUIDNext, "view A modseq/5 session; view A modseq/4 session final"},
+		{MailBelowUIDNext, "add A 1=7; view A 1=7 final; cache A final"},
 
 		{MailValidity, "view A; view A validity/2 final"},
 		{"", "view A; delete A; view A box/2 validity/2 final"},
@@ -131,12 +131,12 @@ func TestMail(t *testing.T) {
 		{MailFlags, "add A 1=7; store A 1=7 +seen if; store A 1=7 +seen if; view A 1=7:seen final"},
 		{"", "add A 1=7; store A 1=7 +seen if ?; store A 1=7 +seen if; view A 1=7:seen final"},
 	} {
-		var got []Fault
+		var got []ViolationKind
 		for _, v := range Mail(mailStory(t, c.story)) {
-			got = append(got, v.Fault)
+			got = append(got, v.Kind)
 		}
 		if got = slices.Compact(got); c.want == "" && got != nil ||
-			c.want != "" && !slices.Equal(got, []Fault{c.want}) {
+			c.want != "" && !slices.Equal(got, []ViolationKind{c.want}) {
 			t.Errorf("%s: %q, want %q", c.story, got, c.want)
 		}
 	}

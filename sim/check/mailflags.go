@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// flags judges the flags of a fresh view. Each flag of each message is a register, as keys are: it has the
-// value of a change that no other one has superseded. Only a change whose server had synchronised supersedes
-// others, since clocks may lie.
-func (j *mailJudge) flags(i int) {
+// checkFlags checks the flags in the fresh view at index i. Like an object key, each flag of each message is
+// a regular register: its value must come from a change that has not been superseded. Because clocks may be
+// wrong, only a change made by a freshly synchronized server supersedes others.
+func (j *mailChecker) checkFlags(i int) {
 	view := j.ops[i]
 	changes, first := map[uint32][]*MailOp{}, map[uint32]string{}
 	for _, op := range j.ops {
@@ -31,8 +31,8 @@ func (j *mailJudge) flags(i int) {
 		}
 		for _, flag := range flags {
 			on := hasFlag(m.Flags, flag)
-			if !explains(changes[m.UID], view, flag, on, !known || hasFlag(was, flag) == on) {
-				j.report(MailFlags, i, "%s shows UID %d with %s = %v", view.Who, m.UID, flag, on)
+			if !flagValueAllowed(changes[m.UID], view, flag, on, !known || hasFlag(was, flag) == on) {
+				j.addViolation(MailFlags, i, "%s shows UID %d with %s = %v", view.Who, m.UID, flag, on)
 			}
 		}
 	}
@@ -40,9 +40,9 @@ func (j *mailJudge) flags(i int) {
 
 func hasFlag(flags, flag string) bool { return slices.Contains(strings.Fields(flags), flag) }
 
-// explains reports whether the changes of a message allow a view to show a value of a flag. initial says
-// whether the message may have come with that value.
-func explains(changes []*MailOp, view *MailOp, flag string, on, initial bool) bool {
+// flagValueAllowed reports whether a message's flag changes allow view to show flag with the value on.
+// initial is set if the message may have been added with that value.
+func flagValueAllowed(changes []*MailOp, view *MailOp, flag string, on, initial bool) bool {
 	writes := func(op *MailOp, value bool) bool {
 		return value && slices.Contains(op.Set, flag) || !value && slices.Contains(op.Clear, flag)
 	}
@@ -57,21 +57,21 @@ func explains(changes []*MailOp, view *MailOp, flag string, on, initial bool) bo
 	})
 }
 
-// conditions judges that at most one conditional change succeeds for a ModSeq of a message.
-func (j *mailJudge) conditions() {
+// checkConditionalStores checks that at most one conditional flag change succeeds per message and ModSeq.
+func (j *mailChecker) checkConditionalStores() {
 	type state struct {
-		place
+		mailboxUID
 		modSeq uint64
 	}
 	winners := map[state]int{}
 	for i, op := range j.ops {
-		if !op.Conditional || op.Return == Forever {
+		if !op.Conditional || op.Return == Never {
 			continue
 		}
 		for _, m := range op.Messages {
-			s := state{place{op.Box, m.UID}, m.ModSeq}
+			s := state{mailboxUID{op.Box, m.UID}, m.ModSeq}
 			if other, ok := winners[s]; ok {
-				j.report(MailFlags, i, "#%d also changed UID %d if its ModSeq was %d", other, m.UID, m.ModSeq)
+				j.addViolation(MailFlags, i, "#%d also changed UID %d if its ModSeq was %d", other, m.UID, m.ModSeq)
 			}
 			winners[s] = i
 		}

@@ -6,55 +6,56 @@ import (
 	"time"
 )
 
-// MailKind is the kind of an operation on mail.
+// MailKind is the type of a mail operation.
 type MailKind string
 
-// The operations on mail. A move is recorded as MailAdd and MailMove.
+// Mail operation kinds. A move is recorded as a MailAdd and a MailMove.
 const (
 	MailAdd     MailKind = "add"     // a delivery, an append or a copy
-	MailExpunge MailKind = "expunge" // of Messages
-	MailMove    MailKind = "move"    // Messages leave the mailbox for another one
-	MailEmpty   MailKind = "empty"   // INBOX is renamed: all its messages leave it for another mailbox
-	MailStore   MailKind = "store"   // Messages get the flags of Set, and lose those of Clear
-	MailView    MailKind = "view"    // a server shows all Messages of a mailbox
-	MailCache   MailKind = "cache"   // what a client has at the end, which only ever asked for changes
-	MailRename  MailKind = "rename"  // of Name
-	MailDelete  MailKind = "delete"  // of Name
-	MailRestore MailKind = "restore" // of all that was deleted in the run
+	MailExpunge MailKind = "expunge" // Messages are expunged
+	MailMove    MailKind = "move"    // Messages are moved out of the mailbox
+	MailEmpty   MailKind = "empty"   // INBOX is renamed, which moves all its messages to another mailbox
+	MailStore   MailKind = "store"   // the flags in Set are added to Messages, and the flags in Clear removed
+	MailView    MailKind = "view"    // a server returns all Messages of a mailbox
+	MailCache   MailKind = "cache"   // the final cache of a client that only fetched incremental changes
+	MailRename  MailKind = "rename"  // applies to the mailbox Name
+	MailDelete  MailKind = "delete"  // applies to the mailbox Name
+	MailRestore MailKind = "restore" // restores all mail deleted during the run
 )
 
 // MailMessage is a message in a mailbox.
 type MailMessage struct {
-	UID    uint32 // 0: not known
-	Text   int    // identifies the bytes; copies have the same
+	UID    uint32 // 0 if unknown
+	Text   int    // identifies the content; equal among copies
 	ModSeq uint64
 	Flags  string // separated by spaces
 }
 
-// MailOp is an operation on the mail of one user.
+// MailOp is an operation on the simulated user's mailboxes.
 type MailOp struct {
 	Kind MailKind
 	Who  string // the client and its server, for reports
 	At   time.Duration
-	// Call and Return are event numbers. Return is Forever without an acknowledgement: then the operation may
-	// happen at any later time, or never.
+	// Call and Return are event numbers. Return is Never for an unacknowledged operation, which may take
+	// effect at any later time or not at all.
 	Call, Return int64
 
-	Name     string // of the mailbox
-	Box      uint64 // its id; 0: not known
-	Validity uint32 // its UIDVALIDITY; 0: not known
+	Name     string // mailbox name
+	Box      uint64 // mailbox ID; 0 if unknown
+	Validity uint32 // the mailbox's UIDVALIDITY; 0 if unknown
 	Messages []MailMessage
 
-	// Fresh means that the server synchronised after Call: it knew all that was acknowledged before.
+	// Fresh is set if the server synchronized after Call, and so had seen every operation acknowledged before
+	// it.
 	Fresh bool
-	// Final means that a view or a cache is from the end, after rest.
+	// Final marks a view or cache taken at the end of the run, after an idle period.
 	Final bool
-	// Session identifies the open mailbox that gave a view; 0: none.
+	// Session identifies the open mailbox that produced a view; 0 if there is none.
 	Session    int
-	UIDNext    uint32   // of a view
-	ModSeq     uint64   // the highest of a view
-	Set, Clear []string // of MailStore
-	// Conditional means that MailStore changed the messages only if they still had their ModSeq.
+	UIDNext    uint32   // for a view
+	ModSeq     uint64   // for a view, its HIGHESTMODSEQ
+	Set, Clear []string // for MailStore
+	// Conditional marks a MailStore that applied only to messages whose ModSeq was unchanged.
 	Conditional bool
 }
 
@@ -65,7 +66,7 @@ func (op *MailOp) acknowledgedBefore(event int64) bool { return op.Return < even
 func (op *MailOp) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%v [%d,", op.At.Round(time.Millisecond), op.Call)
-	if op.Return != Forever {
+	if op.Return != Never {
 		fmt.Fprint(&b, op.Return)
 	}
 	fmt.Fprintf(&b, "] %s: %s %s", op.Who, op.Kind, op.Name)
@@ -81,8 +82,8 @@ func (op *MailOp) String() string {
 	return b.String()
 }
 
-// MailHistory has the operations of a run, in the order in which they began. A view is recorded when it is
-// shown.
+// MailHistory holds the mail operations of a run in start order. A view is recorded when the server returns
+// it.
 type MailHistory struct {
 	Ops    []*MailOp
 	events int64
@@ -103,7 +104,7 @@ func (h *MailHistory) String() string {
 	return b.String()
 }
 
-// Lines describes the operations on the mailboxes with a name.
+// Lines formats the operations on mailboxes with the given name.
 func (h *MailHistory) Lines(name string) (lines []string) {
 	for i, op := range h.Ops {
 		if op.Name == name {

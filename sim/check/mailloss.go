@@ -2,9 +2,9 @@ package check
 
 import "slices"
 
-// complete judges rule 1 for a fresh view. It has every acknowledged copy of a text, less one for each UID of
-// that text that somebody began to remove.
-func (j *mailJudge) complete(i int) {
+// checkComplete checks invariant 1 for the fresh view at index i. The view must contain every acknowledged
+// copy of each message, minus one for each of its UIDs that a client has started to remove.
+func (j *mailChecker) checkComplete(i int) {
 	view := j.ops[i]
 	var texts []int
 	want, removed := map[int]int{}, map[uint32]bool{}
@@ -14,35 +14,36 @@ func (j *mailJudge) complete(i int) {
 		}
 		for _, m := range op.Messages {
 			switch {
-			case op.Kind == MailAdd && op.acknowledgedBefore(view.Call) && !j.emptied(op, view):
+			case op.Kind == MailAdd && op.acknowledgedBefore(view.Call) && !j.mayBeEmptied(op, view):
 				texts = append(texts, m.Text)
 				want[m.Text]++
-			case op.removes() && op.Call < view.Return && !removed[m.UID]:
+			case op.removesMessages() && op.Call < view.Return && !removed[m.UID]:
 				removed[m.UID] = true
 				want[m.Text]--
 			}
 		}
 	}
 	for _, text := range texts {
-		if got := view.copies(text); got < want[text] {
-			j.report(MailLost, i, "%s shows text %d %d times, want %d", view.Who, text, got, want[text])
+		if got := view.countCopies(text); got < want[text] {
+			j.addViolation(MailLost, i, "%s shows text %d %d times, want %d", view.Who, text, got, want[text])
 		}
 	}
 }
 
-// removes reports whether the operation takes its Messages out of its mailbox.
-func (op *MailOp) removes() bool { return op.Kind == MailExpunge || op.Kind == MailMove }
+// removesMessages reports whether the operation removes its Messages from its mailbox.
+func (op *MailOp) removesMessages() bool { return op.Kind == MailExpunge || op.Kind == MailMove }
 
-// emptied reports whether all messages may have left a mailbox between an addition and a view.
-func (j *mailJudge) emptied(add, view *MailOp) bool {
-	return j.any(func(op *MailOp) bool {
+// mayBeEmptied reports whether a rename of INBOX may have emptied the mailbox between add and view.
+func (j *mailChecker) mayBeEmptied(add, view *MailOp) bool {
+	return j.anyOp(func(op *MailOp) bool {
 		return op.Kind == MailEmpty && op.Box == add.Box && op.Call < view.Return &&
 			!op.acknowledgedBefore(add.Call)
 	})
 }
 
-// ghosts judges that a view has only texts that somebody added, and if it is fresh, no UID that was expunged.
-func (j *mailJudge) ghosts(i int) {
+// checkNoGhosts checks that the view at index i contains only messages that were added and, if it is fresh,
+// no expunged UID.
+func (j *mailChecker) checkNoGhosts(i int) {
 	view := j.ops[i]
 	added := map[int]bool{}
 	for _, op := range j.ops {
@@ -51,63 +52,65 @@ func (j *mailJudge) ghosts(i int) {
 		}
 		for _, m := range op.Messages {
 			added[m.Text] = added[m.Text] || op.Kind == MailAdd && op.Call < view.Return
-			if !view.Fresh || !op.removes() || op.Box != view.Box || !op.acknowledgedBefore(view.Call) {
+			if !view.Fresh || !op.removesMessages() || op.Box != view.Box || !op.acknowledgedBefore(view.Call) {
 				continue
 			}
-			if _, ok := view.find(m.UID); ok {
-				j.report(MailGhost, i, "%s shows UID %d, which was expunged", view.Who, m.UID)
+			if _, ok := view.findMessage(m.UID); ok {
+				j.addViolation(MailGhost, i, "%s shows UID %d, which was expunged", view.Who, m.UID)
 			}
 		}
 	}
 	for _, m := range view.Messages {
 		if !added[m.Text] {
-			j.report(MailGhost, i, "%s shows text %d, which nobody added", view.Who, m.Text)
+			j.addViolation(MailGhost, i, "%s shows text %d, which nobody added", view.Who, m.Text)
 		}
 	}
 }
 
-// kept judges rule 1 over all mailboxes, and so for moves that failed halfway, and for restores. An
-// acknowledged text is somewhere at the end, unless it may have been deleted and no restore followed.
-func (j *mailJudge) kept() {
+// checkRetained checks invariant 1 across all mailboxes, which covers interrupted moves and restores. Every
+// acknowledged message must be in some mailbox at the end, unless it may have been deleted with no later
+// restore.
+func (j *mailChecker) checkRetained() {
 	for i, add := range j.ops {
-		if add.Kind != MailAdd || add.Return == Forever {
+		if add.Kind != MailAdd || add.Return == Never {
 			continue
 		}
 		for _, m := range add.Messages {
-			there := func(op *MailOp) bool { return op.Kind == MailView && op.Final && op.copies(m.Text) > 0 }
-			gone := func(op *MailOp) bool { return j.deletes(op, m.Text) && !j.restored(op, m.Text) }
-			if !j.any(there) && !j.any(gone) {
-				j.report(MailLost, i, "text %d is in no mailbox at the end", m.Text)
+			there := func(op *MailOp) bool { return op.Kind == MailView && op.Final && op.countCopies(m.Text) > 0 }
+			gone := func(op *MailOp) bool { return j.mayDelete(op, m.Text) && !j.wasRestored(op, m.Text) }
+			if !j.anyOp(there) && !j.anyOp(gone) {
+				j.addViolation(MailLost, i, "text %d is in no mailbox at the end", m.Text)
 			}
 		}
 	}
 }
 
-// deletes reports whether an operation may have deleted a text. The deletion of a mailbox may hit every text
-// that was ever sent to a name that somebody renames or deletes.
-func (j *mailJudge) deletes(op *MailOp, text int) bool {
+// mayDelete reports whether op may have deleted the given content. A mailbox deletion may affect any message
+// ever added to a name that is renamed or deleted.
+func (j *mailChecker) mayDelete(op *MailOp, text int) bool {
 	if op.Kind == MailExpunge {
-		return op.copies(text) > 0
+		return op.countCopies(text) > 0
 	}
-	return op.Kind == MailDelete && j.any(func(add *MailOp) bool {
-		return add.Kind == MailAdd && add.copies(text) > 0 && j.any(func(o *MailOp) bool {
+	return op.Kind == MailDelete && j.anyOp(func(add *MailOp) bool {
+		return add.Kind == MailAdd && add.countCopies(text) > 0 && j.anyOp(func(o *MailOp) bool {
 			return (o.Kind == MailDelete || o.Kind == MailRename) && o.Name == add.Name
 		})
 	})
 }
 
-// restored reports whether a restore began after a deletion, and after all that added the text.
-func (j *mailJudge) restored(deletion *MailOp, text int) bool {
-	return j.any(func(r *MailOp) bool {
-		return r.Kind == MailRestore && r.Return != Forever && deletion.acknowledgedBefore(r.Call) &&
-			!j.any(func(add *MailOp) bool {
-				return add.Kind == MailAdd && add.copies(text) > 0 && !add.acknowledgedBefore(r.Call)
+// wasRestored reports whether an acknowledged restore began after the deletion and after every addition of
+// the given content.
+func (j *mailChecker) wasRestored(deletion *MailOp, text int) bool {
+	return j.anyOp(func(r *MailOp) bool {
+		return r.Kind == MailRestore && r.Return != Never && deletion.acknowledgedBefore(r.Call) &&
+			!j.anyOp(func(add *MailOp) bool {
+				return add.Kind == MailAdd && add.countCopies(text) > 0 && !add.acknowledgedBefore(r.Call)
 			})
 	})
 }
 
-// mailboxes judges that no more mailboxes are gone at the end than were deleted.
-func (j *mailJudge) mailboxes() {
+// checkMailboxesExist checks that no more mailboxes are missing at the end than were deleted.
+func (j *mailChecker) checkMailboxesExist() {
 	deleted := 0
 	known := []uint64{0}
 	for _, op := range j.ops {
@@ -124,7 +127,7 @@ func (j *mailJudge) mailboxes() {
 		}
 		known = append(known, op.Box)
 		if deleted--; deleted < 0 {
-			j.report(MailLost, i, "mailbox %d is gone, and nobody deleted it", op.Box)
+			j.addViolation(MailLost, i, "mailbox %d is gone, and nobody deleted it", op.Box)
 		}
 	}
 }

@@ -10,26 +10,26 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// BudgetDefault is a number of steps for each key that legal histories of a campaign do not reach.
+// BudgetDefault is the default number of model steps per key. Legal campaign histories stay below it.
 const BudgetDefault = 1_000_000
 
-// Report is the verdict of [Porcupine]. Keys in neither list are legal.
+// Report is the result of [Porcupine]. Keys in neither list are legal.
 type Report struct {
-	Keys    int      // number of judged keys
+	Keys    int      // number of keys checked
 	Illegal []string // sorted
-	Unknown []string // sorted; the budget was used up, so there is no verdict
+	Unknown []string // sorted; the budget ran out before a verdict
 }
 
-// Porcupine judges the promise of single keys, as [Direct] does, as a sequential model. Budget is the number
-// of model steps for each key; 0 means BudgetDefault.
+// Porcupine checks the same per-key guarantee as [Direct], using a sequential model and the porcupine
+// linearizability checker. The budget is in model steps per key; 0 means BudgetDefault.
 //
-// Cost: about 3 µs a step, two steps for a write and one for a read, times the number of concurrent writes.
+// Cost: about 3 µs per step, times the number of concurrent writes. A write takes two steps and a read one.
 func Porcupine(h *History, budget int) Report {
-	b := newBook(h)
-	b.listings()
+	b := newKeyedHistory(h)
+	b.addListings()
 	rep := Report{Keys: len(b.keys)}
 	for _, key := range b.keys {
-		switch verdict, _ := b.search(b.of[key], shrunk, budget, false); verdict {
+		switch verdict, _ := b.searchRegister(b.registers[key], pointIntervals, budget, false); verdict {
 		case porcupine.Illegal:
 			rep.Illegal = append(rep.Illegal, key)
 		case porcupine.Unknown:
@@ -39,112 +39,114 @@ func Porcupine(h *History, budget int) Report {
 	return rep
 }
 
-// form chooses how operations become intervals of the search.
-type form uint8
+// intervalMode selects how operations are mapped to the intervals that porcupine searches.
+type intervalMode uint8
 
 const (
-	shrunk form = iota // every operation is a point, so the search never branches
-	wide               // reads keep their intervals
-	drawn              // reads keep their intervals, and writes last from call to return: for pictures
+	pointIntervals   intervalMode = iota // every operation is a point, so the search never branches
+	readIntervals                        // reads keep their intervals
+	displayIntervals                     // reads keep their intervals and writes span call to return, for visualization
 )
 
-// step is the input of one model step.
-type step struct {
+// modelStep is the input of one step of the sequential model.
+type modelStep struct {
 	kind    stepKind
-	w       int       // index of the write in its register
-	s       *sighting // for reads only
-	outcome Outcome   // for calls only, for pictures
+	w       int          // index of the write in its register
+	s       *observation // for reads only
+	outcome Outcome      // for calls only; used in the visualization
 }
 
 type stepKind uint8
 
 const (
-	called stepKind = iota
-	acknowledged
-	seen
+	stepCall stepKind = iota
+	stepAck
+	stepRead
 )
 
-// member is a write that a read may return now.
-type member struct {
-	w     int
-	acked bool
-	over  []int // writes that were acknowledged before its call; its acknowledgement supersedes them
+// candidate is a write that a read may currently return.
+type candidate struct {
+	w          int
+	acked      bool
+	supersedes []int // writes acknowledged before this write's call; its acknowledgement removes them
 }
 
-// current is the model's state: the admissible writes, ordered by w. It is never changed, only replaced.
-type current []member
+// modelState is the set of candidate writes, ordered by w. It is immutable.
+type modelState []candidate
 
-// model returns the promise of one key as a sequential specification. It stops when the steps are used up.
-func (b *book) model(r *register, steps *int) porcupine.Model {
+// regularModel returns the sequential specification of a regular register for one key. Every step fails once
+// *steps is exhausted.
+func (b *keyedHistory) regularModel(r *register, steps *int) porcupine.Model {
 	return porcupine.Model{
-		Init: func() any { return current{{w: 0, acked: true}} },
+		Init: func() any { return modelState{{w: 0, acked: true}} },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			return b.step(r, state.(current), input.(step))
+			return b.applyStep(r, state.(modelState), input.(modelStep))
 		},
 		Equal: func(x, y any) bool {
-			return slices.EqualFunc(x.(current), y.(current), func(m, n member) bool {
-				return m.w == n.w && m.acked == n.acked && slices.Equal(m.over, n.over)
+			return slices.EqualFunc(x.(modelState), y.(modelState), func(m, n candidate) bool {
+				return m.w == n.w && m.acked == n.acked && slices.Equal(m.supersedes, n.supersedes)
 			})
 		},
 		Hash: func(state any) uint64 {
 			hash := uint64(0)
-			for _, m := range state.(current) {
+			for _, m := range state.(modelState) {
 				hash = (hash ^ uint64(m.w)<<1) * 0x9e3779b97f4a7c15
 			}
 			return hash
 		},
-		DescribeOperation: func(input, _ any) string { return b.describeStep(r, input.(step)) },
-		DescribeState:     func(state any) string { return b.describeState(r, state.(current)) },
+		DescribeOperation: func(input, _ any) string { return b.describeStep(r, input.(modelStep)) },
+		DescribeState:     func(state any) string { return b.describeState(r, state.(modelState)) },
 	}
 }
 
-// step applies one step.
-func (b *book) step(r *register, now current, in step) (bool, any) {
+// applyStep reports whether a step is legal in state now, and returns the next state.
+func (b *keyedHistory) applyStep(r *register, now modelState, in modelStep) (bool, any) {
 	switch in.kind {
-	case called:
-		m := member{w: in.w}
+	case stepCall:
+		m := candidate{w: in.w}
 		for _, n := range now {
 			if n.acked {
-				m.over = append(m.over, n.w)
+				m.supersedes = append(m.supersedes, n.w)
 			}
 		}
 		next := append(slices.Clone(now), m)
-		slices.SortFunc(next, func(x, y member) int { return cmp.Compare(x.w, y.w) })
+		slices.SortFunc(next, func(x, y candidate) int { return cmp.Compare(x.w, y.w) })
 		return true, next
-	case acknowledged:
-		at := slices.IndexFunc(now, func(m member) bool { return m.w == in.w })
+	case stepAck:
+		at := slices.IndexFunc(now, func(m candidate) bool { return m.w == in.w })
 		if at < 0 {
 			return false, now
 		}
-		next := make(current, 0, len(now))
+		next := make(modelState, 0, len(now))
 		for _, m := range now {
 			switch {
 			case m.w == in.w:
-				next = append(next, member{w: m.w, acked: true})
-			case !slices.Contains(now[at].over, m.w):
+				next = append(next, candidate{w: m.w, acked: true})
+			case !slices.Contains(now[at].supersedes, m.w):
 				next = append(next, m)
 			}
 		}
 		return true, next
 	}
 	if in.s.level == Eventual { // any earlier write
-		written := func(w write) bool { return w.call < in.s.ret && b.wrote(&w, in.s) }
+		written := func(w write) bool { return w.call < in.s.ret && b.explains(&w, in.s) }
 		return slices.ContainsFunc(r.writes, written), now
 	}
-	ok := slices.ContainsFunc(now, func(m member) bool { return b.wrote(&r.writes[m.w], in.s) })
+	ok := slices.ContainsFunc(now, func(m candidate) bool { return b.explains(&r.writes[m.w], in.s) })
 	return ok, now
 }
 
-// search runs the checker over one key. The last result is for a picture.
-func (b *book) search(r *register, f form, budget int, verbose bool) (porcupine.CheckResult,
+// searchRegister runs porcupine on one key. The linearization info is set only if verbose is, for
+// visualization.
+func (b *keyedHistory) searchRegister(r *register, f intervalMode, budget int, verbose bool) (porcupine.CheckResult,
 	porcupine.LinearizationInfo) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
-	m, ops := b.model(r, &budget), b.intervals(r, f)
+	m, ops := b.regularModel(r, &budget), b.buildOperations(r, f)
 	var info porcupine.LinearizationInfo
 	verdict := porcupine.Ok
 	if verbose {
@@ -158,11 +160,11 @@ func (b *book) search(r *register, f form, budget int, verbose bool) (porcupine.
 	return verdict, info
 }
 
-// intervals turns the operations on a key into those of the search. Event numbers are doubled, to leave room
-// for a point right after each. Shrinking is explained in the package documentation.
-func (b *book) intervals(r *register, f form) []porcupine.Operation {
+// buildOperations converts a key's history into porcupine operations. Event numbers are doubled to leave room
+// for a point just after each event. The package documentation explains why reads can be shrunk to points.
+func (b *keyedHistory) buildOperations(r *register, f intervalMode) []porcupine.Operation {
 	var ops []porcupine.Operation
-	add := func(op int, in step, call, ret int64) {
+	add := func(op int, in modelStep, call, ret int64) {
 		client := 0
 		if op >= 0 {
 			client = b.h.Ops[op].Client
@@ -171,62 +173,62 @@ func (b *book) intervals(r *register, f form) []porcupine.Operation {
 	}
 	for i := 1; i < len(r.writes); i++ {
 		w := &r.writes[i]
-		add(w.op, step{kind: called, w: i, outcome: b.h.Ops[w.op].Outcome}, 2*w.call, 2*w.call)
-		if w.ret == Forever {
+		add(w.op, modelStep{kind: stepCall, w: i, outcome: b.h.Ops[w.op].Outcome}, 2*w.call, 2*w.call)
+		if w.ret == Never {
 			continue
 		}
 		from := 2 * w.ret
-		if f == drawn {
+		if f == displayIntervals {
 			from = 2*w.call + 1
 		}
-		add(w.op, step{kind: acknowledged, w: i}, from, 2*w.ret)
+		add(w.op, modelStep{kind: stepAck, w: i}, from, 2*w.ret)
 	}
-	for i := range r.seen {
-		s := &r.seen[i]
+	for i := range r.observations {
+		s := &r.observations[i]
 		from, to := 2*s.call, 2*s.ret
-		if f == shrunk {
-			from = b.point(r, s)
+		if f == pointIntervals {
+			from = b.legalPoint(r, s)
 			to = from
 		}
-		add(s.op, step{kind: seen, s: s}, from, to)
+		add(s.op, modelStep{kind: stepRead, s: s}, from, to)
 	}
 	return ops
 }
 
-// point returns a point at which a sighting passes, if there is one in its interval: its call, or right after
-// the call of a write that it accepts.
-func (b *book) point(r *register, s *sighting) int64 {
+// legalPoint returns a point at which the observation is legal, if its interval has one: either its call or
+// just after the call of a write that explains it.
+func (b *keyedHistory) legalPoint(r *register, s *observation) int64 {
 	for i := range r.writes { // ordered by call
 		w := &r.writes[i]
 		if w.call > s.ret {
 			break
 		}
-		if w.call > s.call && b.wrote(w, s) {
+		if w.call > s.call && b.explains(w, s) {
 			return 2*w.call + 1
 		}
 	}
 	return 2 * s.call
 }
 
-func (b *book) describeStep(r *register, in step) string {
+func (b *keyedHistory) describeStep(r *register, in modelStep) string {
 	switch in.kind {
-	case called:
+	case stepCall:
 		s := b.writeText(&r.writes[in.w]) + " called"
 		if in.outcome == Unknown {
 			s += ", outcome unknown"
 		}
 		return s
-	case acknowledged:
+	case stepAck:
 		return b.writeText(&r.writes[in.w])
 	}
 	kind := "read"
 	if in.s.list {
 		kind = "listing"
 	}
-	return fmt.Sprintf("%s: %s", kind, b.sawText(in.s))
+	return fmt.Sprintf("%s: %s", kind, b.observationText(in.s))
 }
 
-func (b *book) describeState(r *register, now current) string {
+func (b *keyedHistory) describeState(r *register, now modelState) string {
 	var parts []string
 	for _, m := range now {
 		s := b.writeText(&r.writes[m.w])
@@ -238,13 +240,13 @@ func (b *book) describeState(r *register, now current) string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-func (b *book) writeText(w *write) string {
+func (b *keyedHistory) writeText(w *write) string {
 	switch {
 	case w.op < 0:
 		return "nothing"
 	case w.effect == absence:
 		return fmt.Sprintf("delete #%d", w.op)
-	case w.effect == anything:
+	case w.effect == unknownContent:
 		return fmt.Sprintf("copy #%d of %q", w.op, w.from)
 	}
 	return fmt.Sprintf("put #%d %s", w.op, w.value)

@@ -71,13 +71,13 @@ func randomHistory(r *rand.Rand, ops int) *History {
 func slowPasses(h *History, read *Op) bool {
 	var writes []*Op
 	for i := range h.Ops {
-		if op := &h.Ops[i]; op.Kind.writes() && op.Outcome != Failed {
+		if op := &h.Ops[i]; op.Kind.isWrite() && op.Outcome != Failed {
 			writes = append(writes, op)
 		}
 	}
 	returned := func(op *Op) int64 {
-		if op.Kind.writes() && op.Outcome == Unknown {
-			return Forever
+		if op.Kind.isWrite() && op.Outcome == Unknown {
+			return Never
 		}
 		return op.Return
 	}
@@ -117,12 +117,12 @@ func slowPasses(h *History, read *Op) bool {
 	return row(nil)
 }
 
-func TestCheckersAgreeWithTheTwin(t *testing.T) {
+func TestCheckersAgreeWithBruteForce(t *testing.T) {
 	legal, illegal := 0, 0
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		h := randomHistory(r, 2+r.IntN(9))
-		v, err := Agree(h, 0)
+		v, err := CrossCheck(h, 0)
 		if err != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, err, strings.Join(h.Lines("k"), "\n"))
 		}
@@ -140,11 +140,11 @@ func TestCheckersAgreeWithTheTwin(t *testing.T) {
 					seed, i, passes, broken[i], strings.Join(h.Lines("k"), "\n"))
 			}
 		}
-		b := newBook(h)
+		b := newKeyedHistory(h)
 		for _, key := range b.keys {
 			want := len(broken) == 0
-			for _, f := range []form{shrunk, wide, drawn} {
-				if verdict, _ := b.search(b.of[key], f, 0, false); (verdict == porcupine.Ok) != want {
+			for _, f := range []intervalMode{pointIntervals, readIntervals, displayIntervals} {
+				if verdict, _ := b.searchRegister(b.registers[key], f, 0, false); (verdict == porcupine.Ok) != want {
 					t.Fatalf("seed %d: form %d says %s, the rule %v\n%s",
 						seed, f, verdict, want, strings.Join(h.Lines("k"), "\n"))
 				}
@@ -170,13 +170,13 @@ func regular(r *rand.Rand, clients, ops, keys int) *History {
 	}
 	busy := make([]*state, clients)
 	admissible := func(op *Op) []ValueID {
-		x := newBook(h)
-		reg := x.of[op.Key]
+		x := newKeyedHistory(h)
+		reg := x.registers[op.Key]
 		if reg == nil {
 			return []ValueID{0}
 		}
 		var all []ValueID
-		bar := reg.lookup().bar(reg, op.Call, op.Level)
+		bar := reg.getIndex().supersedingWrite(reg, op.Call, op.Level)
 		for _, w := range reg.writes {
 			if w.ret >= bar.call {
 				all = append(all, w.value)
@@ -213,10 +213,10 @@ func regular(r *rand.Rand, clients, ops, keys int) *History {
 	return h
 }
 
-func TestLongHonestHistories(t *testing.T) {
+func TestLongLegalHistories(t *testing.T) {
 	for seed := range uint64(20) {
 		h := regular(rand.New(rand.NewPCG(seed, 2)), 12, 400, 3)
-		v, err := Agree(h, 0)
+		v, err := CrossCheck(h, 0)
 		if err != nil || len(v.Violations) > 0 || len(v.Report.Unknown) > 0 {
 			t.Fatalf("seed %d: %v %v %v", seed, err, v.Violations, v.Report)
 		}

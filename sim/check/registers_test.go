@@ -9,16 +9,16 @@ import (
 // at sets the level of all operations, or of reads only.
 func (h *History) at(level Level, readsOnly bool) *History {
 	for i := range h.Ops {
-		if !readsOnly || !h.Ops[i].Kind.writes() {
+		if !readsOnly || !h.Ops[i].Kind.isWrite() {
 			h.Ops[i].Level = level
 		}
 	}
 	return h
 }
 
-// TestRegistersPlanted has violations of a register that the default level allows, and legal histories that
-// are close to one.
-func TestRegistersPlanted(t *testing.T) {
+// TestRegistersDetectsViolations has non-linearizable histories that the default level allows, and similar
+// legal histories.
+func TestRegistersDetectsViolations(t *testing.T) {
 	for name, tt := range map[string]struct{ story, want string }{
 		"seen, then not": {"1 put k v1\n1 ok\n2 put k v2\n3 get k\n3 ok v2\n3 get k\n3 ok v1\n2 ok", "#3"},
 		"seen by another, then not": {"1 put k v1\n1 ok\n2 put k v2\n3 get k\n3 ok v2\n" +
@@ -46,7 +46,7 @@ func TestRegistersPlanted(t *testing.T) {
 			t.Errorf("%s: %d unknown, %v", name, unknown, err)
 		case tt.want == "" && len(got) > 0:
 			t.Errorf("%s: %v", name, got)
-		case tt.want != "" && (len(got) == 0 || got[0].Fault != WentBack ||
+		case tt.want != "" && (len(got) == 0 || got[0].Kind != NonMonotonic ||
 			!strings.Contains(got[0].String(), tt.want)):
 			t.Errorf("%s: %v, want %q", name, got, tt.want)
 		}
@@ -114,21 +114,21 @@ func TestRegistersAgree(t *testing.T) {
 
 // TestEventualReads: eventual reads may return superseded versions, and no other wrong values.
 func TestEventualReads(t *testing.T) {
-	for story, want := range map[string]Fault{
+	for story, want := range map[string]ViolationKind{
 		"1 put k v1\n1 ok\n1 put k v2\n1 ok\n2 get k\n2 ok v1":             "",
 		"1 put k v1\n1 ok\n2 get k\n2 ok -":                                "",
 		"1 put k v1\n1 ok\n1 delete k\n1 ok\n2 list -\n2 ok k=v1":          "",
 		"1 put a/k v1\n1 ok\n1 delete a/k\n1 ok\n2 list - /\n2 ok a/":      "",
-		"1 put k v1\n1 failed\n2 get k\n2 ok v1":                           TakenBack,
-		"2 get k\n2 ok v1\n1 put k v1\n1 ok":                               Future,
-		"1 put k v1\n1 ok\n2 get k\n2 ok v7":                               ThinAir,
+		"1 put k v1\n1 failed\n2 get k\n2 ok v1":                           FailedWriteSeen,
+		"2 get k\n2 ok v1\n1 put k v1\n1 ok":                               FutureRead,
+		"1 put k v1\n1 ok\n2 get k\n2 ok v7":                               NeverWritten,
 		"1 put k v1\n1 ok\n1 put k v2\n1 ok\n2 get k\n2 ok v1 wrong bytes": WrongBytes,
 		"2 list - /\n2 ok a/\n1 put a/k v1\n1 ok":                          ListGhost,
 	} {
-		v, err := Agree(play(t, story).at(Eventual, true), 0)
-		found := Fault("")
+		v, err := CrossCheck(play(t, story).at(Eventual, true), 0)
+		found := ViolationKind("")
 		if len(v.Violations) > 0 {
-			found = v.Violations[0].Fault
+			found = v.Violations[0].Kind
 		}
 		if err != nil || found != want {
 			t.Errorf("%q: %v %v, want %q", story, v.Violations, err, want)
@@ -136,8 +136,8 @@ func TestEventualReads(t *testing.T) {
 	}
 }
 
-// TestAlive: all operations must succeed, except for one kind of write.
-func TestAlive(t *testing.T) {
+// TestAvailable checks that all operations must succeed, except overlapping monotonic writes.
+func TestAvailable(t *testing.T) {
 	for story, want := range map[string]int{
 		"1 put k v1\n1 unknown":                                 1,
 		"1 put k v1\n2 delete k\n2 ok\n1 unknown":               0,
@@ -148,10 +148,10 @@ func TestAlive(t *testing.T) {
 		"1 put k v1\n2 get k\n2 failed\n1 ok\n1 get k\n1 ok v1": 1,
 		"1 put k v1\n2 get k\n1 unknown\n2 failed":              2,
 	} {
-		if got := Alive(play(t, story).at(Monotonic, false), 0); len(got) != want {
+		if got := Available(play(t, story).at(Monotonic, false), 0); len(got) != want {
 			t.Errorf("%q: %v", story, got)
 		}
-		if story := play(t, story); len(Alive(story, 0)) == 0 {
+		if story := play(t, story); len(Available(story, 0)) == 0 {
 			t.Errorf("nothing failed at another level: %v", story.Lines("k"))
 		}
 	}

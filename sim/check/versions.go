@@ -7,26 +7,28 @@ import (
 	"time"
 )
 
-// VersionOp is an operation of a client that knows the versions of objects. Call and Return are event numbers
-// of its own history.
+// VersionOp is a client operation on a versioned bucket. Call and Return are event numbers within its
+// VersionHistory.
 type VersionOp struct {
 	Kind Kind // Put, Delete, Get of a version, Head of a key, List of all, Lock of a version
 	Key  string
-	// Version is the one that a Get or a Delete names, that a write made, or that a Head found; empty: there
-	// is no object. ByID tells the two deletions apart.
+	// Version is the version ID that a Get or Delete requested, a write created or a Head found; it is empty
+	// if there is no object. ByID distinguishes deleting a specific version from creating a delete marker.
 	Version string
 	ByID    bool
-	// Value is what a Put wrote, or a Get returned; 0: there is no such version, or it is a delete marker.
-	Value  ValueID
-	Marker bool
-	Listed []ListedVersion
-	Fault  string // what is wrong with the bytes of a Get
-	Note   string // for reports
-	// Until is when the lock ends that the operation asks for; 0: it asks for none.
+	// Value is the content that a Put wrote or a Get returned. It is 0 for a missing version or a delete
+	// marker.
+	Value    ValueID
+	Marker   bool
+	Listed   []ListedVersion
+	Mismatch string // describes wrong bytes returned by a Get
+	Note     string // for reports
+	// Until is the expiry of the lock that the operation requests; 0 if it requests none.
 	Until time.Duration
-	// Locks are those that a write asks for, or that a Get shows: LegalHold, or the date of a retention.
+	// Locks lists the locks that a write requests or a Get returns, each either LegalHold or a retention
+	// date.
 	Locks []string
-	// ReturnedAt is the true time.
+	// ReturnedAt is the return time by the true clock, unaffected by clock skew.
 	ReturnedAt time.Duration
 
 	Outcome      Outcome
@@ -53,7 +55,7 @@ type VersionHistory struct {
 // Begin records the call of an operation and returns its index.
 func (h *VersionHistory) Begin(op VersionOp) int {
 	h.events++
-	op.Call, op.Return = h.events, Forever
+	op.Call, op.Return = h.events, Never
 	h.Ops = append(h.Ops, op)
 	return len(h.Ops) - 1
 }
@@ -64,113 +66,116 @@ func (h *VersionHistory) End(i int, o Outcome, now time.Duration) {
 	h.Ops[i].Return, h.Ops[i].Outcome, h.Ops[i].ReturnedAt = h.events, o, now
 }
 
-// Now returns the number of the next event.
-func (h *VersionHistory) Now() int64 { return h.events + 1 }
+// NextEvent returns the number of the next event, without consuming it.
+func (h *VersionHistory) NextEvent() int64 { return h.events + 1 }
 
-// life is what is certain about a version that was acknowledged.
-type life struct {
-	from   int64 // it is there from here on
-	to     int64 // the first deletion by its id was called, of those that were not refused
-	gone   int64 // such a deletion was acknowledged, or a reader saw it
-	value  ValueID
-	marker bool
+// versionLifetime bounds, in event numbers, the existence of an acknowledged version.
+type versionLifetime struct {
+	createdAt      int64 // the version's write was acknowledged
+	deleteCalledAt int64 // first call of a deletion by ID that did not definitely fail
+	deletedAt      int64 // such a deletion was acknowledged or observed by a reader
+	value          ValueID
+	marker         bool
 }
 
-// versionsJudge collects violations.
-type versionsJudge struct {
-	lives map[string]*life // by key and version
-	ops   []VersionOp
-	// latest has the latest versions of the last listing.
-	latest map[string]string
-	all    []Violation
+// versionChecker collects the violations of a VersionHistory.
+type versionChecker struct {
+	lifetimes map[string]*versionLifetime // by key and version
+	ops       []VersionOp
+	// latest maps each key to its latest version in the most recent listing.
+	latest     map[string]string
+	violations []Violation
 }
 
 func versionName(key, version string) string { return key + "\x00" + version }
 
-func (j *versionsJudge) found(f Fault, key, version, format string, args ...any) {
-	j.all = append(j.all, Violation{Fault: f, Key: key, Op: -1, By: -1,
+func (j *versionChecker) addViolation(f ViolationKind, key, version, format string, args ...any) {
+	j.violations = append(j.violations, Violation{Kind: f, Key: key, Op: -1, By: -1,
 		Text: fmt.Sprintf("version %q ", version) + fmt.Sprintf(format, args...)})
 }
 
-// Versions demands that each acknowledged version can be read by its id, and is listed, until it is deleted
-// by its id. Once that is acknowledged or any reader has seen it, no read returns the version, by its id or
-// by its key. A write, deletion or lock that failed for certain is never visible. Reads and listings from
-// event number since on must succeed, and the present state of each key is then the latest version.
+// Versions checks that each acknowledged version is listed and readable by its ID until it is deleted by that
+// ID. Once the deletion has been acknowledged or observed by any reader, no read may return the version, by
+// ID or by key. A write, deletion or lock that definitely failed must never be visible. From event number
+// since on, reads and listings must succeed, and each key's current state must be its latest version.
 func Versions(h *VersionHistory, since int64) []Violation {
-	j := &versionsJudge{lives: map[string]*life{}, ops: h.Ops}
+	j := &versionChecker{lifetimes: map[string]*versionLifetime{}, ops: h.Ops}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Outcome != OK || op.ByID || !op.Kind.writes() {
+		if op.Outcome != OK || op.ByID || !op.Kind.isWrite() {
 			continue
 		}
 		name := versionName(op.Key, op.Version)
-		if op.Version == "" || j.lives[name] != nil {
-			j.found(WrongBytes, op.Key, op.Version, "was acknowledged as a new one by #%d", i)
+		if op.Version == "" || j.lifetimes[name] != nil {
+			j.addViolation(WrongBytes, op.Key, op.Version, "was acknowledged as a new one by #%d", i)
 		}
-		j.lives[name] = &life{from: op.Return, to: Forever, gone: Forever, value: op.Value, marker: op.Marker}
+		j.lifetimes[name] = &versionLifetime{createdAt: op.Return, deleteCalledAt: Never, deletedAt: Never,
+			value: op.Value, marker: op.Marker}
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if l := j.lives[versionName(op.Key, op.Version)]; l != nil && op.ByID && op.Outcome != Failed {
-			if l.to = min(l.to, op.Call); op.Outcome == OK {
-				l.gone = min(l.gone, op.Return)
+		if l := j.lifetimes[versionName(op.Key, op.Version)]; l != nil && op.ByID && op.Outcome != Failed {
+			if l.deleteCalledAt = min(l.deleteCalledAt, op.Call); op.Outcome == OK {
+				l.deletedAt = min(l.deletedAt, op.Return)
 			}
 		}
 	}
 	j.noteSeenDeletions()
 	for i := range h.Ops {
 		switch op := &h.Ops[i]; {
-		case op.Kind.writes(), op.Kind == Lock:
-		case op.Fault != "":
-			j.found(WrongBytes, op.Key, op.Version, "read by #%d: %s", i, op.Fault)
+		case op.Kind.isWrite(), op.Kind == Lock:
+		case op.Mismatch != "":
+			j.addViolation(WrongBytes, op.Key, op.Version, "read by #%d: %s", i, op.Mismatch)
 		case op.Outcome != OK && op.Call >= since:
-			j.found(Unreadable, op.Key, op.Version, "%v #%d: %s", op.Kind, i, op.Note)
+			j.addViolation(Unreadable, op.Key, op.Version, "%v #%d: %s", op.Kind, i, op.Note)
 		case op.Outcome == OK && op.Kind == List:
-			if j.list(i, op); op.Call >= since {
-				j.countUnacknowledged(i, op)
+			if j.checkList(i, op); op.Call >= since {
+				j.checkUnackedMarkers(i, op)
 			}
 		case op.Outcome == OK && op.Kind == Head:
-			j.head(i, op, op.Call >= since)
+			j.checkHead(i, op, op.Call >= since)
 		case op.Outcome == OK:
-			j.get(i, op)
-			j.findRefused(i, op)
+			j.checkGet(i, op)
+			j.checkFailedWrites(i, op)
 		}
 	}
-	sortViolations(j.all)
-	return j.all
+	sortViolations(j.violations)
+	return j.violations
 }
 
-// noteSeenDeletions ends the life of each version when a reader has seen its deletion.
-func (j *versionsJudge) noteSeenDeletions() {
-	for name, l := range j.lives { //det:ok each is changed by itself
+// noteSeenDeletions ends each version's lifetime at the first read that observed its deletion.
+func (j *versionChecker) noteSeenDeletions() {
+	for name, l := range j.lifetimes { //det:ok each is changed by itself
 		key, version, _ := strings.Cut(name, "\x00")
 		for i := range j.ops {
 			op := &j.ops[i]
-			if op.Outcome == OK && l.from < op.Call && l.to < op.Return && op.gone(key, version) {
-				l.gone = min(l.gone, op.Return)
+			if op.Outcome == OK && l.createdAt < op.Call && l.deleteCalledAt < op.Return &&
+				op.showsDeleted(key, version) {
+				l.deletedAt = min(l.deletedAt, op.Return)
 			}
 		}
 	}
 }
 
-// head judges the read of a key. final says that no write is in progress.
-func (j *versionsJudge) head(i int, op *VersionOp, final bool) {
-	if l := j.lives[versionName(op.Key, op.Version)]; l != nil && l.gone < op.Call {
-		j.found(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
+// checkHead checks a read of a key's current version. final is set if no write is in progress.
+func (j *versionChecker) checkHead(i int, op *VersionOp, final bool) {
+	if l := j.lifetimes[versionName(op.Key, op.Version)]; l != nil && l.deletedAt < op.Call {
+		j.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
 	} else if latest := j.latest[op.Key]; final && latest != op.Version {
-		j.found(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
+		j.addViolation(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
 	}
 }
 
-// findRefused reports content and locks in the read of a version that only refused writes can explain.
-func (j *versionsJudge) findRefused(i int, read *VersionOp) {
+// checkFailedWrites reports content or locks, returned by a read of a version, that only a failed write can
+// explain.
+func (j *versionChecker) checkFailedWrites(i int, read *VersionOp) {
 	var allowed []string
 	for n := range j.ops {
 		op := &j.ops[n]
 		wrote := op.Kind == Put && op.Value == read.Value
 		switch {
 		case wrote && op.Outcome == Failed:
-			j.found(TakenBack, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
+			j.addViolation(FailedWriteSeen, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
 			return
 		case op.Outcome != Failed && (wrote || op.Kind == Lock && op.Version == read.Version):
 			allowed = append(allowed, op.Locks...)
@@ -178,15 +183,16 @@ func (j *versionsJudge) findRefused(i int, read *VersionOp) {
 	}
 	for _, lock := range read.Locks {
 		if !slices.Contains(allowed, lock) {
-			j.found(TakenBack, read.Key, read.Version, "has a lock in #%d that was never granted: %s",
+			j.addViolation(FailedWriteSeen, read.Key, read.Version, "has a lock in #%d that was never granted: %s",
 				i, lock)
 		}
 	}
 }
 
-// countUnacknowledged demands that a listing has no more unacknowledged delete markers of a key than there
-// are deletions of it with an unknown outcome. Unlike other versions, a marker does not show who wrote it.
-func (j *versionsJudge) countUnacknowledged(i int, list *VersionOp) {
+// checkUnackedMarkers checks that a listing has no more unacknowledged delete markers for a key than the key
+// has deletions with an unknown outcome. Markers can only be counted, because they have no content that
+// identifies their writer.
+func (j *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
 	unknown := map[string]int{}
 	for n := range j.ops {
 		if op := &j.ops[n]; op.Kind == Delete && !op.ByID && op.Outcome == Unknown {
@@ -194,54 +200,55 @@ func (j *versionsJudge) countUnacknowledged(i int, list *VersionOp) {
 		}
 	}
 	for _, v := range list.Listed {
-		if !v.Marker || j.lives[versionName(v.Key, v.Version)] != nil {
+		if !v.Marker || j.lifetimes[versionName(v.Key, v.Version)] != nil {
 			continue
 		}
 		if unknown[v.Key]--; unknown[v.Key] < 0 {
-			j.found(TakenBack, v.Key, v.Version, "is a marker in #%d that only a failed deletion explains", i)
+			j.addViolation(FailedWriteSeen, v.Key, v.Version,
+				"is a marker in #%d that only a failed deletion explains", i)
 		}
 	}
 }
 
-// get judges the read of a version.
-func (j *versionsJudge) get(i int, op *VersionOp) {
-	l := j.lives[versionName(op.Key, op.Version)]
+// checkGet checks a read of a specific version.
+func (j *versionChecker) checkGet(i int, op *VersionOp) {
+	l := j.lifetimes[versionName(op.Key, op.Version)]
 	there := op.Value != 0 || op.Marker
 	switch {
 	case l == nil:
-	case !there && l.from < op.Call && op.Return < l.to:
-		j.found(Lost, op.Key, op.Version, "was acknowledged, and is not there in #%d", i)
-	case there && l.gone < op.Call:
-		j.found(Resurrected, op.Key, op.Version, "was deleted by its id, and is there in #%d", i)
+	case !there && l.createdAt < op.Call && op.Return < l.deleteCalledAt:
+		j.addViolation(Lost, op.Key, op.Version, "was acknowledged, and is not there in #%d", i)
+	case there && l.deletedAt < op.Call:
+		j.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is there in #%d", i)
 	case there && (op.Value != l.value || op.Marker != l.marker):
-		j.found(WrongBytes, op.Key, op.Version, "is %v in #%d, not %v", op.Value, i, l.value)
+		j.addViolation(WrongBytes, op.Key, op.Version, "is %v in #%d, not %v", op.Value, i, l.value)
 	}
 }
 
-// list judges a listing of all versions.
-func (j *versionsJudge) list(i int, op *VersionOp) {
+// checkList checks a listing of all versions.
+func (j *versionChecker) checkList(i int, op *VersionOp) {
 	listed, latest := map[string]bool{}, map[string]int{}
 	j.latest = map[string]string{}
 	for _, v := range op.Listed {
 		name := versionName(v.Key, v.Version)
-		if l := j.lives[name]; l != nil && l.gone < op.Call {
-			j.found(ListGhost, v.Key, v.Version, "was deleted by its id, and is listed in #%d", i)
+		if l := j.lifetimes[name]; l != nil && l.deletedAt < op.Call {
+			j.addViolation(ListGhost, v.Key, v.Version, "was deleted by its id, and is listed in #%d", i)
 		}
 		if listed[name] {
-			j.found(ListShape, v.Key, v.Version, "is listed twice in #%d", i)
+			j.addViolation(ListMalformed, v.Key, v.Version, "is listed twice in #%d", i)
 		}
 		if listed[name] = true; v.Latest {
 			latest[v.Key]++
 			j.latest[v.Key] = v.Version
 		}
 		if latest[v.Key] != 1 {
-			j.found(ListShape, v.Key, v.Version, "is behind %d latest ones in #%d", latest[v.Key], i)
+			j.addViolation(ListMalformed, v.Key, v.Version, "is behind %d latest ones in #%d", latest[v.Key], i)
 		}
 	}
-	for name, l := range j.lives { //det:ok sorted afterwards
-		if l.from < op.Call && op.Return < l.to && !listed[name] {
+	for name, l := range j.lifetimes { //det:ok sorted afterwards
+		if l.createdAt < op.Call && op.Return < l.deleteCalledAt && !listed[name] {
 			key, version, _ := strings.Cut(name, "\x00")
-			j.found(ListMissing, key, version, "was acknowledged, and is not listed in #%d", i)
+			j.addViolation(ListMissing, key, version, "was acknowledged, and is not listed in #%d", i)
 		}
 	}
 }

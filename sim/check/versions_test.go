@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestVersions has one bad history for each thing that may be wrong, after a version was written.
+// TestVersions has one illegal history for each violation that can follow the write of a version.
 func TestVersions(t *testing.T) {
 	put := VersionOp{Kind: Put, Key: "k", Version: "v", Value: 1}
 	read := VersionOp{Kind: Get, Key: "k", Version: "v", Value: 1}
@@ -21,7 +21,7 @@ func TestVersions(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		then  []VersionOp
-		fault Fault // empty: all is well
+		fault ViolationKind // empty: all is well
 		text  string
 	}{
 		{"read and listed", []VersionOp{read, list(v), {Kind: Head, Key: "k", Version: "v"}}, "", ""},
@@ -29,7 +29,7 @@ func TestVersions(t *testing.T) {
 		{"written twice", []VersionOp{put}, WrongBytes, "acknowledged as a new one"},
 		{"written without an id", []VersionOp{{Kind: Put, Key: "k", Value: 2}}, WrongBytes,
 			"acknowledged as a new one"},
-		{"wrong bytes", []VersionOp{{Kind: Get, Key: "k", Version: "v", Value: 1, Fault: "byte 7"}},
+		{"wrong bytes", []VersionOp{{Kind: Get, Key: "k", Version: "v", Value: 1, Mismatch: "byte 7"}},
 			WrongBytes, "byte 7"},
 		{"another value", []VersionOp{{Kind: Get, Key: "k", Version: "v", Value: 2}}, WrongBytes, "is v2"},
 		{"a marker", []VersionOp{{Kind: Get, Key: "k", Version: "v", Marker: true}}, WrongBytes, "not v1"},
@@ -42,15 +42,15 @@ func TestVersions(t *testing.T) {
 		{"a refused deletion", []VersionOp{failed(removed), gone}, Lost, "is not there"},
 		{"the present state after its deletion", []VersionOp{removed, current}, Resurrected, "present state"},
 		{"a refused write", []VersionOp{failed(VersionOp{Kind: Put, Key: "k", Value: 2}),
-			{Kind: Get, Key: "k", Version: "w", Value: 2}}, TakenBack, "which failed"},
+			{Kind: Get, Key: "k", Version: "w", Value: 2}}, FailedWriteSeen, "which failed"},
 		{"a refused marker", []VersionOp{failed(VersionOp{Kind: Delete, Key: "k", Marker: true}),
-			list(v, ListedVersion{Key: "k", Version: "w", Marker: true})}, TakenBack, "is a marker"},
+			list(v, ListedVersion{Key: "k", Version: "w", Marker: true})}, FailedWriteSeen, "is a marker"},
 		{"a lock", []VersionOp{hold, held}, "", ""},
-		{"a refused lock", []VersionOp{failed(hold), held}, TakenBack, "never granted"},
+		{"a refused lock", []VersionOp{failed(hold), held}, FailedWriteSeen, "never granted"},
 		{"listed after its deletion", []VersionOp{removed, list(v)}, ListGhost, "is listed"},
 		{"not listed", []VersionOp{list()}, ListMissing, "is not listed"},
-		{"listed twice", []VersionOp{list(v, ListedVersion{Key: "k", Version: "v"})}, ListShape, "twice"},
-		{"none is the latest", []VersionOp{list(ListedVersion{Key: "k", Version: "v"})}, ListShape,
+		{"listed twice", []VersionOp{list(v, ListedVersion{Key: "k", Version: "v"})}, ListMalformed, "twice"},
+		{"none is the latest", []VersionOp{list(ListedVersion{Key: "k", Version: "v"})}, ListMalformed,
 			"behind 0 latest"},
 	} {
 		var h VersionHistory
@@ -58,7 +58,7 @@ func TestVersions(t *testing.T) {
 			h.End(h.Begin(op), cmp.Or(op.Outcome, OK), 0)
 		}
 		got := Versions(&h, 0)
-		if c.fault == "" && len(got) > 0 || c.fault != "" && (len(got) != 1 || got[0].Fault != c.fault ||
+		if c.fault == "" && len(got) > 0 || c.fault != "" && (len(got) != 1 || got[0].Kind != c.fault ||
 			!strings.Contains(got[0].Text, c.text)) {
 			t.Errorf("%s: %v, want %q: %s", c.name, got, c.fault, c.text)
 		}
@@ -75,11 +75,11 @@ func TestInterruptedDeletion(t *testing.T) {
 		h.End(h.Begin(VersionOp{Kind: Delete, Key: "k", Version: "v", ByID: true}), Unknown, 0)
 		h.End(h.Begin(current), OK, 0)
 		h.End(h.Begin(seen), OK, 0)
-		if got := Versions(&h, Forever); len(got) > 0 {
+		if got := Versions(&h, Never); len(got) > 0 {
 			t.Errorf("%v: %v", seen.Kind, got)
 		}
 		h.End(h.Begin(current), OK, 0)
-		if got := Versions(&h, Forever); len(got) != 1 || got[0].Fault != Resurrected {
+		if got := Versions(&h, Never); len(got) != 1 || got[0].Kind != Resurrected {
 			t.Errorf("%v, and then the key: %v, want %q", seen.Kind, got, Resurrected)
 		}
 	}

@@ -6,67 +6,68 @@ import (
 	"slices"
 )
 
-// Fault is a way to break the promise. The values are stable, since tests and campaigns cite them.
-type Fault string
+// ViolationKind classifies a Violation. Its values are stable, because tests and campaigns refer to them.
+type ViolationKind string
 
-// The faults.
+// Violation kinds for objects and replicas.
 const (
-	// Stale: a read returned a put that another put had superseded.
-	Stale Fault = "stale read"
-	// Lost: no read ever returned an acknowledged put, and a later read returns the version before it.
-	Lost Fault = "lost update"
-	// Resurrected: a read returned a put that a deletion had superseded.
-	Resurrected Fault = "resurrection"
-	// WentBack: the monotonic reads and writes of a key are not those of one register.
-	WentBack Fault = "monotonic read went back"
-	// Unconditional: writes under conditions, and reads of what they wrote, are not those of one register.
-	Unconditional Fault = "condition not kept"
-	// ThinAir: a read returned a value that nobody wrote under that key.
-	ThinAir Fault = "thin air"
-	// TakenBack: a read returned a write that had failed for certain.
-	TakenBack Fault = "failed write seen"
-	// Future: a read returned a write that was called only after the read had returned.
-	Future Fault = "value from the future"
-	// WrongBytes: content, size or ETag differ from those of the write.
-	WrongBytes Fault = "wrong bytes"
-	// ListMissing: a listing lacks a key that must exist.
-	ListMissing Fault = "listing misses a key"
-	// ListGhost: a listing shows a key, or a common prefix, that cannot exist.
-	ListGhost Fault = "listing shows a ghost"
-	// ListStale: a listing shows a superseded or impossible state of a key.
-	ListStale Fault = "listing shows a stale entry"
-	// ListShape: a page is out of order, outside of the requested range, or too long.
-	ListShape Fault = "malformed listing"
-	// Unlocked: a version was gone before its lock had ended.
-	Unlocked Fault = "lock not kept"
-	// Unreadable: an acknowledged key could not be read at the end.
-	Unreadable Fault = "unreadable at the end"
-	// Diverged: the replicas of a partition differ at the end.
-	Diverged Fault = "replicas differ at the end"
-	// Unsound: the data of a node are inconsistent, as granary check reports it.
-	Unsound Fault = "unsound store"
-	// Leaked: unneeded data are left over at the end, or needed data are missing.
-	Leaked Fault = "leak"
+	// Stale means that a read returned a put that another put had superseded.
+	Stale ViolationKind = "stale read"
+	// Lost means that no read ever returned an acknowledged put, and a later read returned the previous
+	// version.
+	Lost ViolationKind = "lost update"
+	// Resurrected means that a read returned a put that a deletion had superseded.
+	Resurrected ViolationKind = "resurrection"
+	// NonMonotonic means that the monotonic reads and writes of a key are not linearizable.
+	NonMonotonic ViolationKind = "monotonic read went back"
+	// ConditionViolated means that the conditional writes and the reads of a key are not linearizable.
+	ConditionViolated ViolationKind = "condition not kept"
+	// NeverWritten means that a read returned a value that was never written to that key.
+	NeverWritten ViolationKind = "thin air"
+	// FailedWriteSeen means that a read returned a write that had definitely failed.
+	FailedWriteSeen ViolationKind = "failed write seen"
+	// FutureRead means that a read returned a write that was called only after the read had returned.
+	FutureRead ViolationKind = "value from the future"
+	// WrongBytes means that the content, size or ETag of a read differs from the write.
+	WrongBytes ViolationKind = "wrong bytes"
+	// ListMissing means that a listing omits a key that must exist.
+	ListMissing ViolationKind = "listing misses a key"
+	// ListGhost means that a listing contains a key or common prefix that cannot exist.
+	ListGhost ViolationKind = "listing shows a ghost"
+	// ListStale means that a listing contains a superseded or impossible state of a key.
+	ListStale ViolationKind = "listing shows a stale entry"
+	// ListMalformed means that a page is out of order, outside the requested range or too long.
+	ListMalformed ViolationKind = "malformed listing"
+	// LockViolated means that a version disappeared before its lock expired.
+	LockViolated ViolationKind = "lock not kept"
+	// Unreadable means that a key with an acknowledged write could not be read at the end of the run.
+	Unreadable ViolationKind = "unreadable at the end"
+	// Diverged means that the replicas of a partition differ at the end of the run.
+	Diverged ViolationKind = "replicas differ at the end"
+	// Inconsistent means that "granary check" found a node's data to be inconsistent.
+	Inconsistent ViolationKind = "unsound store"
+	// Leaked means that garbage remains, or needed data is missing, at the end of the run.
+	Leaked ViolationKind = "leak"
 )
 
-// Violation is one broken promise.
+// Violation is a breach of one of the store's guarantees.
 type Violation struct {
-	Fault Fault
-	Key   string // empty if a whole listing is wrong
-	Op    int    // index of the operation that shows it, -1 for none
-	By    int    // index of the write that should have been seen, -1 for none
-	Text  string
+	Kind ViolationKind
+	Key  string // empty if a whole listing is wrong
+	Op   int    // index of the operation that reveals the violation, or -1
+	By   int    // index of the write that should have been observed, or -1
+	Text string
 }
 
 // String describes the violation in one line.
 func (v Violation) String() string {
-	return fmt.Sprintf("%s: key %q, operation #%d: %s", v.Fault, v.Key, v.Op, v.Text)
+	return fmt.Sprintf("%s: key %q, operation #%d: %s", v.Kind, v.Key, v.Op, v.Text)
 }
 
-// promise reports whether the fault breaks the promise about single keys, which Porcupine judges too.
-func (v Violation) promise() bool {
-	switch v.Fault {
-	case WentBack, WrongBytes, Unlocked, ListShape, Unreadable, Diverged, Unsound, Stuck, Leaked:
+// concernsRegister reports whether v violates the per-key guarantee that Porcupine also checks.
+func (v Violation) concernsRegister() bool {
+	switch v.Kind {
+	case NonMonotonic, WrongBytes, LockViolated, ListMalformed, Unreadable, Diverged, Inconsistent, Stuck, Leaked:
 		return false
 	}
 	return v.Key != ""
@@ -74,6 +75,6 @@ func (v Violation) promise() bool {
 
 func sortViolations(all []Violation) {
 	slices.SortStableFunc(all, func(a, b Violation) int {
-		return cmp.Or(cmp.Compare(a.Op, b.Op), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Fault, b.Fault))
+		return cmp.Or(cmp.Compare(a.Op, b.Op), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Kind, b.Kind))
 	})
 }

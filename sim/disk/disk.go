@@ -9,25 +9,27 @@ import (
 	"granary/core/store/block"
 )
 
-// Limits of one Disk.
+// Concurrency limits of a Disk.
 const (
-	WritesMax = 16 // concurrent Writes and Removes; further ones wait
-	ReadsMax  = 32 // concurrent Reads and Lists; further ones wait
+	WritesMax = 16 // concurrent Writes and Removes; further calls block
+	ReadsMax  = 32 // concurrent Reads and Lists; further calls block
 )
 
-// Disk is one node's view of an Image, until the node stops.
+// Disk is a node's handle on an Image, valid for one incarnation of the node.
 type Disk struct {
-	env     rt.Env
-	image   *Image
-	boot    int
-	writes  *rt.Semaphore
-	reads   *rt.Semaphore
-	busy    time.Duration // time of env.Now at which the requested bytes so far have been transferred
-	refused error         // not nil after a failed sync
+	env       rt.Env
+	image     *Image
+	boot      int
+	writes    *rt.Semaphore
+	reads     *rt.Semaphore
+	busyUntil time.Duration // env.Now at which all queued transfers complete
+	writeErr  error         // set by a failed sync; fails all later writes
 }
 
-// Open gives a node the disk. As on a real disk, it first makes everything durable that is visible. An
-// earlier Disk on the same image returns ErrDisk from now on. Errors: ErrDisk.
+// Open returns a handle on the image. Like the production implementation, it first syncs all visible files.
+// Any earlier Disk on the same image returns ErrDisk from now on.
+//
+// Errors: ErrDisk.
 func Open(env rt.Env, image *Image) (*Disk, error) {
 	d := newDisk(env, image)
 	upTo := image.changes
@@ -35,17 +37,17 @@ func Open(env rt.Env, image *Image) (*Disk, error) {
 		return nil, fmt.Errorf("open disk: %w", err)
 	}
 	if !image.NoSync {
-		for folder := range image.dirty {
-			image.syncFolder(byte(folder), upTo)
+		for dir := range image.dirty {
+			image.syncDir(byte(dir), upTo)
 		}
 	}
 	return d, nil
 }
 
-// newDisk creates a new view of the image. It removes the temporary files of the previous one.
+// newDisk creates a new handle on the image and discards the temporary files of the previous handle.
 func newDisk(env rt.Env, image *Image) *Disk {
 	image.boots++
-	image.recount()
+	image.recomputeUsed()
 	return &Disk{
 		env:    env,
 		image:  image,
@@ -57,7 +59,7 @@ func newDisk(env rt.Env, image *Image) *Disk {
 
 // Write implements block.Disk.
 func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
-	if err := d.begin(ctx, d.writes); err != nil {
+	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("write %s: %w", h, err)
 	}
 	defer d.writes.Release(1)
@@ -69,22 +71,22 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 }
 
 func (d *Disk) write(h block.Hash, data []byte) error {
-	if d.refused != nil {
-		return d.refused
+	if d.writeErr != nil {
+		return d.writeErr
 	}
-	size := pages(len(data))
-	if d.image.used+size > d.image.capacity() {
+	size := allocatedBytes(len(data))
+	if d.image.used+size > d.image.capacityBytes() {
 		d.env.Sometimes("disk: full", true)
 		return fmt.Errorf("%w: %d bytes in use of %d, %d more asked", block.ErrDiskFull, d.image.used,
-			d.image.capacity(), size)
+			d.image.capacityBytes(), size)
 	}
 	d.image.used += size // space of the temporary file, which is then renamed
-	n, err := d.fill(data)
+	n, err := d.writeTempFile(data)
 	if err != nil {
 		d.image.used -= size
 		return err
 	}
-	d.image.link(h, n)
+	d.image.linkInode(h, n)
 	if cut := d.image.Interrupt; cut != nil {
 		d.image.Interrupt = nil
 		cut()
@@ -95,19 +97,19 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 		return err
 	}
 	if !d.image.NoSync {
-		d.image.syncFolder(h[0], upTo)
+		d.image.syncDir(h[0], upTo)
 	}
 	return nil
 }
 
-// fill creates a synced temporary file with data, ready to be renamed.
-func (d *Disk) fill(data []byte) (*inode, error) {
+// writeTempFile writes data to a temporary file and syncs it, ready to be renamed.
+func (d *Disk) writeTempFile(data []byte) (*inode, error) {
 	n := &inode{data: append(make([]byte, 0, len(data)), data...)}
-	if err := d.step(len(data)); err != nil { // create and write
+	if err := d.simulateIO(len(data)); err != nil { // create and write
 		return nil, err
 	}
 	r := d.env.Rand("disk")
-	if d.image.MisdirectNext > 0 && d.image.misdirect(r, n) {
+	if d.image.MisdirectNext > 0 && d.image.misdirectPage(r, n) {
 		d.image.MisdirectNext--
 		d.env.Sometimes("disk: misdirected write", true)
 	}
@@ -115,27 +117,27 @@ func (d *Disk) fill(data []byte) (*inode, error) {
 		return nil, err
 	}
 	n.synced = !d.image.NoSync
-	return n, d.step(0) // rename
+	return n, d.simulateIO(0) // rename
 }
 
 // Read implements block.Disk.
 func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
-	if err := d.begin(ctx, d.reads); err != nil {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return dst, fmt.Errorf("read %s: %w", h, err)
 	}
 	defer d.reads.Release(1)
-	if err := d.step(0); err != nil {
+	if err := d.simulateIO(0); err != nil {
 		return dst, fmt.Errorf("read %s: %w", h, err)
 	}
-	n := d.image.lookup(h)
+	n := d.image.lookupInode(h)
 	if n == nil {
 		return dst, fmt.Errorf("read %s: %w", h, block.ErrNotFound)
 	}
 	data := n.data
-	if err := d.step(len(data)); err != nil {
+	if err := d.simulateIO(len(data)); err != nil {
 		return dst, fmt.Errorf("read %s: %w", h, err)
 	}
-	if n.bad {
+	if n.badSector {
 		d.env.Sometimes("disk: unreadable sector", true)
 		return dst, fmt.Errorf("read %s: %w: unreadable sector", h, block.ErrDisk)
 	}
@@ -145,29 +147,29 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 
 // Remove implements block.Disk.
 func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
-	if err := d.begin(ctx, d.writes); err != nil {
+	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	defer d.writes.Release(1)
-	if err := d.step(0); err != nil {
+	if err := d.simulateIO(0); err != nil {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
-	if d.image.lookup(h) != nil {
-		d.image.link(h, nil)
+	if d.image.lookupInode(h) != nil {
+		d.image.linkInode(h, nil)
 	}
 	return nil
 }
 
 // List implements block.Disk.
 func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
-	if err := d.begin(ctx, d.reads); err != nil {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, fmt.Errorf("list after %s: %w", after, err)
 	}
 	defer d.reads.Release(1)
-	if err := d.step(0); err != nil {
+	if err := d.simulateIO(0); err != nil {
 		return nil, fmt.Errorf("list after %s: %w", after, err)
 	}
-	return d.image.list(after, limit), nil
+	return d.image.listFiles(after, limit), nil
 }
 
 // Usage implements block.Disk.
@@ -175,23 +177,23 @@ func (d *Disk) Usage(ctx context.Context) (block.Usage, error) {
 	if err := ctx.Err(); err != nil {
 		return block.Usage{}, fmt.Errorf("usage: %w", err)
 	}
-	if err := d.alive(); err != nil {
+	if err := d.checkAlive(); err != nil {
 		return block.Usage{}, fmt.Errorf("usage: %w", err)
 	}
-	total := d.image.capacity()
+	total := d.image.capacityBytes()
 	return block.Usage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize}, nil
 }
 
-// begin waits for a free slot.
-func (d *Disk) begin(ctx context.Context, places *rt.Semaphore) error {
+// acquireSlot blocks until the concurrency limit admits another operation.
+func (d *Disk) acquireSlot(ctx context.Context, slots *rt.Semaphore) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return places.Acquire(ctx, 1)
+	return slots.Acquire(ctx, 1)
 }
 
-// step takes the time of a seek and of the transfer of n bytes. Transfers are queued, seeks are not.
-func (d *Disk) step(n int) error {
+// simulateIO sleeps for one seek plus the transfer of n bytes. Transfers are serialized; seeks overlap.
+func (d *Disk) simulateIO(n int) error {
 	t := d.image.Timing
 	cost := time.Duration(0)
 	if t.Seek != nil {
@@ -200,16 +202,16 @@ func (d *Disk) step(n int) error {
 	if t.BytesPerSecond > 0 {
 		now := d.env.Now()
 		moving := time.Duration(int64(n) * int64(time.Second) / t.BytesPerSecond)
-		d.busy = max(d.busy, now) + d.slowed(moving)
-		return d.wait(d.slowed(cost) + d.busy - now)
+		d.busyUntil = max(d.busyUntil, now) + d.applySlowdown(moving)
+		return d.sleepIO(d.applySlowdown(cost) + d.busyUntil - now)
 	}
-	return d.wait(d.slowed(cost))
+	return d.sleepIO(d.applySlowdown(cost))
 }
 
-// sync is one sync of a Write, which may be the one that fails. The caller makes the data durable.
+// sync simulates one fsync of a Write, including an injected failure. The caller marks the data as durable.
 func (d *Disk) sync() error {
 	if d.image.NoSync {
-		return d.alive()
+		return d.checkAlive()
 	}
 	err := d.syncStep()
 	if err == nil && d.image.failSync > 0 {
@@ -217,14 +219,14 @@ func (d *Disk) sync() error {
 			err = fmt.Errorf("%w: sync failed", block.ErrDisk)
 		}
 	}
-	if d.refused != nil {
-		return d.refused // a sync of another Write has failed meanwhile
+	if d.writeErr != nil {
+		return d.writeErr // a sync of another Write has failed meanwhile
 	}
 	if err != nil {
-		d.refused = fmt.Errorf("%w; the disk takes no more writes until the node is restarted", err)
+		d.writeErr = fmt.Errorf("%w; the disk takes no more writes until the node is restarted", err)
 		d.env.Sometimes("disk: failed sync", true)
 	}
-	return d.refused
+	return d.writeErr
 }
 
 func (d *Disk) syncStep() error {
@@ -232,26 +234,26 @@ func (d *Disk) syncStep() error {
 	if sync := d.image.Timing.Sync; sync != nil {
 		cost = sync(d.env.Rand("disk"))
 	}
-	return d.wait(d.slowed(cost))
+	return d.sleepIO(d.applySlowdown(cost))
 }
 
-func (d *Disk) slowed(t time.Duration) time.Duration {
+func (d *Disk) applySlowdown(t time.Duration) time.Duration {
 	return t * time.Duration(max(1, d.image.Slow))
 }
 
-// wait lets t pass, at least a nanosecond. A step cannot be interrupted: only the end of the node ends the
-// wait.
-func (d *Disk) wait(t time.Duration) error {
-	if err := d.alive(); err != nil {
+// sleepIO sleeps for t, and for at least a nanosecond. Like real disk I/O it cannot be cancelled; only the
+// death of the node interrupts it.
+func (d *Disk) sleepIO(t time.Duration) error {
+	if err := d.checkAlive(); err != nil {
 		return err
 	}
 	if err := d.env.Sleep(d.env.Background(), t); err != nil {
 		return err
 	}
-	return d.alive()
+	return d.checkAlive()
 }
 
-func (d *Disk) alive() error {
+func (d *Disk) checkAlive() error {
 	switch {
 	case d.image.boots != d.boot:
 		return fmt.Errorf("%w: opened again by a later life of the node", block.ErrDisk)

@@ -25,8 +25,8 @@ type machine struct {
 func newMachine(t *testing.T) *machine {
 	m := &machine{t: t, image: NewImage()}
 	m.image.Timing = Timing{
-		Seek:           between(20*time.Microsecond, 40*time.Microsecond),
-		Sync:           between(50*time.Microsecond, 90*time.Microsecond),
+		Seek:           uniformDuration(20*time.Microsecond, 40*time.Microsecond),
+		Sync:           uniformDuration(50*time.Microsecond, 90*time.Microsecond),
 		BytesPerSecond: 1 << 30,
 	}
 	return m
@@ -196,9 +196,9 @@ func TestMisdirectedWrite(t *testing.T) {
 	}
 }
 
-// TestNoSyncTears: without syncs, acknowledged files are lost or torn, so the simulated disk can show missing
-// syncs.
-func TestNoSyncTears(t *testing.T) {
+// TestUnsyncedFilesAreTorn checks that without syncs a power cut loses or tears acknowledged files, so the
+// simulator can expose a missing sync.
+func TestUnsyncedFilesAreTorn(t *testing.T) {
 	var lost, torn, whole int
 	for n := range 40 {
 		m := newMachine(t)
@@ -224,15 +224,15 @@ func TestNoSyncTears(t *testing.T) {
 	}
 }
 
-// TestRenameMayRevert: after a power cut before the sync of the folder, either the old file or the new one is
-// there.
+// TestRenameMayRevert checks that a power cut before the directory sync leaves either the old or the new
+// file.
 func TestRenameMayRevert(t *testing.T) {
 	found := map[string]int{}
 	for seed := range uint64(20) {
 		m := newMachine(t)
 		m.seed = seed * 1000
 		m.do(write(block.Hash{1}, "old"))
-		m.image.link(block.Hash{1}, &inode{data: []byte("new"), synced: true})
+		m.image.linkInode(block.Hash{1}, &inode{data: []byte("new"), synced: true})
 		m.image.PowerCut(sched.New(sched.Options{Seed: seed}).Rand("power"))
 		found[string(m.image.Peek(block.Hash{1}))]++
 	}
@@ -241,23 +241,24 @@ func TestRenameMayRevert(t *testing.T) {
 	}
 }
 
-// TestFolderSyncCoversWhatCameBefore: a sync does not save a rename that happened while it ran.
-func TestFolderSyncCoversWhatCameBefore(t *testing.T) {
+// TestDirSyncCoversOnlyEarlierRenames checks that a directory sync does not persist a rename that happens
+// while the sync is in progress.
+func TestDirSyncCoversOnlyEarlierRenames(t *testing.T) {
 	m := NewImage()
 	before, after := block.Hash{7, 1}, block.Hash{7, 2}
-	m.link(before, &inode{synced: true})
+	m.linkInode(before, &inode{synced: true})
 	upTo := m.changes
-	m.link(after, &inode{synced: true})
-	m.link(before, nil)
-	m.syncFolder(7, upTo)
-	if f := m.find(before); f.durable == nil || len(f.pending) != 1 {
+	m.linkInode(after, &inode{synced: true})
+	m.linkInode(before, nil)
+	m.syncDir(7, upTo)
+	if f := m.findFile(before); f.durable == nil || len(f.pending) != 1 {
 		t.Fatalf("the earlier rename: %+v", f)
 	}
-	if f := m.find(after); f.durable != nil || len(f.pending) != 1 {
+	if f := m.findFile(after); f.durable != nil || len(f.pending) != 1 {
 		t.Fatalf("the later rename: %+v", f)
 	}
-	m.syncFolder(7, m.changes)
-	if m.find(before) != nil || len(m.dirty[7]) != 0 || m.find(after).durable == nil {
+	m.syncDir(7, m.changes)
+	if m.findFile(before) != nil || len(m.dirty[7]) != 0 || m.findFile(after).durable == nil {
 		t.Fatal("the second sync left something")
 	}
 }
@@ -281,7 +282,7 @@ func TestTiming(t *testing.T) {
 			}
 			image.Slow = tt.slow
 			image.Timing = Timing{BytesPerSecond: 1000}
-			image.Timing.Seek = between(second/2, second/2+1)
+			image.Timing.Seek = uniformDuration(second/2, second/2+1)
 			began := env.Now()
 			g := rt.NewGroup(env, ctx)
 			for n := range 2 {
@@ -303,7 +304,7 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-func TestOldLifeIsRefused(t *testing.T) {
+func TestStaleHandleIsRejected(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(ctx context.Context, env rt.Env, d block.Disk) {
 		if _, err := Open(env, m.image); err != nil {

@@ -1,20 +1,21 @@
-// Package disk is the simulator's [block.Disk]: files in memory that behave after a crash as badly as those
-// of a real file system may.
+// Package disk implements [block.Disk] for the simulator, with in-memory files that model the worst crash
+// behavior of a real file system.
 //
-// An [Image] is the disk itself, and outlives the nodes that use it. [Open] gives a node a [Disk] on it. The
-// image has two states of every file: the one that a running node sees (the page cache), and the durable one.
-// A Write takes the same steps as on a real disk, each in virtual time: create a temporary file, write it,
-// sync it, rename it, sync the folder. [Image.PowerCut] then leaves a state that a real machine could have:
+// An [Image] is the storage medium and outlives the nodes that use it; [Open] gives a node a [Disk] handle on
+// it. The image tracks two states of every file: the state visible to a running node (the page cache) and the
+// durable state. A Write performs the same steps as on a real disk, each taking virtual time: create a
+// temporary file, write it, sync it, rename it and sync the directory. [Image.PowerCut] then produces a state
+// that a real machine could be left in:
 //
-//   - a rename or removal without a later sync of the folder is kept or lost, independently for each file;
-//   - in a file that was not synced, each 4 KiB page is kept, zero or garbage, and the end may be missing;
+//   - a rename or removal not followed by a directory sync is kept or lost, independently for each file;
+//   - in an unsynced file, each 4 KiB page is intact, zeroed or garbage, and the file may be truncated;
 //   - temporary files are gone.
 //
 // A node that is killed without a power cut loses only its temporary files.
 //
-// The world can inject faults at any moment: slow steps, a full disk, a dead or slow disk, failing syncs, a
-// flipped bit, an unreadable sector, a write into another file. Two faults are not modelled: a failed sync of
-// a folder whose renames a later sync pretends to have saved, and damage to the folders themselves.
+// Faults can be injected at any moment: slow I/O, a full or dead disk, failing syncs, bit flips, unreadable
+// sectors and misdirected writes. Two faults are not modelled: a failed directory sync whose renames a later
+// sync falsely reports as durable, and corruption of the directories themselves.
 //
-// The behaviour is a pure function of the calls and of the random streams.
+// The behavior is a pure function of the calls and the random streams.
 package disk

@@ -11,10 +11,11 @@ import (
 // PageSize is the unit of torn writes and of used space, in bytes.
 const PageSize = 4096
 
-// Image is one disk. The world may set the exported fields between calls, at any moment. They take effect
-// from the next step of any call on. Only tasks of one simulator may use it, not several goroutines at once.
+// Image is the persistent state of a simulated disk. Its exported fields may be changed at any time and take
+// effect at the next I/O step, including steps of calls in progress. It is not safe for concurrent use,
+// except by the tasks of a single scheduler.
 type Image struct {
-	// Timing is how long steps take. The zero value lets each take a nanosecond.
+	// Timing is the latency model. With the zero value, each I/O step takes a nanosecond.
 	Timing Timing
 	// Slow multiplies every duration; 0 means 1.
 	Slow int64
@@ -22,39 +23,40 @@ type Image struct {
 	Capacity int64
 	// Dead makes every call fail with ErrDisk.
 	Dead bool
-	// NoSync makes syncs return at once without effect, like fsync = false, or a disk that lies.
+	// NoSync turns syncs into no-ops, like fsync = false or a disk that ignores flush commands.
 	NoSync bool
-	// MisdirectNext is the number of coming writes that write a page into another file.
+	// MisdirectNext is the number of upcoming writes that will each put one page into the wrong file.
 	MisdirectNext int
-	// Interrupt, if not nil, is called once: by the next Write that has renamed its file and not yet synced
-	// the folder. That is a moment to cut the power.
+	// Interrupt, if not nil, is called once, by the next Write, between its rename and its directory sync. It
+	// is a hook for cutting the power at the worst moment.
 	Interrupt func()
 
 	files    *btree.BTreeG[*file]
-	dirty    [256][]*file // files with changes pending, by folder, oldest change first
+	dirty    [256][]*file // files with unsynced changes, by directory, oldest change first
 	changes  uint64       // renames and removals so far
 	used     int64        // bytes of visible and temporary files, in whole pages
-	failSync int          // the sync that fails, counted down from 1; 0: none
+	failSync int          // countdown to the sync that fails (1: the next sync); 0 if disabled
 	boots    int
 }
 
 // inode is the content of one file. data is never changed in place, so files may share it.
 type inode struct {
-	data   []byte
-	synced bool
-	bad    bool // has a sector that cannot be read
+	data      []byte
+	synced    bool
+	badSector bool // has a sector that cannot be read
 }
 
-// file is one name. It is in Image.files while it has a cached or durable inode, or pending changes.
+// file is a directory entry. It stays in Image.files while it has a cached inode, a durable inode or pending
+// changes.
 type file struct {
 	hash    block.Hash
-	cached  *inode   // visible content; nil: no file
-	durable *inode   // content after a power cut that loses every pending change
-	pending []change // since the last sync of the folder, oldest first; the last one results in cached
+	cached  *inode      // visible content; nil: no file
+	durable *inode      // content after a power cut that loses every pending change
+	pending []dirChange // changes since the last directory sync, oldest first; the last one produced cached
 }
 
-// change is a rename onto a file, or its removal (to is nil).
-type change struct {
+// dirChange is a rename onto a file or, if to is nil, the file's removal.
+type dirChange struct {
 	seq uint64
 	to  *inode
 }
@@ -74,36 +76,36 @@ func (m *Image) Copy() *Image {
 		if f.durable != nil {
 			n := *f.durable
 			c.files.Set(&file{hash: f.hash, cached: &n, durable: &n})
-			c.used += pages(len(n.data))
+			c.used += allocatedBytes(len(n.data))
 		}
 		return true
 	})
 	return c
 }
 
-// Restore replaces all files by those of a copy. The machine stays the same: its timing, its capacity and its
-// faults. The node that used the image must be dead.
+// Restore replaces all files with the durable files of from. Timing, capacity and injected faults are
+// unchanged. The node that used the image must be dead.
 func (m *Image) Restore(from *Image) {
 	c := from.Copy()
 	m.files, m.dirty, m.used = c.files, c.dirty, c.used
 }
 
-func (m *Image) find(h block.Hash) *file {
+func (m *Image) findFile(h block.Hash) *file {
 	f, _ := m.files.Get(&file{hash: h})
 	return f
 }
 
-// lookup returns the visible content under h, nil if there is none.
-func (m *Image) lookup(h block.Hash) *inode {
-	if f := m.find(h); f != nil {
+// lookupInode returns the visible content of the file named h, or nil.
+func (m *Image) lookupInode(h block.Hash) *inode {
+	if f := m.findFile(h); f != nil {
 		return f.cached
 	}
 	return nil
 }
 
-// link lets h point to an inode, in the page cache only; nil removes the file.
-func (m *Image) link(h block.Hash, to *inode) {
-	f := m.find(h)
+// linkInode points the name h at an inode, in the page cache only. A nil inode removes the file.
+func (m *Image) linkInode(h block.Hash, to *inode) {
+	f := m.findFile(h)
 	if f == nil {
 		f = &file{hash: h}
 		m.files.Set(f)
@@ -112,17 +114,17 @@ func (m *Image) link(h block.Hash, to *inode) {
 		m.dirty[h[0]] = append(m.dirty[h[0]], f)
 	}
 	if f.cached != nil {
-		m.used -= pages(len(f.cached.data))
+		m.used -= allocatedBytes(len(f.cached.data))
 	}
 	m.changes++
 	f.cached = to
-	f.pending = append(f.pending, change{m.changes, to})
+	f.pending = append(f.pending, dirChange{m.changes, to})
 }
 
-// syncFolder makes the changes of a folder durable, up to the change with number upTo.
-func (m *Image) syncFolder(folder byte, upTo uint64) {
-	left := m.dirty[folder][:0]
-	for _, f := range m.dirty[folder] {
+// syncDir makes a directory's changes durable up to sequence number upTo.
+func (m *Image) syncDir(dir byte, upTo uint64) {
+	remaining := m.dirty[dir][:0]
+	for _, f := range m.dirty[dir] {
 		n := 0
 		for n < len(f.pending) && f.pending[n].seq <= upTo {
 			f.durable = f.pending[n].to
@@ -130,56 +132,58 @@ func (m *Image) syncFolder(folder byte, upTo uint64) {
 		}
 		f.pending = f.pending[n:]
 		if len(f.pending) > 0 {
-			left = append(left, f)
+			remaining = append(remaining, f)
 		} else {
 			f.pending = nil
-			m.forget(f)
+			m.dropIfUnused(f)
 		}
 	}
-	clear(m.dirty[folder][len(left):])
-	m.dirty[folder] = left
+	clear(m.dirty[dir][len(remaining):])
+	m.dirty[dir] = remaining
 }
 
-func (m *Image) forget(f *file) {
+func (m *Image) dropIfUnused(f *file) {
 	if f.cached == nil && f.durable == nil && len(f.pending) == 0 {
 		m.files.Delete(f)
 	}
 }
 
-// Loss counts what a power cut destroyed.
+// Loss summarizes the damage done by a power cut.
 type Loss struct {
 	Changes int // renames and removals undone
-	Torn    int // files without a sync
+	Torn    int // unsynced files that were torn
 }
 
-// PowerCut loses non-durable data, or part of them, as r decides. The node that used the image must be dead.
+// PowerCut discards a random part, drawn from r, of the data that is not durable. The node that used the
+// image must be dead.
 func (m *Image) PowerCut(r *rand.Rand) Loss {
 	var loss Loss
-	for folder := range m.dirty {
-		for _, f := range m.dirty[folder] {
+	for dir := range m.dirty {
+		for _, f := range m.dirty[dir] {
 			kept := r.IntN(len(f.pending) + 1)
 			loss.Changes += len(f.pending) - kept
 			if kept > 0 {
 				f.durable = f.pending[kept-1].to
 			}
 			f.cached, f.pending = f.durable, nil
-			m.forget(f)
+			m.dropIfUnused(f)
 		}
-		m.dirty[folder] = nil
+		m.dirty[dir] = nil
 	}
 	m.files.Scan(func(f *file) bool {
 		if !f.cached.synced {
-			f.cached.data, f.cached.synced = tear(r, f.cached.data), true
+			f.cached.data, f.cached.synced = tearContent(r, f.cached.data), true
 			loss.Torn++
 		}
 		return true
 	})
-	m.recount()
+	m.recomputeUsed()
 	return loss
 }
 
-// tear returns what remains of a file that was never synced.
-func tear(r *rand.Rand, data []byte) []byte {
+// tearContent returns the content of an unsynced file after a power cut: possibly truncated, with random
+// pages zeroed or garbled.
+func tearContent(r *rand.Rand, data []byte) []byte {
 	torn := append([]byte(nil), data...)
 	if r.IntN(4) == 0 {
 		torn = torn[:r.IntN(len(torn)+1)]
@@ -198,21 +202,21 @@ func tear(r *rand.Rand, data []byte) []byte {
 	return torn
 }
 
-// recount sets used to the space of the visible files.
-func (m *Image) recount() {
+// recomputeUsed sets used to the space occupied by the visible files.
+func (m *Image) recomputeUsed() {
 	m.used = 0
 	m.files.Scan(func(f *file) bool {
 		if f.cached != nil {
-			m.used += pages(len(f.cached.data))
+			m.used += allocatedBytes(len(f.cached.data))
 		}
 		return true
 	})
 }
 
-// pages returns the space that n bytes occupy. A file has at least one page.
-func pages(n int) int64 { return int64(max(1, (n+PageSize-1)/PageSize)) * PageSize }
+// allocatedBytes returns the disk space of an n-byte file: whole pages, and at least one.
+func allocatedBytes(n int) int64 { return int64(max(1, (n+PageSize-1)/PageSize)) * PageSize }
 
-func (m *Image) capacity() int64 {
+func (m *Image) capacityBytes() int64 {
 	if m.Capacity == 0 {
 		return 1 << 40
 	}
@@ -223,18 +227,18 @@ func (m *Image) capacity() int64 {
 func (m *Image) Used() int64 { return m.used }
 
 // Files lists the visible files, in ascending order.
-func (m *Image) Files() []block.Hash { return m.list(block.Hash{}, m.files.Len()) }
+func (m *Image) Files() []block.Hash { return m.listFiles(block.Hash{}, m.files.Len()) }
 
-// Peek returns the content under h that a healthy disk would return, nil if there is none. The caller must
-// not change it.
+// Peek returns the content of the file named h, or nil, bypassing latency and read errors. The caller must
+// not modify the result.
 func (m *Image) Peek(h block.Hash) []byte {
-	if n := m.lookup(h); n != nil {
+	if n := m.lookupInode(h); n != nil {
 		return n.data[:len(n.data):len(n.data)]
 	}
 	return nil
 }
 
-func (m *Image) list(after block.Hash, limit int) []block.Hash {
+func (m *Image) listFiles(after block.Hash, limit int) []block.Hash {
 	var page []block.Hash
 	m.files.Ascend(&file{hash: after}, func(f *file) bool {
 		if len(page) >= limit {

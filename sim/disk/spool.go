@@ -7,12 +7,13 @@ import (
 	"granary/core/store/block"
 )
 
-// Spool implements block.Spool. Its files take no time and no space, but a full disk refuses them.
+// Spool implements block.Spool. Spool files consume neither time nor space, but cannot be created on a full
+// disk.
 func (m *Image) Spool() (block.SpoolFile, error) {
 	switch {
 	case m.Dead:
 		return nil, fmt.Errorf("%w: dead", block.ErrDisk)
-	case m.used+block.SizeMax > m.capacity():
+	case m.used+block.SizeMax > m.capacityBytes():
 		return nil, fmt.Errorf("%w: spool file", block.ErrDiskFull)
 	}
 	return &spoolFile{}, nil

@@ -1,18 +1,18 @@
-// Package fault injects faults into simulated clusters. A plan of faults is data, with one event per line. It
-// can be drawn from a seed, written, read, shrunk, and carried out on a world.
+// Package fault injects faults into simulated clusters. A fault plan is a list of events that can be
+// generated from a seed, printed, parsed, shrunk and executed against a world.
 //
-// A line is
+// Each event is one line of the form
 //
 //	AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG
 //
-// as in "1.5s latency a>b 200ms for 4s"; "for good" lasts until everything is healed. [Kinds] lists the
-// kinds, with the meaning of their amounts.
+// for example "1.5s latency a>b 200ms for 4s". A permanent fault is written "for good" and lasts until
+// [Injector.HealAll]. [Kinds] lists the fault kinds and the meaning of their amounts.
 //
-// # Which faults are drawn
+// # Plan generation
 //
-// Each plan first draws its kinds of faults, and how often they happen. Leaving some kinds out finds more
-// defects than having all at medium strength (swarm testing). It also draws victims: all nodes of one zone if
-// there are three zones, otherwise one node. Faults that destroy data, or last for good, hit only victims. So
-// the other copies are always intact, and the store must keep every promise. If disks do not sync, there are
-// no power cuts.
+// Each plan first draws a subset of the fault kinds and their frequency, because omitting some kinds finds
+// more bugs than enabling all at medium strength (swarm testing). It also draws the victims: all nodes of one
+// zone if there are at least three zones, otherwise a single node. Destructive and permanent faults affect
+// only victims, so the other replicas stay intact and the store must uphold all its guarantees. Plans for
+// disks that do not sync contain no power cuts.
 package fault

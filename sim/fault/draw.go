@@ -9,20 +9,20 @@ import (
 	"granary/netsim"
 )
 
-// Scope limits what is drawn.
+// Scope constrains the generation of a fault plan.
 type Scope struct {
 	Topology netsim.Topology
-	Length   time.Duration // of the plan
-	// NoSync: syncs of the disks have no effect, so there are no power cuts.
+	Length   time.Duration // duration of the plan
+	// NoSync indicates that disk syncs have no effect, which rules out power cuts.
 	NoSync bool
-	// Forever: some faults of the victims last for good.
-	Forever bool
-	// Always are kinds that happen in every plan, if they are allowed, and more often than others.
+	// Permanent adds permanent faults on the victims.
+	Permanent bool
+	// Always lists kinds that are enabled, with extra weight, in every plan whose scope permits them.
 	Always []Kind
 }
 
-// Victims draws the nodes that may lose data.
-func (s Scope) Victims(r *rand.Rand) (names []string) {
+// DrawVictims picks the nodes that may suffer destructive or permanent faults.
+func (s Scope) DrawVictims(r *rand.Rand) (names []string) {
 	t := s.Topology
 	zone := t.Zones[r.IntN(len(t.Zones))].Name
 	lone := t.Nodes[r.IntN(len(t.Nodes))].Name
@@ -34,58 +34,58 @@ func (s Scope) Victims(r *rand.Rand) (names []string) {
 	return names
 }
 
-// Draw draws a plan, sorted by time.
+// Draw generates a random fault plan, sorted by time.
 func Draw(r *rand.Rand, s Scope, victims []string) []Event {
-	var allowed []Info
+	var allowed []KindInfo
 	for _, f := range kinds {
 		drawn := r.IntN(3) == 0
 		if slices.Contains(s.Always, f.Kind) {
 			allowed = append(allowed, f, f)
 			drawn = true
 		}
-		if drawn && !(f.Cuts && s.NoSync) {
+		if drawn && !(f.CutsPower && s.NoSync) {
 			allowed = append(allowed, f)
 		}
 	}
 	if len(allowed) == 0 {
-		f, _ := Kill.info()
+		f, _ := Kill.lookupInfo()
 		allowed = append(allowed, f)
 	}
 	var plan []Event
 	if r.IntN(6) == 0 {
-		plan = s.swizzle(r)
+		plan = s.drawSwizzle(r)
 	}
-	drained := s.drainable(r, victims)
+	drained := s.drawDrainable(r, victims)
 	pause := time.Duration(1+r.IntN(8)) * time.Second
-	for at := around(r, pause); at < s.Length; at += around(r, pause) {
+	for at := jitter(r, pause); at < s.Length; at += jitter(r, pause) {
 		f := allowed[r.IntN(len(allowed))]
 		e := Event{At: at, Kind: f.Kind, For: time.Duration(1+r.IntN(12_000)) * time.Millisecond}
-		s.aim(r, &e, f, victims)
+		s.drawTarget(r, &e, f, victims)
 		if e.Kind == LayoutChange && r.IntN(2) == 0 && len(drained) > 0 {
 			gone := e
 			gone.On, gone.Amount = drained[r.IntN(len(drained))], 0
 			if plan = append(plan, gone); gone.On == e.On || r.IntN(2) == 0 {
 				continue
-			} // otherwise it replaces e.On
+			} // otherwise e.On replaces the drained node
 		}
 		plan = append(plan, e)
 	}
-	if s.Forever {
-		plan = append(plan, s.forever(r, victims)...)
+	if s.Permanent {
+		plan = append(plan, s.drawPermanent(r, victims)...)
 	}
 	slices.SortStableFunc(plan, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	return plan
 }
 
-// drainable draws which nodes may store nothing for a while. At least one node of every zone always stores,
-// and at least three in all. If victims may be gone for good, more of the other nodes store than there are
-// victims.
-func (s Scope) drainable(r *rand.Rand, victims []string) (names []string) {
+// drawDrainable picks the nodes that may be drained temporarily. At least one node per zone, and at least
+// three in total, remain storage nodes. If victims can fail permanently, the remaining storage nodes include
+// more non-victims than there are victims.
+func (s Scope) drawDrainable(r *rand.Rand, victims []string) (names []string) {
 	steady, others, zones := 0, 0, map[string]bool{}
 	for _, i := range r.Perm(len(s.Topology.Nodes)) {
 		n := s.Topology.Nodes[i]
 		victim := slices.Contains(victims, n.Name)
-		if !zones[n.Zone] || steady < 3 || s.Forever && !victim && others <= len(victims) {
+		if !zones[n.Zone] || steady < 3 || s.Permanent && !victim && others <= len(victims) {
 			zones[n.Zone] = true
 			if steady++; !victim {
 				others++
@@ -97,38 +97,38 @@ func (s Scope) drainable(r *rand.Rand, victims []string) (names []string) {
 	return names
 }
 
-func around(r *rand.Rand, mean time.Duration) time.Duration {
+func jitter(r *rand.Rand, mean time.Duration) time.Duration {
 	return mean/2 + time.Duration(r.Int64N(int64(mean)))
 }
 
-// aim draws the target and the amount of a fault.
-func (s Scope) aim(r *rand.Rand, e *Event, f Info, victims []string) {
+// drawTarget picks the target and the amount of a fault.
+func (s Scope) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) {
 	t := s.Topology
 	a, b := r.IntN(len(t.Zones)), 1+r.IntN(max(1, len(t.Zones)-1))
 	machine, victim := t.Nodes[r.IntN(len(t.Nodes))].Name, victims[r.IntN(len(victims))]
 	switch {
-	case f.aim == everything:
+	case f.target == wholeCluster:
 		e.On = "*"
-	case f.aim == zone:
+	case f.target == zone:
 		e.On = t.Zones[a].Name
-	case f.aim == zones:
+	case f.target == zonePair:
 		e.On, e.To = t.Zones[a].Name, t.Zones[(a+b)%len(t.Zones)].Name
-	case f.Harm:
+	case f.Destructive:
 		e.On = victim
 	default:
 		e.On = machine
 	}
-	if amount := 1 + r.Int64N(max(1, f.most)); f.amount != none {
+	if amount := 1 + r.Int64N(max(1, f.amountMax)); f.amount != none {
 		e.Amount = amount
 	}
-	if e.Kind == Clock && r.IntN(2) == 0 {
+	if e.Kind == ClockSkew && r.IntN(2) == 0 {
 		e.Amount = -e.Amount
 	}
 }
 
-// swizzle cuts off machines one after another, and reconnects them in another order.
-func (s Scope) swizzle(r *rand.Rand) (plan []Event) {
-	at, end := around(r, s.Length/2), time.Duration(0)
+// drawSwizzle generates events that isolate machines one by one and reconnect them in a different order.
+func (s Scope) drawSwizzle(r *rand.Rand) (plan []Event) {
+	at, end := jitter(r, s.Length/2), time.Duration(0)
 	for _, i := range r.Perm(len(s.Topology.Nodes))[:1+r.IntN(len(s.Topology.Nodes))] {
 		plan = append(plan, Event{At: at, Kind: Isolate, On: s.Topology.Nodes[i].Name})
 		at += time.Duration(r.IntN(2_000)) * time.Millisecond
@@ -141,17 +141,17 @@ func (s Scope) swizzle(r *rand.Rand) (plan []Event) {
 	return plan
 }
 
-// forever draws permanent faults of victims, which the store must tolerate.
-func (s Scope) forever(r *rand.Rand, victims []string) (plan []Event) {
-	lasting := []Kind{Crash, Kill, Pause, Isolate, DeadDisk, FullDisk, SlowDisk, Clock}
+// drawPermanent generates permanent faults on the victims, which the store must tolerate.
+func (s Scope) drawPermanent(r *rand.Rand, victims []string) (plan []Event) {
+	lasting := []Kind{Crash, Kill, Pause, Isolate, DeadDisk, FullDisk, SlowDisk, ClockSkew}
 	if s.NoSync {
 		lasting = lasting[1:]
 	}
 	add := func(k Kind, on, to string) {
-		f, _ := k.info()
+		f, _ := k.lookupInfo()
 		e := Event{At: time.Duration(r.Int64N(int64(s.Length))), Kind: k, On: on, To: to}
 		if f.amount != none {
-			e.Amount = 1 + r.Int64N(f.most)
+			e.Amount = 1 + r.Int64N(f.amountMax)
 		}
 		plan = append(plan, e)
 	}

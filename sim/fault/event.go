@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// Event is one fault.
+// Event is one entry of a fault plan.
 type Event struct {
-	At   time.Duration // after the start of the plan
+	At   time.Duration // offset from the start of the plan
 	Kind Kind
-	// On is the machine or zone. To is the other zone, for faults between two zones.
+	// On is the affected machine or zone. To is the destination zone of a fault on a path between two zones.
 	On, To string
-	// For is the duration; 0: for good, that is until everything is healed.
+	// For is the fault's duration; 0 means permanent, that is, until Injector.HealAll.
 	For time.Duration
-	// Amount depends on the kind: a number, or a duration.
+	// Amount is a count or a duration in nanoseconds, depending on the kind.
 	Amount int64
 }
 
-// String returns the event's line, which Parse reads.
+// String formats the event as a plan line that Parse accepts.
 func (e Event) String() string {
 	s := fmt.Sprintf("%v %s %s", e.At, e.Kind, e.On)
 	if e.To != "" {
 		s += ">" + e.To
 	}
-	if f, _ := e.Kind.info(); f.amount == duration {
+	if f, _ := e.Kind.lookupInfo(); f.amount == duration {
 		s += fmt.Sprintf(" %v", time.Duration(e.Amount))
 	} else if f.amount == number {
 		s += fmt.Sprintf(" %d", e.Amount)
@@ -36,35 +36,35 @@ func (e Event) String() string {
 	return fmt.Sprintf("%s for %v", s, e.For)
 }
 
-// Parse reads an event's line. Errors name the part that is wrong.
+// Parse parses a plan line. The error identifies the invalid field.
 func Parse(line string) (e Event, err error) {
-	fault := func(format string, args ...any) (Event, error) {
+	parseError := func(format string, args ...any) (Event, error) {
 		return Event{}, fmt.Errorf("fault %q: %s", line, fmt.Sprintf(format, args...))
 	}
 	words := strings.Fields(line)
 	if len(words) < 5 || words[len(words)-2] != "for" {
-		return fault("want AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG")
+		return parseError("want AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG")
 	}
 	if e.At, err = time.ParseDuration(words[0]); err != nil || e.At < 0 {
-		return fault("%q is no time from 0 on", words[0])
+		return parseError("%q is no time from 0 on", words[0])
 	}
 	e.Kind = Kind(words[1])
-	f, ok := e.Kind.info()
+	f, ok := e.Kind.lookupInfo()
 	if !ok {
-		return fault("there is no kind %q", words[1])
+		return parseError("there is no kind %q", words[1])
 	}
 	e.On, e.To, ok = strings.Cut(words[2], ">")
-	if ok != (f.aim == zones) || e.On == "" || ok && e.To == "" {
-		return fault("%q is not what a %s hits", words[2], e.Kind)
+	if ok != (f.target == zonePair) || e.On == "" || ok && e.To == "" {
+		return parseError("%q is not what a %s hits", words[2], e.Kind)
 	}
 	if last := words[len(words)-1]; last != "good" {
 		if e.For, err = time.ParseDuration(last); err != nil || e.For <= 0 {
-			return fault("%q is no time above 0", last)
+			return parseError("%q is no time above 0", last)
 		}
 	}
 	amounts := words[3 : len(words)-2]
 	if want := f.amount != none; len(amounts) > 1 || (len(amounts) == 1) != want {
-		return fault("%d amounts", len(amounts))
+		return parseError("%d amounts", len(amounts))
 	}
 	switch f.amount {
 	case duration:
@@ -75,7 +75,7 @@ func Parse(line string) (e Event, err error) {
 		e.Amount, err = strconv.ParseInt(amounts[0], 10, 64)
 	}
 	if err != nil {
-		return fault("%q is no amount", amounts[0])
+		return parseError("%q is no amount", amounts[0])
 	}
 	return e, nil
 }

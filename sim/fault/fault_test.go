@@ -23,7 +23,7 @@ func formed(t *testing.T) *world.World {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Close)
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
 	return w
@@ -36,8 +36,8 @@ func run(t *testing.T, w *world.World, d time.Duration) {
 	}
 }
 
-// TestEveryKindHappensAndEnds injects each fault, and checks its effect and the end of its effect.
-// TestSetBack covers the kind that is left out here.
+// TestEveryKindHappensAndEnds injects each kind of fault and checks that its effect begins and ends.
+// Rollbacks are covered by TestRollbackOnlyWhenDetectable.
 func TestEveryKindHappensAndEnds(t *testing.T) {
 	down := func(names ...string) func(w *world.World) bool {
 		return func(w *world.World) bool {
@@ -123,7 +123,8 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 	}
 }
 
-// TestFaultsOverlap: a fault that ends does not end another one of the same machine or path.
+// TestFaultsOverlap checks that the end of one fault does not cancel another fault on the same machine or
+// path.
 func TestFaultsOverlap(t *testing.T) {
 	w := formed(t)
 	in := Start(w, []Event{
@@ -149,12 +150,12 @@ func TestFaultsOverlap(t *testing.T) {
 	}
 }
 
-func TestText(t *testing.T) {
+func TestFormatAndParse(t *testing.T) {
 	topology := netsim.Regular("three", 3, 2, netsim.Path{}, netsim.Path{})
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		s := Scope{Topology: topology, Length: time.Minute, Forever: seed%2 == 0}
-		for _, e := range Draw(r, s, s.Victims(r)) {
+		s := Scope{Topology: topology, Length: time.Minute, Permanent: seed%2 == 0}
+		for _, e := range Draw(r, s, s.DrawVictims(r)) {
 			got, err := Parse(e.String())
 			if err != nil {
 				t.Fatal(err)
@@ -183,29 +184,29 @@ func TestText(t *testing.T) {
 	}
 }
 
-// TestDrawnWithinBounds: destructive faults hit victims only, and there are no power cuts if syncs have no
-// effect. Every kind is drawn, except for those that are drawn only on request.
+// TestDrawnWithinBounds checks that destructive faults affect only victims, that plans without syncs have no
+// power cuts, and that every kind is generated except the opt-in kinds.
 func TestDrawnWithinBounds(t *testing.T) {
 	seen, someDrained := map[Kind]int{}, false
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := Scope{Topology: netsim.Regular("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
-			Length: time.Minute, NoSync: seed%4 == 0, Forever: seed%2 == 0}
-		victims := s.Victims(r)
+			Length: time.Minute, NoSync: seed%4 == 0, Permanent: seed%2 == 0}
+		victims := s.DrawVictims(r)
 		if want := 1; len(victims) != want && s.zoneOf(victims[0]) != s.zoneOf(victims[len(victims)-1]) {
 			t.Fatalf("victims %v", victims)
 		}
 		drained := map[string]bool{}
 		for _, e := range Draw(r, s, victims) {
-			f, _ := e.Kind.info()
+			f, _ := e.Kind.lookupInfo()
 			seen[e.Kind]++
 			if e.Kind == LayoutChange && e.Amount == 0 {
 				drained[e.On] = true
 			}
-			if f.Harm && !slices.Contains(victims, e.On) {
+			if f.Destructive && !slices.Contains(victims, e.On) {
 				t.Errorf("seed %d: %v hits no victim of %v", seed, e, victims)
 			}
-			if f.Cuts && s.NoSync {
+			if f.CutsPower && s.NoSync {
 				t.Errorf("seed %d: %v", seed, e)
 			}
 			mine := s.zoneOf(victims[0])
@@ -235,10 +236,10 @@ func TestDrawnWithinBounds(t *testing.T) {
 	}
 }
 
-// TestSetBack: a machine is rolled back only when the rollback must be detected. So all others have stored a
-// later commit of its store than the image has, and no other machine's store is lost. Afterwards the rollback
-// is detected, and the machine gets a new store.
-func TestSetBack(t *testing.T) {
+// TestRollbackOnlyWhenDetectable checks that a machine is rolled back only after all peers have persisted a
+// later commit of its store than the image contains, and while no other store is lost. The rollback is then
+// detected and the machine gets a new store.
+func TestRollbackOnlyWhenDetectable(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		with    []string
@@ -268,7 +269,7 @@ func TestSetBack(t *testing.T) {
 			}
 			in := Start(w, plan)
 			run(t, w, tt.at)
-			if n := in.Counts()[SetBack]; n > 0 {
+			if n := in.Counts()[Rollback]; n > 0 {
 				t.Errorf("%d times before %v", n, tt.at)
 			}
 			if tt.happens {
@@ -276,10 +277,10 @@ func TestSetBack(t *testing.T) {
 			}
 			in.HealAll()
 			run(t, w, time.Minute)
-			if n := in.Counts()[SetBack]; (n == 1) != tt.happens {
+			if n := in.Counts()[Rollback]; (n == 1) != tt.happens {
 				t.Errorf("%d times at the end", n)
 			}
-			if !a.Trusted() || !a.Whole() {
+			if !a.RollbackChecked() || !a.InSync() {
 				t.Fatal("the machine does not work")
 			}
 			if other := !bytes.Equal(a.Node.Cluster().Heartbeat().Store, before); other != tt.happens {

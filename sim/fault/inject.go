@@ -14,34 +14,35 @@ import (
 	"granary/sim/world"
 )
 
-// Injector carries out a plan. No other code may inject faults into its world.
+// Injector executes a fault plan. It must be the only source of faults in its world.
 //
-// The state of the network and of every machine follows from the active events. It is computed again whenever
-// an event begins or ends. So overlapping faults do not end each other.
+// The state of the network and of every machine is recomputed from the set of active faults whenever a fault
+// begins or ends, so the end of one fault does not cancel an overlapping one.
 type Injector struct {
 	w      *world.World
 	counts map[Kind]int
-	active []*active
-	lost   *world.Machine // the last machine whose store was lost or rolled back, and may not be complete yet
-	busy   int            // running tasks of operators
-	over   bool
+	active []*activeFault
+	// the machine that most recently lost or rolled back its store; it may still be catching up
+	recovering    *world.Machine
+	operatorTasks int // number of simulated operator tasks in progress
+	healed        bool
 }
 
-// active is an event that has begun and not ended.
-type active struct {
+// activeFault is the state of a fault that has begun and not yet ended.
+type activeFault struct {
 	Event
-	off   bool          // of an intermittent fault: it is off now
-	skew  time.Duration // of a clock that jumps: its current skew
+	off   bool          // Flap: the zone is currently connected
+	skew  time.Duration // ClockJumps: the current clock offset
 	down  string        // Restarts: the machine that is down
-	image world.Backup  // SetBack: the image to restore
+	image world.Backup  // Rollback: the image to restore
 	ticks int
 }
 
-// Start schedules the events of a plan on w, from now on.
+// Start schedules the events of a plan on w, relative to the current virtual time.
 func Start(w *world.World, plan []Event) *Injector {
 	in := &Injector{w: w, counts: map[Kind]int{}}
 	for _, e := range plan {
-		w.Sched.After(e.At, func() { in.begin(e) })
+		w.Sched.After(e.At, func() { in.beginFault(e) })
 	}
 	return in
 }
@@ -50,32 +51,32 @@ func Start(w *world.World, plan []Event) *Injector {
 func (in *Injector) Counts() map[Kind]int { return in.counts }
 
 // Busy reports whether an operator is still reacting to a fault.
-func (in *Injector) Busy() bool { return in.busy > 0 }
+func (in *Injector) Busy() bool { return in.operatorTasks > 0 }
 
-// begin starts a fault. It does nothing after the end of the plan, if the target does not exist, or if too
-// many stores would be lost at once.
-func (in *Injector) begin(e Event) {
-	if in.over || !in.hits(e) || e.Kind == LostStore && !in.spares(in.machine(e.On)) {
+// beginFault starts a fault. The fault is skipped if healing has begun, if its target does not exist, or if
+// too many stores would be lost at once.
+func (in *Injector) beginFault(e Event) {
+	if in.healed || !in.targetsExist(e) || e.Kind == LostStore && !in.canLoseStore(in.machineByName(e.On)) {
 		return
 	}
-	a := &active{Event: e}
+	a := &activeFault{Event: e}
 	in.active = append(in.active, a)
-	if e.Kind != SetBack { // which takes effect at its end, if at all
+	if e.Kind != Rollback { // a rollback is counted when it takes effect, at its end
 		in.counts[e.Kind]++
 	}
-	in.strike(a)
-	in.settle()
+	in.applyOnset(a)
+	in.reconcile()
 	if e.For > 0 {
-		in.w.Sched.After(e.For, func() { in.finish(a) })
+		in.w.Sched.After(e.For, func() { in.expireFault(a) })
 	}
-	if period := in.period(a); period > 0 {
-		in.w.Sched.After(period, func() { in.tick(a, period) })
+	if period := in.tickInterval(a); period > 0 {
+		in.w.Sched.After(period, func() { in.tickFault(a, period) })
 	}
 }
 
-// hits reports whether the targets of an event exist in the world. A plan that was shrunk may name nodes that
-// it no longer has.
-func (in *Injector) hits(e Event) bool {
+// targetsExist reports whether the event's targets exist in the world. A shrunk plan may refer to nodes that
+// have been removed.
+func (in *Injector) targetsExist(e Event) bool {
 	known := func(name string) bool {
 		return name == "*" || name == "" || slices.ContainsFunc(in.w.Machines,
 			func(m *world.Machine) bool { return m.Name == name || m.Zone == name })
@@ -83,60 +84,60 @@ func (in *Injector) hits(e Event) bool {
 	return known(e.On) && known(e.To)
 }
 
-// setBackEvery is the time between two checks whether a machine may be rolled back.
-const setBackEvery = time.Second
+// rollbackPollInterval is the interval between checks of whether a machine may be rolled back.
+const rollbackPollInterval = time.Second
 
-// finish ends a fault at its time. A rollback that is not allowed yet is postponed.
-func (in *Injector) finish(a *active) {
-	if a.Kind == SetBack && slices.Contains(in.active, a) && !in.setsBack(a) {
-		in.w.Sched.After(setBackEvery, func() { in.finish(a) })
+// expireFault ends a fault whose duration has elapsed. A rollback that is not yet safe is postponed.
+func (in *Injector) expireFault(a *activeFault) {
+	if a.Kind == Rollback && slices.Contains(in.active, a) && !in.canRollBack(a) {
+		in.w.Sched.After(rollbackPollInterval, func() { in.expireFault(a) })
 		return
 	}
-	in.end(a)
+	in.endFault(a)
 }
 
-// setsBack reports whether the machine of a SetBack may be rolled back now. Every node that it may ask must
-// be able to detect the rollback: each other machine has stored a later state of its store than the image has
-// (core/cluster/membership, "Rollback detection"). After the detection the store is lost, so no other store may be
-// lost at that time: see spares.
-func (in *Injector) setsBack(a *active) bool {
-	m := in.machine(a.On)
-	known, err := in.w.HeardSince(m, a.image)
-	in.check(a, err)
-	return known && in.spares(m)
+// canRollBack reports whether the machine of a Rollback fault may be rolled back now. Any peer it could ask
+// must be able to detect the rollback, so every other machine must have persisted a later state of its store
+// than the image contains (core/cluster/membership, "Rollback detection"). Because a detected rollback counts
+// as a lost store, canLoseStore must hold as well.
+func (in *Injector) canRollBack(a *activeFault) bool {
+	m := in.machineByName(a.On)
+	known, err := in.w.RollbackDetectable(m, a.image)
+	in.failOnError(a, err)
+	return known && in.canLoseStore(m)
 }
 
-// end ends a fault, unless it has ended already.
-func (in *Injector) end(a *active) {
+// endFault ends a fault if it is still active.
+func (in *Injector) endFault(a *activeFault) {
 	i := slices.Index(in.active, a)
 	if i < 0 {
 		return
 	}
 	in.active = slices.Delete(in.active, i, i+1)
-	in.relieve(a)
-	in.settle()
+	in.applyRecovery(a)
+	in.reconcile()
 }
 
-// Heal ends every fault except for the permanent ones. No event begins afterwards.
+// Heal ends all temporary faults and prevents further faults from starting. Permanent faults remain.
 func (in *Injector) Heal() {
-	in.over = true
+	in.healed = true
 	for _, a := range slices.Clone(in.active) {
 		if a.For > 0 {
-			in.end(a)
+			in.endFault(a)
 		}
 	}
 }
 
 // HealAll ends every fault.
 func (in *Injector) HealAll() {
-	in.over = true
+	in.healed = true
 	for len(in.active) > 0 {
-		in.end(in.active[len(in.active)-1])
+		in.endFault(in.active[len(in.active)-1])
 	}
 }
 
-// period returns how often a fault changes by itself; 0: never.
-func (in *Injector) period(a *active) time.Duration {
+// tickInterval returns the interval at which an intermittent fault changes state, or 0 for a constant fault.
+func (in *Injector) tickInterval(a *activeFault) time.Duration {
 	switch a.Kind {
 	case Flap:
 		return max(time.Duration(a.Amount), time.Millisecond)
@@ -148,14 +149,14 @@ func (in *Injector) period(a *active) time.Duration {
 	return 0
 }
 
-func (in *Injector) tick(a *active, period time.Duration) {
+func (in *Injector) tickFault(a *activeFault, period time.Duration) {
 	if !slices.Contains(in.active, a) {
 		return
 	}
 	a.ticks++
 	a.off = !a.off
 	if a.Kind == ClockJumps {
-		r := in.draw(a)
+		r := in.randFor(a)
 		a.skew = time.Duration(r.Int64N(2*a.Amount+1) - a.Amount)
 	}
 	if a.Kind == Restarts {
@@ -165,22 +166,22 @@ func (in *Injector) tick(a *active, period time.Duration) {
 			a.down = in.w.Machines[order[n]].Name
 		}
 	}
-	in.settle()
-	in.w.Sched.After(period, func() { in.tick(a, period) })
+	in.reconcile()
+	in.w.Sched.After(period, func() { in.tickFault(a, period) })
 }
 
-// draw returns the random stream of an event at its current tick.
-func (in *Injector) draw(a *active) *rand.Rand {
+// randFor returns the random stream of a fault at its current tick.
+func (in *Injector) randFor(a *activeFault) *rand.Rand {
 	return in.w.Sched.Rand(fmt.Sprintf("fault %v tick %d", a.Event, a.ticks))
 }
 
-func (in *Injector) check(a *active, err error) {
+func (in *Injector) failOnError(a *activeFault, err error) {
 	if err != nil {
 		in.w.Sched.Fail(fmt.Errorf("fault %v: %w", a.Event, err))
 	}
 }
 
-func (in *Injector) machine(name string) *world.Machine {
+func (in *Injector) machineByName(name string) *world.Machine {
 	for _, m := range in.w.Machines {
 		if m.Name == name {
 			return m
@@ -189,9 +190,9 @@ func (in *Injector) machine(name string) *world.Machine {
 	return nil
 }
 
-// strike applies the effect that a fault has once, at its beginning.
-func (in *Injector) strike(a *active) {
-	m := in.machine(a.On)
+// applyOnset applies the one-time effect of a fault when it begins.
+func (in *Injector) applyOnset(a *activeFault) {
+	m := in.machineByName(a.On)
 	switch a.Kind {
 	case TornWrite:
 		m.Disk.Interrupt = func() { in.w.Crash(m) }
@@ -199,47 +200,47 @@ func (in *Injector) strike(a *active) {
 		m.Disk.FailSync(int(a.Amount))
 	case FullDisk:
 		m.Disk.Capacity = m.Disk.Used() + a.Amount*disk.PageSize
-	case Misdirect:
+	case MisdirectedWrite:
 		m.Disk.MisdirectNext += int(a.Amount)
-	case Rot, BadSector:
-		r := in.draw(a)
+	case BitRot, BadSector:
+		r := in.randFor(a)
 		for range a.Amount {
-			if h, ok := m.Disk.Pick(r); ok && a.Kind == Rot {
+			if h, ok := m.Disk.PickFile(r); ok && a.Kind == BitRot {
 				m.Disk.FlipBit(h, r.Uint64())
 			} else if ok {
 				m.Disk.BreakSector(h)
 			}
 		}
 	case RowRot:
-		r := in.draw(a)
+		r := in.randFor(a)
 		for i := range a.Amount {
 			if i < valueFlipsMax {
-				m.RotRow(r)
+				m.CorruptRow(r)
 			} else {
-				m.RotRowKey(r)
+				m.CorruptRowKey(r)
 			}
 		}
 	case LostBlocks:
 		in.w.Kill(m)
 		in.w.LoseBlocks(m)
 	case LostStore:
-		in.lost = m
+		in.recovering = m
 		in.w.Kill(m)
 	case LayoutChange:
-		in.operate(a, "stage", func(ctx context.Context, c *membership.Cluster) error {
+		in.runOperator(a, "stage", func(ctx context.Context, c *membership.Cluster) error {
 			return c.Stage(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
 				Capacity: uint64(a.Amount) << 30})
 		})
-	case SetBack:
+	case Rollback:
 		a.image = m.Backup()
 	}
 }
 
-// spares reports whether a machine may lose its store now. Two conditions hold then. The last machine whose
-// store was lost or rolled back has caught up. All other storing nodes hold what the version that is read
-// gives them. Otherwise two of three replicas could lack an acknowledged write.
-func (in *Injector) spares(m *world.Machine) bool {
-	if in.lost != nil && in.lost != m && !(in.lost.Trusted() && in.lost.Whole()) {
+// canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
+// rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
+// used for reads. Otherwise two of three replicas could lack an acknowledged write.
+func (in *Injector) canLoseStore(m *world.Machine) bool {
+	if in.recovering != nil && in.recovering != m && !(in.recovering.RollbackChecked() && in.recovering.InSync()) {
 		return false
 	}
 	var newest membership.Status
@@ -268,39 +269,39 @@ func (in *Injector) spares(m *world.Machine) bool {
 	return true
 }
 
-// relieve undoes the effect of strike, as far as possible.
-func (in *Injector) relieve(a *active) {
-	m := in.machine(a.On)
+// applyRecovery applies the one-time effect of a fault's end, undoing applyOnset where possible.
+func (in *Injector) applyRecovery(a *activeFault) {
+	m := in.machineByName(a.On)
 	switch a.Kind {
 	case TornWrite:
 		m.Disk.Interrupt = nil
 	case SyncFailure:
 		m.Disk.HealSync()
-		in.w.Kill(m) // its disk refuses writes until it is opened again
+		in.w.Kill(m) // the disk rejects writes until it is reopened
 	case FullDisk:
 		m.Disk.Capacity = 0
-	case Misdirect:
+	case MisdirectedWrite:
 		m.Disk.MisdirectNext = 0
 	case DeadDisk:
 		in.w.Kill(m)
 	case LostStore:
-		if !in.spares(m) {
+		if !in.canLoseStore(m) {
 			break // the layout has changed meanwhile
 		}
 		in.w.LoseStore(m)
-		in.later(func(ctx context.Context) error { return in.w.Rejoin(ctx, m) }, func(err error) {
-			in.check(a, err)
+		in.runAsync(func(ctx context.Context) error { return in.w.Rejoin(ctx, m) }, func(err error) {
+			in.failOnError(a, err)
 		})
-	case SetBack:
-		if !in.setsBack(a) {
+	case Rollback:
+		if !in.canRollBack(a) {
 			break // the plan ended before the rollback was allowed
 		}
-		in.lost = m
-		in.counts[SetBack]++
+		in.recovering = m
+		in.counts[Rollback]++
 		in.w.Kill(m)
-		in.w.SetBack(m, a.image)
+		in.w.RollBack(m, a.image)
 	case LayoutChange:
-		in.operate(a, "apply", func(ctx context.Context, c *membership.Cluster) error {
+		in.runOperator(a, "apply", func(ctx context.Context, c *membership.Cluster) error {
 			before := c.LayoutNumber()
 			after, err := c.Apply(ctx)
 			in.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
@@ -309,9 +310,9 @@ func (in *Injector) relieve(a *active) {
 	}
 }
 
-// operate simulates an operator's command at a machine that is up. It may fail, for example if the machine is
-// cut off, or if a layout change is in progress.
-func (in *Injector) operate(a *active, what string, f func(context.Context, *membership.Cluster) error) {
+// runOperator simulates an operator's command on a random running machine. The command may fail, for example
+// if the machine is partitioned or a layout migration is in progress.
+func (in *Injector) runOperator(a *activeFault, command string, f func(context.Context, *membership.Cluster) error) {
 	var up []*world.Machine
 	for _, m := range in.w.Machines {
 		if !m.Down() {
@@ -321,60 +322,60 @@ func (in *Injector) operate(a *active, what string, f func(context.Context, *mem
 	if len(up) == 0 {
 		return
 	}
-	r := in.w.Sched.Rand(fmt.Sprintf("fault %v %s", a.Event, what))
+	r := in.w.Sched.Rand(fmt.Sprintf("fault %v %s", a.Event, command))
 	at := up[r.IntN(len(up))]
-	in.later(func(ctx context.Context) error { return in.w.Operate(ctx, at, f) }, func(err error) {
+	in.runAsync(func(ctx context.Context) error { return in.w.WithCluster(ctx, at, f) }, func(err error) {
 		if err != nil {
 			in.w.Env.Info("an operator failed", "fault", a.Event.String(), "at", at.Name, "error", err)
 		}
 	})
 }
 
-// later runs f in a task, and passes its error to ended.
-func (in *Injector) later(f func(ctx context.Context) error, ended func(error)) {
-	in.busy++
+// runAsync runs f in an operator task and passes its result to onDone.
+func (in *Injector) runAsync(f func(ctx context.Context) error, onDone func(error)) {
+	in.operatorTasks++
 	in.w.Env.Go("fault", func() {
-		ended(f(in.w.Env.Background()))
-		in.busy--
+		onDone(f(in.w.Env.Background()))
+		in.operatorTasks--
 	})
 }
 
-// settle brings the world into the state that the active events require.
-func (in *Injector) settle() {
-	in.network()
+// reconcile updates the network and all machines to match the active faults.
+func (in *Injector) reconcile() {
+	in.reconcileNetwork()
 	for _, m := range in.w.Machines {
-		in.settleMachine(m)
+		in.reconcileMachine(m)
 	}
 }
 
-func (in *Injector) network() {
+func (in *Injector) reconcileNetwork() {
 	model := in.w.Net.Model()
 	model.Clear()
 	for _, a := range in.active {
 		switch {
 		case a.Kind == Isolate, a.Kind == Partition, a.Kind == Flap && !a.off:
-			in.check(a, model.Isolate(a.On))
+			in.failOnError(a, model.Isolate(a.On))
 		case a.Kind == OneWay:
-			in.check(a, model.CutOneWay(a.On, a.To))
-		case a.Kind == Latency || a.Kind == Loss:
-			in.check(a, model.Degrade(a.On, a.To, in.extra(a.On, a.To)))
+			in.failOnError(a, model.CutOneWay(a.On, a.To))
+		case a.Kind == Latency || a.Kind == PacketLoss:
+			in.failOnError(a, model.Degrade(a.On, a.To, in.pathDegradation(a.On, a.To)))
 		}
 	}
 }
 
-// fate is the state that the active events require of a machine.
-type fate struct {
-	cut, killed, paused bool // down by a power cut, or by a kill
-	skew                time.Duration
-	slow                int64
-	dead, syncFails     bool
+// machineState is the state of a machine implied by the active faults.
+type machineState struct {
+	poweredOff, killed, paused bool // the node is stopped by a power cut, a kill or a pause
+	skew                       time.Duration
+	slow                       int64
+	dead, syncFails            bool
 }
 
-func (in *Injector) fate(m *world.Machine) (f fate) {
+func (in *Injector) desiredState(m *world.Machine) (f machineState) {
 	f.slow = 1
 	for _, a := range in.active {
 		if a.Kind == ZoneLoss && a.On == m.Zone {
-			f.cut = true
+			f.poweredOff = true
 		}
 		f.killed = f.killed || a.Kind == Restarts && a.down == m.Name
 		if a.On != m.Name {
@@ -382,12 +383,12 @@ func (in *Injector) fate(m *world.Machine) (f fate) {
 		}
 		switch a.Kind {
 		case Crash:
-			f.cut = true
+			f.poweredOff = true
 		case Kill, LostStore:
 			f.killed = true
 		case Pause:
 			f.paused = true
-		case Clock:
+		case ClockSkew:
 			f.skew = time.Duration(a.Amount)
 		case ClockJumps:
 			f.skew = a.skew
@@ -402,13 +403,13 @@ func (in *Injector) fate(m *world.Machine) (f fate) {
 	return f
 }
 
-func (in *Injector) settleMachine(m *world.Machine) {
-	f := in.fate(m)
-	m.SetWall(f.skew)
+func (in *Injector) reconcileMachine(m *world.Machine) {
+	f := in.desiredState(m)
+	m.SetWallOffset(f.skew)
 	m.Disk.Slow, m.Disk.Dead = f.slow, f.dead
 	m.FailSync(f.syncFails)
 	switch {
-	case f.cut:
+	case f.poweredOff:
 		in.w.Crash(m)
 	case f.killed:
 		in.w.Kill(m)
@@ -418,15 +419,15 @@ func (in *Injector) settleMachine(m *world.Machine) {
 	m.SetPaused(f.paused)
 }
 
-// extra returns the sum of what all active events add to a path.
-func (in *Injector) extra(from, to string) (x netsim.Extra) {
+// pathDegradation returns the total delay and packet loss that the active faults add to a path.
+func (in *Injector) pathDegradation(from, to string) (x netsim.Degradation) {
 	for _, a := range in.active {
 		switch {
 		case a.On != from || a.To != to:
 		case a.Kind == Latency:
 			x.Delay += time.Duration(a.Amount)
-		case a.Kind == Loss:
-			x.Loss = min(x.Loss+netsim.Loss(a.Amount), netsim.Certain)
+		case a.Kind == PacketLoss:
+			x.Loss = min(x.Loss+netsim.Loss(a.Amount), netsim.TotalLoss)
 		}
 	}
 	return x

@@ -1,4 +1,5 @@
-// Package inventory lists the rows that a node holds, to compare replicas from outside.
+// Package inventory enumerates the rows stored on a node, so that checkers can compare replicas independently
+// of anti-entropy.
 package inventory
 
 import (
@@ -11,19 +12,19 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Row is a row on one replica.
+// Row summarizes a table row as stored on one replica.
 type Row struct {
-	Prefix    layout.Prefix // prefix of its partition key
+	Prefix    layout.Prefix // layout prefix of the row's partition key
 	Global    bool          // the row is in a global table
 	Key       string        // table, partition key and sort key
 	Sum       uint64        // hash of the row and of its parts on this node
 	Tombstone bool          // the row is a tombstone that will be collected
 }
 
-// Each calls f for every replicated row of a node, in the order of the store.
+// ForEachRow calls f for every replicated row of a node, in storage order.
 //
-// Cost: a read of all rows, in one transaction.
-func Each(rows *replica.Store, f func(Row)) error {
+// Cost: a full scan in a single transaction.
+func ForEachRow(rows *replica.Store, f func(Row)) error {
 	return rows.KV().View(func(r kv.Reader) (failed error) {
 		r.Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
 			s, at, err := rows.Registry().Locate(bytes.Clone(k))
@@ -31,7 +32,7 @@ func Each(rows *replica.Store, f func(Row)) error {
 				return true
 			}
 			row := Row{Prefix: rowkey.Prefix(k), Global: s.Global(), Key: string(k[rowkey.GroupLen-1:])}
-			if row.Sum, failed = sum(r, s, at, k, stored); failed == nil {
+			if row.Sum, failed = hashRow(r, s, at, k, stored); failed == nil {
 				row.Tombstone, failed = isTombstone(r, s, k, stored)
 			}
 			if failed == nil {
@@ -44,7 +45,7 @@ func Each(rows *replica.Store, f func(Row)) error {
 }
 
 func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error) {
-	if !s.Ages() {
+	if !s.Collectable() {
 		return false, nil
 	}
 	row, err := s.Unseal(stored)
@@ -58,8 +59,8 @@ func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error
 	return !kept, err
 }
 
-// sum returns the hash of a row and its parts.
-func sum(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte) (uint64, error) {
+// hashRow returns the hash of a row and its parts.
+func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte) (uint64, error) {
 	row, err := s.Unseal(stored)
 	if err != nil {
 		return 0, err
@@ -67,7 +68,7 @@ func sum(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte) 
 	of := replica.NewReader(r, at.PK)
 	all := merkle.OfRow(key, row, false)
 	_, err = s.Parts(of, at, row, func(part replica.Row) {
-		all = all.Add(merkle.OfRow(of.KeyOf(part.Table, part.Sort), part.Value, false))
+		all = all.AddVersion(merkle.OfRow(of.KeyOf(part.Table, part.Sort), part.Value, false))
 	})
 	return all.Sum[0], err
 }

@@ -9,7 +9,7 @@ import (
 	"granary/sim/sched"
 )
 
-// The suite passes on every kind of network, and in every order of tasks.
+// The transport conformance suite passes on every kind of network and under every task order.
 func TestConformance(t *testing.T) {
 	lossy, err := netsim.Preset("3dc-100ms")
 	if err != nil {

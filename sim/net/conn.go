@@ -16,19 +16,19 @@ type Conn struct {
 	number   uint64
 	peer     rt.NodeID
 	class    rpc.Class
-	other    *Conn
+	remote   *Conn
 	in, out  *flow
 	reader   rt.Waiter
 	writer   rt.Waiter
-	blocked  bool // a Write waits for room
+	blocked  bool // a Write is waiting for send buffer space
 	closed   bool
 	closedAt time.Duration
-	broken   error // set when the other end does not know the connection
+	broken   error // set when the connection has been reset
 }
 
-// connect creates the two ends of the connection that d opened. The other node sees its end only when the
-// proof of the dialling node has arrived there.
-func (n *Net) connect(d *dial) *Conn {
+// newConnPair creates both ends of the connection that d has established. The accepting node sees its end
+// only once the dialer's final handshake flight has arrived.
+func (n *Net) newConnPair(d *dial) *Conn {
 	n.conns++
 	make := func(t *Transport, peer rt.NodeID) *Conn {
 		return &Conn{
@@ -37,15 +37,15 @@ func (n *Net) connect(d *dial) *Conn {
 		}
 	}
 	a, b := make(d.t, d.peer.self), make(d.peer, d.key)
-	a.other, b.other = b, a
+	a.remote, b.remote = b, a
 	a.out = n.newFlow(a, b, proofBytes, d.roundTrip)
 	b.out = n.newFlow(b, a, 0, d.roundTrip)
 	a.in, b.in = b.out, a.out
-	a.out.twin, b.out.twin = b.out, a.out
+	a.out.reverse, b.out.reverse = b.out, a.out
 	netsim.Join(a.out.stream, b.out.stream)
 	a.t.conns = append(a.t.conns, a)
-	n.note(Event{Kind: Open, Conn: a.number, From: a.t.node, To: b.t.node})
-	a.out.begin()
+	n.recordEvent(Event{Kind: Open, Conn: a.number, From: a.t.node, To: b.t.node})
+	a.out.sendPrefix()
 	return a
 }
 
@@ -55,42 +55,42 @@ func (c *Conn) Peer() rt.NodeID { return c.peer }
 // Class implements rpc.Conn.
 func (c *Conn) Class() rpc.Class { return c.class }
 
-// Read implements rpc.Conn. After a reset it returns the data that had arrived before, then ErrReset.
+// Read implements rpc.Conn. After a reset it returns any data already received, then ErrReset.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.t.env.Now()
 	for {
-		switch n := c.in.readable(); {
+		switch n := c.in.readableBytes(); {
 		case c.closed:
-			return 0, c.fault("read", rpc.ErrClosed)
+			return 0, c.opError("read", rpc.ErrClosed)
 		case len(p) == 0:
 			return 0, nil
 		case n > 0:
 			return c.in.read(p[:min(int64(len(p)), n)]), nil
-		case c.in.ended():
+		case c.in.atEOF():
 			return 0, io.EOF
 		case c.broken != nil:
-			return 0, c.fault("read", c.broken)
+			return 0, c.opError("read", c.broken)
 		}
 		if err := c.reader.Park(c.t.env.Background()); err != nil {
-			return 0, c.fault("read", err)
+			return 0, c.opError("read", err)
 		}
 	}
 }
 
-// Write implements rpc.Conn. It waits while the send buffer is full.
+// Write implements rpc.Conn. It blocks while the send buffer is full.
 func (c *Conn) Write(p []byte) (int, error) {
 	c.t.env.Now()
 	done := 0
 	for {
 		switch {
 		case c.closed:
-			return done, c.fault("write", rpc.ErrClosed)
+			return done, c.opError("write", rpc.ErrClosed)
 		case c.broken != nil:
-			return done, c.fault("write", c.broken)
+			return done, c.opError("write", c.broken)
 		case done == len(p):
 			return done, nil
 		}
-		if n := c.out.room(len(p) - done); n > 0 {
+		if n := c.out.writableBytes(len(p) - done); n > 0 {
 			c.out.write(p[done : done+n])
 			done += n
 			continue
@@ -100,75 +100,75 @@ func (c *Conn) Write(p []byte) (int, error) {
 		c.blocked = false
 		c.out.stream.Watch(false)
 		if err != nil {
-			return done, c.fault("write", err)
+			return done, c.opError("write", err)
 		}
 	}
 }
 
-// Close implements rpc.Conn. Data that were written before are still sent, for Options.Linger at most.
+// Close implements rpc.Conn. Buffered data continues to be sent for at most Options.Linger.
 func (c *Conn) Close() error {
 	c.t.env.Now()
 	if c.closed || !c.t.alive() {
 		return nil
 	}
 	c.closed, c.closedAt = true, c.t.net.sched.Now()
-	c.t.forget(c)
-	c.t.net.note(Event{Kind: Close, Conn: c.number, From: c.t.node, To: c.other.t.node})
+	c.t.removeConn(c)
+	c.t.net.recordEvent(Event{Kind: Close, Conn: c.number, From: c.t.node, To: c.remote.t.node})
 	if c.broken == nil {
-		c.out.finish()
+		c.out.sendFIN()
 	}
-	c.wake()
+	c.wakeAll()
 	return nil
 }
 
-func (c *Conn) wake() {
+func (c *Conn) wakeAll() {
 	c.reader.Unpark()
 	c.writer.Unpark()
 }
 
-// unblock wakes a waiting Write, which checks again.
-func (c *Conn) unblock() {
+// wakeWriter wakes a blocked Write so that it rechecks the send buffer.
+func (c *Conn) wakeWriter() {
 	if c.blocked {
 		c.writer.Unpark()
 	}
 }
 
-func (c *Conn) fault(op string, err error) error {
+func (c *Conn) opError(op string, err error) error {
 	return fmt.Errorf("%s, connection of %s to %s: %w", op, c.t.node, c.peer.Short(), err)
 }
 
-// takes reports whether this end accepts packets. If the node is up and does not know the connection, it
-// sends a reset.
-func (c *Conn) takes() bool {
-	now := c.t.net.at[c.t.node]
+// acceptsPackets reports whether this end accepts incoming packets. If the host is up but the connection no
+// longer exists there, it responds with a reset.
+func (c *Conn) acceptsPackets() bool {
+	current := c.t.net.transports[c.t.node]
 	switch {
-	case !now.alive():
-		if now.refuses {
-			c.refuse()
+	case !current.alive():
+		if current.refuses {
+			c.sendReset()
 		}
 		return false
 	case !c.t.alive() || c.broken != nil || c.t.closed && !c.closed:
-		c.refuse()
+		c.sendReset()
 		return false
-	case c.closed && !c.other.closed:
-		c.refuse()
+	case c.closed && !c.remote.closed:
+		c.sendReset()
 		return false
 	}
 	return true
 }
 
-// refuse sends a reset to the other end.
-func (c *Conn) refuse() {
-	c.t.net.packet(c.t.node, c.other.t.node, bareBytes, c.other.reset)
+// sendReset sends a TCP reset to the remote end.
+func (c *Conn) sendReset() {
+	c.t.net.sendPacket(c.t.node, c.remote.t.node, bareBytes, c.remote.handleReset)
 }
 
-// reset handles the arrival of a reset.
-func (c *Conn) reset() {
+// handleReset marks the connection as broken when a reset arrives.
+func (c *Conn) handleReset() {
 	if !c.t.alive() || c.broken != nil {
 		return
 	}
 	c.broken = ErrReset
 	c.out.stream.Halt()
-	c.t.net.note(Event{Kind: Reset, Conn: c.number, From: c.t.node, To: c.other.t.node})
-	c.wake()
+	c.t.net.recordEvent(Event{Kind: Reset, Conn: c.number, From: c.t.node, To: c.remote.t.node})
+	c.wakeAll()
 }

@@ -10,45 +10,46 @@ import (
 	"granary/sim/sched"
 )
 
-// dial is an attempt to open a connection: some rounds of request and answer, each repeated until answered.
-// Round 0 is TCP's handshake. In the last round both sides check each other's keys. So the accepting side
-// does that half a round trip earlier than in TLS 1.3, and Dial can return the result without waiting longer.
+// dial is a connection attempt. It consists of request/response rounds, each retransmitted until answered.
+// Round 0 is the TCP handshake. Both sides verify the peer's key in the last round, which for the acceptor is
+// half a round trip earlier than in TLS 1.3, so that Dial can report a rejection without extra delay.
 type dial struct {
 	t      *Transport
 	target rpc.Target
-	key    rt.NodeID // proved by the dialling node
+	key    rt.NodeID // identity presented by the dialer
 	host   string
 
 	waiter    rt.Waiter
-	over      bool
+	returned  bool
 	conn      *Conn
 	err       error
 	round     int
 	tries     int
-	asked     time.Duration // when this round's latest request was sent
-	roundTrip time.Duration // of round 0, if it was not repeated
+	sentAt    time.Duration // when this round's latest request was sent
+	roundTrip time.Duration // measured in round 0, unless that round was retransmitted
 	peer      *Transport    // the transport that answered in round 0
 	timer     *sched.Timer
 }
 
-// Dial implements rpc.Transport. It tries until ctx ends, or until Options.Tries packets have got no answer.
+// Dial implements rpc.Transport. It retransmits until ctx is done or Options.Tries packets have gone
+// unanswered.
 func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, error) {
 	t.env.Now()
 	d := &dial{t: t, target: target, key: t.self, waiter: t.env.NewWaiter()}
 	if t.closed {
-		return nil, d.fault(rpc.ErrClosed, "this end is closed")
+		return nil, d.dialError(rpc.ErrClosed, "this end is closed")
 	}
-	host, ok := t.net.host(target.Addr)
+	host, ok := t.net.resolveAddr(target.Addr)
 	if !ok {
-		return nil, d.fault(rpc.ErrUnreachable, "no node has this address")
+		return nil, d.dialError(rpc.ErrUnreachable, "no node has this address")
 	}
 	d.host = host
 	if target.As != nil {
 		d.key = PeerOf(*target.As)
 	}
-	d.ask()
+	d.sendRequest()
 	err := d.waiter.Park(ctx)
-	d.over = true
+	d.returned = true
 	d.timer.Stop()
 	switch {
 	case d.conn != nil:
@@ -59,85 +60,85 @@ func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, erro
 	return nil, err
 }
 
-func (d *dial) fault(kind error, why string) error {
-	return fmt.Errorf("dial %s at %s: %w: %s", d.target.Peer.Short(), d.target.Addr, kind, why)
+func (d *dial) dialError(kind error, reason string) error {
+	return fmt.Errorf("dial %s at %s: %w: %s", d.target.Peer.Short(), d.target.Addr, kind, reason)
 }
 
-// dead reports whether no caller waits for the result any more.
-func (d *dial) dead() bool { return d.over || d.conn != nil || d.err != nil || !d.t.alive() }
+// finished reports whether the attempt has completed or been abandoned.
+func (d *dial) finished() bool { return d.returned || d.conn != nil || d.err != nil || !d.t.alive() }
 
-// ask sends the request of this round, and repeats it if necessary.
-func (d *dial) ask() {
+// sendRequest sends the current round's request and schedules its retransmission.
+func (d *dial) sendRequest() {
 	n := d.t.net
-	if d.dead() {
+	if d.finished() {
 		return
 	}
 	if d.tries == n.opts.Tries {
-		d.end(nil, d.fault(rpc.ErrUnreachable, fmt.Sprintf("no answer to %d packets", d.tries)))
+		d.complete(nil, d.dialError(rpc.ErrUnreachable, fmt.Sprintf("no answer to %d packets", d.tries)))
 		return
 	}
-	d.asked = n.sched.Now()
-	d.timer = n.sched.After(n.opts.DialTimeout<<d.tries, d.ask)
+	d.sentAt = n.sched.Now()
+	d.timer = n.sched.After(n.opts.DialTimeout<<d.tries, d.sendRequest)
 	d.tries++
 	size, round := bareBytes, d.round
 	if round > 0 {
 		size = helloBytes
 	}
-	n.packet(d.t.node, d.host, size, func() { d.hear(round) })
+	n.sendPacket(d.t.node, d.host, size, func() { d.handleRequest(round) })
 }
 
-// hear handles a request at the accepting side.
-func (d *dial) hear(round int) {
+// handleRequest processes a handshake request on the accepting side.
+func (d *dial) handleRequest(round int) {
 	n := d.t.net
-	p := n.at[d.host]
+	p := n.transports[d.host]
 	if p == nil || !p.alive() && !p.refuses || round > 0 && p.env.Paused() {
 		return
 	}
 	var refusal error
 	switch {
 	case p.refuses, p.closed || p != d.peer && round > 0:
-		refusal = d.fault(rpc.ErrUnreachable, "connection refused")
+		refusal = d.dialError(rpc.ErrUnreachable, "connection refused")
 	case round < n.opts.TLSRounds:
 	case p.self != d.target.Peer:
-		refusal = d.fault(rpc.ErrIdentity, "the node there is "+p.self.Short())
+		refusal = d.dialError(rpc.ErrIdentity, "the node there is "+p.self.Short())
 	case p.admit == nil || !p.admit(d.key):
-		refusal = d.fault(rpc.ErrIdentity, "it does not admit "+d.key.Short())
+		refusal = d.dialError(rpc.ErrIdentity, "it does not admit "+d.key.Short())
 	}
 	size := bareBytes
 	if round > 0 {
-		size = answerBytes
+		size = serverHelloBytes
 	}
-	n.packet(d.host, d.t.node, size, func() { d.answer(round, p, refusal) })
+	n.sendPacket(d.host, d.t.node, size, func() { d.handleResponse(round, p, refusal) })
 }
 
-// answer handles an answer at the dialling side; only the first one of a round counts.
-func (d *dial) answer(round int, p *Transport, refusal error) {
-	if d.dead() || round != d.round {
+// handleResponse processes a handshake response on the dialing side. Duplicates within a round are ignored.
+func (d *dial) handleResponse(round int, p *Transport, refusal error) {
+	if d.finished() || round != d.round {
 		return
 	}
 	d.timer.Stop()
 	if refusal != nil {
-		d.end(nil, refusal)
+		d.complete(nil, refusal)
 		return
 	}
 	if round == 0 {
 		d.peer = p
 		if d.tries == 1 {
-			d.roundTrip = d.t.net.sched.Now() - d.asked
+			d.roundTrip = d.t.net.sched.Now() - d.sentAt
 		}
 	}
 	d.round, d.tries = round+1, 0
 	switch {
 	case d.round <= d.t.net.opts.TLSRounds:
-		d.ask()
+		d.sendRequest()
 	case d.t.closed:
-		d.end(nil, d.fault(rpc.ErrClosed, "this end was closed meanwhile"))
+		d.complete(nil, d.dialError(rpc.ErrClosed, "this end was closed meanwhile"))
 	default:
-		d.end(d.t.net.connect(d), nil)
+		d.complete(d.t.net.newConnPair(d), nil)
 	}
 }
 
-func (d *dial) end(c *Conn, err error) {
+func (d *dial) complete(c *Conn, err error) {
 	d.conn, d.err = c, err
 	d.waiter.Unpark()
 }

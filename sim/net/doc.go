@@ -1,21 +1,21 @@
-// Package net carries core's byte streams over a simulated network: it implements [rpc.Transport] on a
-// [netsim.Model] in virtual time.
+// Package net implements [rpc.Transport] on top of a [netsim.Model], carrying byte streams between simulated
+// nodes in virtual time.
 //
-// A [Net] is the network of one world and serves all its nodes. Its Model injects faults: Cut, Isolate,
-// Degrade, and the calls that undo them. The contract with the code above:
+// A [Net] connects all nodes of one simulated cluster. Faults are injected through its Model with Cut,
+// Isolate, Degrade and their inverses. The guarantees are:
 //
-//  1. Opening a connection costs a round trip for TCP and one for TLS (Options.TLSRounds); both ends then
-//     know each other's key. The dialling side may send at once; Accept returns the connection half a round
-//     trip later.
-//  2. Bytes arrive in order, whole, and once, or not at all. Loss and cuts delay them (see netsim.Stream),
-//     and never break a connection. The layer above must detect silence.
-//  3. A crashed node (its Env was killed) sends nothing. Packets on their way still arrive. Packets to the
-//     node are lost until a new incarnation calls NewTransport. That answers the next packet of an old
-//     connection with a reset.
-//  4. After Close the other end reads all data that were written, then io.EOF. If it sends data afterwards,
-//     it gets a reset.
+//  1. Opening a connection costs one round trip for TCP and one for TLS (Options.TLSRounds), after which each
+//     end has authenticated the other's key. The dialer may send immediately; Accept returns the connection
+//     half a round trip later.
+//  2. Bytes arrive in order, intact and at most once. Packet loss and partitions delay them (see
+//     netsim.Stream) but never break a connection, so the layer above must detect unresponsive peers.
+//  3. A crashed node (one whose Env was killed) sends no further packets, although packets in flight still
+//     arrive. Packets to the node are dropped until a new incarnation calls NewTransport; from then on,
+//     packets of old connections are answered with a reset.
+//  4. After Close, the remote end reads all data written so far, then io.EOF. Sending data to a closed end
+//     causes a reset.
 //
-// Every opening, send, delivery, close and reset goes into the trace hash, and to Options.Observe.
+// Every open, send, delivery, close and reset is added to the trace hash and passed to Options.Observe.
 //
-// A Net belongs to the scheduler it was made with, and is used by its tasks and timers alone.
+// A Net may only be used by the tasks and timers of the scheduler it was created with.
 package net

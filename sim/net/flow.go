@@ -9,53 +9,54 @@ import (
 	"granary/sim/sched"
 )
 
-// flow is one direction of a connection: the bytes, and the stream that tells how many of them have arrived.
+// flow is one direction of a connection. It holds the payload bytes, while a netsim.Stream models how many of
+// them have arrived.
 //
-// The stream's bytes are the prefix (of the handshake), the data, and one for the end, as in TCP. Invariant:
-// a timer is set for the next event of the stream. poll restores that after every call, also for the twin,
-// whose acknowledgements may have left with the data.
+// The stream's sequence space consists of the handshake prefix, the payload and, as in TCP, one byte for the
+// FIN. Invariant: the timer is armed for the stream's next event. poll restores this after every call, and
+// also for the reverse flow, whose acknowledgements may have been piggybacked on the data.
 type flow struct {
-	net      *Net
-	from, to *Conn
-	stream   *netsim.Stream
-	twin     *flow // the other direction
-	prefix   int64
-	written  int64
-	taken    int64 // data bytes that were read
-	told     int64 // bytes of the stream for which the reader was woken
-	fin      bool
-	hidden   bool     // the other node does not see the connection yet
-	chunks   [][]byte // written and not read; read starts at chunks[0][offset]
-	offset   int
-	timer    *sched.Timer
-	due      time.Duration // when the timer fires
+	net       *Net
+	from, to  *Conn
+	stream    *netsim.Stream
+	reverse   *flow // the other direction
+	prefix    int64
+	written   int64
+	consumed  int64 // payload bytes read by the receiver
+	delivered int64 // stream bytes for which the reader has been woken
+	fin       bool
+	hidden    bool     // the connection is not yet visible to the accepting node
+	chunks    [][]byte // unread payload, starting at chunks[0][offset]
+	offset    int
+	timer     *sched.Timer
+	due       time.Duration // when the timer fires
 }
 
 func (n *Net) newFlow(from, to *Conn, prefix int64, roundTrip time.Duration) *flow {
 	f := &flow{net: n, from: from, to: to, prefix: prefix, hidden: prefix > 0}
-	takes := func(time.Duration) bool { return to.takes() }
-	s, err := n.model.NewStream(from.t.node, to.t.node, n.opts.TCP, roundTrip, n.draw, takes)
+	accepts := func(time.Duration) bool { return to.acceptsPackets() }
+	s, err := n.model.NewStream(from.t.node, to.t.node, n.opts.TCP, roundTrip, n.draw, accepts)
 	if err != nil {
 		rt.Break("sim/net: %v", err)
 	}
-	f.stream, f.timer = s, n.sched.NewTimer(f.fire)
+	f.stream, f.timer = s, n.sched.NewTimer(f.onTimer)
 	return f
 }
 
-// begin sends the prefix.
-func (f *flow) begin() {
+// sendPrefix sends the handshake bytes that precede the payload.
+func (f *flow) sendPrefix() {
 	f.stream.Send(f.net.sched.Now(), int(f.prefix))
 	f.poll()
 }
 
-// readable returns the number of data bytes that can be read.
-func (f *flow) readable() int64 {
-	return max(0, min(f.stream.Arrived()-f.prefix, f.written)-f.taken)
+// readableBytes returns the number of payload bytes that have arrived but have not been read.
+func (f *flow) readableBytes() int64 {
+	return max(0, min(f.stream.Arrived()-f.prefix, f.written)-f.consumed)
 }
 
-// ended reports whether the reader has all data and the end.
-func (f *flow) ended() bool {
-	return f.fin && f.taken == f.written && f.stream.Arrived() == f.prefix+f.written+1
+// atEOF reports whether the whole payload has been read and the FIN has arrived.
+func (f *flow) atEOF() bool {
+	return f.fin && f.consumed == f.written && f.stream.Arrived() == f.prefix+f.written+1
 }
 
 // read fills p with bytes that have arrived.
@@ -70,19 +71,19 @@ func (f *flow) read(p []byte) int {
 			f.chunks, f.offset = f.chunks[1:], 0
 		}
 	}
-	f.taken += int64(len(p))
+	f.consumed += int64(len(p))
 	f.stream.Consume(f.net.sched.Now(), len(p))
 	f.poll()
 	return len(p)
 }
 
-// room returns how many of n bytes fit into the send buffer. If the buffer is nearly full it returns 0, and
-// the stream reports when that changes.
-func (f *flow) room(n int) int {
+// writableBytes returns how many of n bytes fit into the send buffer. If the buffer is nearly full, it
+// returns 0 and asks the stream to signal when space frees up.
+func (f *flow) writableBytes(n int) int {
 	f.stream.Step(f.net.sched.Now())
 	f.poll()
-	free := f.free()
-	if free < min(int64(n), f.enough()) {
+	free := f.freeSpace()
+	if free < min(int64(n), f.wakeThreshold()) {
 		f.stream.Watch(true)
 		f.poll()
 		return 0
@@ -90,21 +91,21 @@ func (f *flow) room(n int) int {
 	return int(min(int64(n), free))
 }
 
-// buffer returns the current size of the send buffer.
-func (f *flow) buffer() int64 {
+// sendBufferSize returns the current size of the auto-tuned send buffer.
+func (f *flow) sendBufferSize() int64 {
 	tcp := &f.net.opts.TCP
-	return min(f.net.opts.SendBuffer, 2*max(f.stream.Window(), int64(tcp.Initial*tcp.Segment)))
+	return min(f.net.opts.SendBuffer, 2*max(f.stream.Window(), int64(tcp.InitialWindow*tcp.Segment)))
 }
 
-// free returns the room in the send buffer; it is negative if the buffer has shrunk.
-func (f *flow) free() int64 { return f.buffer() - f.stream.Unacked() }
+// freeSpace returns the unused bytes of the send buffer. It is negative if the buffer has shrunk.
+func (f *flow) freeSpace() int64 { return f.sendBufferSize() - f.stream.Unacked() }
 
-// enough is the room at which a waiting writer is woken.
-func (f *flow) enough() int64 { return (f.buffer() + 3) / 4 }
+// wakeThreshold returns the free space at which a blocked writer is woken.
+func (f *flow) wakeThreshold() int64 { return (f.sendBufferSize() + 3) / 4 }
 
 // write passes a copy of p to the stream.
 func (f *flow) write(p []byte) {
-	f.net.note(Event{
+	f.net.recordEvent(Event{
 		Kind: Send, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node,
 		Bytes: int64(len(p)), Digest: crc32.Checksum(p, castagnoli),
 	})
@@ -114,15 +115,15 @@ func (f *flow) write(p []byte) {
 	f.poll()
 }
 
-// finish passes the end to the stream.
-func (f *flow) finish() {
+// sendFIN appends the end-of-stream marker.
+func (f *flow) sendFIN() {
 	f.fin = true
 	f.stream.Send(f.net.sched.Now(), 1)
 	f.poll()
 }
 
-// fire handles the timer.
-func (f *flow) fire() {
+// onTimer advances the stream, first halting it if the sender is dead or its linger time has expired.
+func (f *flow) onTimer() {
 	c := f.from
 	if !c.t.alive() || c.closed && f.net.sched.Now()-c.closedAt > f.net.opts.Linger {
 		f.stream.Halt()
@@ -131,42 +132,44 @@ func (f *flow) fire() {
 	f.poll()
 }
 
-// poll notifies the two ends of changes and sets the timer. It neither waits nor yields.
+// poll wakes the reader and the writer if they can make progress, and rearms the timers. It never blocks or
+// yields.
 func (f *flow) poll() {
-	if arrived := f.stream.Arrived(); arrived > f.told {
-		f.arrived(arrived)
+	if arrived := f.stream.Arrived(); arrived > f.delivered {
+		f.onArrival(arrived)
 	}
-	if f.free() >= f.enough() {
-		f.from.unblock()
+	if f.freeSpace() >= f.wakeThreshold() {
+		f.from.wakeWriter()
 	}
-	f.arm()
-	f.twin.arm()
+	f.armTimer()
+	f.reverse.armTimer()
 }
 
-// arm sets the timer.
-func (f *flow) arm() {
+// armTimer schedules the timer for the stream's next event.
+func (f *flow) armTimer() {
 	due, ok := f.stream.Due()
 	switch {
 	case !ok:
 		f.timer.Stop()
-	case !f.timer.Set() || due != f.due:
+	case !f.timer.Pending() || due != f.due:
 		f.due = due
 		f.timer.Reset(due - f.net.sched.Now())
 	}
 }
 
-// arrived shows the connection to the other node once the prefix has arrived, and wakes its reader.
-func (f *flow) arrived(total int64) {
-	f.net.note(Event{
-		Kind: Deliver, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node, Bytes: total - f.told,
+// onArrival wakes the reader after new bytes have arrived. Once the handshake prefix is complete, it also
+// queues the connection for Accept.
+func (f *flow) onArrival(total int64) {
+	f.net.recordEvent(Event{
+		Kind: Deliver, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node, Bytes: total - f.delivered,
 	})
-	f.told = total
+	f.delivered = total
 	if f.hidden && total >= f.prefix {
 		f.hidden = false
 		f.stream.Consume(f.net.sched.Now(), int(f.prefix))
-		if !f.to.t.opened(f.to) {
+		if !f.to.t.enqueueAccepted(f.to) {
 			f.to.broken = ErrReset
-			f.to.refuse()
+			f.to.sendReset()
 		}
 	}
 	f.to.reader.Unpark()

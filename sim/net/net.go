@@ -14,26 +14,25 @@ import (
 	"granary/sim/sched"
 )
 
-// Options are the parameters of the hosts. Start from DefaultOptions.
+// Options configure the network stack of the simulated hosts. Start from DefaultOptions.
 type Options struct {
 	TCP netsim.TCP
-	// SendBuffer is the maximum number of bytes that one direction may have written and not acknowledged;
-	// beyond that Write waits. As in Linux the buffer grows to that size: it holds twice the congestion
-	// window until that exceeds SendBuffer. So on a slow path data wait in the buffer for about two round
-	// trips, not behind megabytes.
+	// SendBuffer is the maximum number of unacknowledged bytes per direction; beyond it Write blocks. As in
+	// Linux, the buffer is auto-tuned to twice the congestion window, up to this limit. On a slow path, data
+	// is therefore queued for about two round trips rather than behind megabytes.
 	SendBuffer int64
-	// TLSRounds is the number of round trips after that of TCP until a connection is open. 0: the keys are
-	// exchanged in the first one.
+	// TLSRounds is the number of handshake round trips that follow the TCP handshake. With 0, keys are
+	// exchanged during the TCP handshake.
 	TLSRounds int
-	// DialTimeout is how long the first packet of each round of a dial waits for its answer. The wait doubles
-	// with each repetition. After Tries packets Dial fails with ErrUnreachable.
+	// DialTimeout is the initial retransmission timeout of each handshake round; it doubles with every
+	// retransmission. Dial fails with ErrUnreachable after Tries unanswered packets.
 	DialTimeout time.Duration
 	Tries       int
-	// Linger is how long a closed connection continues to send data that were written before.
+	// Linger is how long a closed connection keeps sending buffered data.
 	Linger time.Duration
-	// Backlog is the maximum number of connections that wait for Accept; further ones are reset.
+	// Backlog is the maximum number of connections waiting for Accept; further connections are reset.
 	Backlog int
-	// Observe, if not nil, is called for each event, at once. It must not wait.
+	// Observe, if not nil, is called synchronously for each event. It must not block.
 	Observe func(Event)
 }
 
@@ -47,15 +46,15 @@ func DefaultOptions() Options {
 	}
 }
 
-// ErrOptions is the kind of every fault in Options.
+// ErrOptions is wrapped by every error that Options.Validate returns.
 var ErrOptions = errors.New("bad network options")
 
-// Validate reports all faults at once, or nil.
+// Validate returns an error that lists all invalid options, or nil.
 func (o Options) Validate() error {
-	var faults []string
+	var problems []string
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
-			faults = append(faults, fmt.Sprintf(format, args...))
+			problems = append(problems, fmt.Sprintf(format, args...))
 		}
 	}
 	check(o.SendBuffer >= 1, "SendBuffer %d, want 1 or more", o.SendBuffer)
@@ -66,63 +65,64 @@ func (o Options) Validate() error {
 	check(o.Linger >= 0, "Linger %v, want 0 or more", o.Linger)
 	check(o.Backlog >= 1, "Backlog %d, want 1 or more", o.Backlog)
 	if err := o.TCP.Validate(); err != nil {
-		faults = append(faults, err.Error())
+		problems = append(problems, err.Error())
 	}
-	if faults == nil {
+	if problems == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrOptions, strings.Join(faults, "; "))
+	return fmt.Errorf("%w: %s", ErrOptions, strings.Join(problems, "; "))
 }
 
 // Sizes on the wire, in bytes: a bare TCP packet, and the flights of a TLS 1.3 handshake with Ed25519
 // certificates on both sides. The dialling side sends the first and the third flight; the third one travels
 // ahead of its data.
 const (
-	bareBytes   = 60
-	helloBytes  = 360
-	answerBytes = 1000
-	proofBytes  = 800
+	bareBytes        = 60
+	helloBytes       = 360
+	serverHelloBytes = 1000
+	proofBytes       = 800
 )
 
-// ErrReset is returned by Read and Write when the other end no longer knows the connection.
+// ErrReset is returned by Read and Write after the peer has reset the connection.
 var ErrReset = errors.New("connection reset")
 
-// Kind is the kind of an Event.
+// Kind identifies the type of a network Event.
 type Kind string
 
-// The kinds of events.
+// Network event kinds.
 const (
 	Open    Kind = "net/open"    // a Dial succeeded
 	Send    Kind = "net/send"    // Write handed bytes to the stream
-	Deliver Kind = "net/deliver" // bytes can be read
+	Deliver Kind = "net/deliver" // bytes became readable at the receiver
 	Close   Kind = "net/close"   // one end was closed
-	Reset   Kind = "net/reset"   // one end learned that the other does not know the connection
+	Reset   Kind = "net/reset"   // one end received a reset
 )
 
-// Event is what happened on a connection at a moment of virtual time.
+// Event records an open, send, delivery, close or reset on a connection.
 type Event struct {
 	Kind     Kind
 	At       time.Duration
 	Conn     uint64 // connections are numbered from 1
-	From, To string // nodes: the direction of the bytes, or the end that acted and the other end
-	Bytes    int64  // Deliver: bytes of the stream, including the handshake and one for the end
+	From, To string // sender and receiver; for Open, Close and Reset, the local and remote node
+	Bytes    int64  // for Deliver, stream bytes including the handshake and the FIN
 	Digest   uint32 // Send: CRC-32C of the bytes
 }
 
-// Net is the network of one world.
+// Net is the network that connects the nodes of a simulated cluster.
 type Net struct {
-	sched *sched.Sched
-	model *netsim.Model
-	opts  Options
-	draw  netsim.Draw
-	hosts map[string]string     // node by address
-	names map[string]uint64     // digest by node, for the trace hash
-	known int                   // number of nodes of the topology that are in hosts
-	at    map[string]*Transport // the latest transport of each node
-	conns uint64
+	sched      *sched.Sched
+	model      *netsim.Model
+	opts       Options
+	draw       netsim.RandFunc
+	hosts      map[string]string     // node by address
+	names      map[string]uint64     // digest by node, for the trace hash
+	indexed    int                   // number of topology nodes already added to hosts
+	transports map[string]*Transport // the latest transport of each node
+	conns      uint64
 }
 
-// New returns a network on which no node has a transport yet. It uses the random stream "net" of the run.
+// New returns a network without any transports. It draws from the run's random stream "net".
+//
 // Errors: ErrOptions.
 func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 	if err := o.Validate(); err != nil {
@@ -130,31 +130,31 @@ func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 	}
 	return &Net{
 		sched: s, model: m, opts: o, draw: s.Rand("net").Uint64,
-		hosts: map[string]string{}, names: map[string]uint64{}, at: map[string]*Transport{},
+		hosts: map[string]string{}, names: map[string]uint64{}, transports: map[string]*Transport{},
 	}, nil
 }
 
-// Model returns the underlying model, in which faults can be made and undone.
+// Model returns the underlying network model, through which faults are injected and healed.
 func (n *Net) Model() *netsim.Model { return n.model }
 
-// PeerOf returns the id that an identity proves.
+// PeerOf returns the node ID (the public key) of an identity.
 func PeerOf(id rpc.Identity) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
-// host returns the node that has the address.
-func (n *Net) host(addr string) (string, bool) {
+// resolveAddr returns the name of the node with the given address.
+func (n *Net) resolveAddr(addr string) (string, bool) {
 	nodes := n.model.Topology().Nodes
-	for _, node := range nodes[n.known:] {
+	for _, node := range nodes[n.indexed:] {
 		n.hosts[node.Addr()] = node.Name
 	}
-	n.known = len(nodes)
+	n.indexed = len(nodes)
 	name, ok := n.hosts[addr]
 	return name, ok
 }
 
-// packet sends size bytes and calls f when they arrive, if they do.
-func (n *Net) packet(from, to string, size int, f func()) {
+// sendPacket sends a packet of size bytes and calls f on arrival. f is not called if the packet is lost.
+func (n *Net) sendPacket(from, to string, size int, f func()) {
 	now := n.sched.Now()
 	at, ok, err := n.model.Send(now, from, to, size, n.draw)
 	if err != nil {
@@ -167,18 +167,18 @@ func (n *Net) packet(from, to string, size int, f func()) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// note adds an event to the trace hash and calls the observer.
-func (n *Net) note(e Event) {
+// recordEvent adds an event to the trace hash and passes it to the observer.
+func (n *Net) recordEvent(e Event) {
 	e.At = n.sched.Now()
 	n.sched.Fold(string(e.Kind),
-		uint64(e.At), e.Conn, n.nameOf(e.From), n.nameOf(e.To), uint64(e.Bytes), uint64(e.Digest))
+		uint64(e.At), e.Conn, n.nameDigest(e.From), n.nameDigest(e.To), uint64(e.Bytes), uint64(e.Digest))
 	if n.opts.Observe != nil {
 		n.opts.Observe(e)
 	}
 }
 
-// nameOf returns a digest of a node's name for the trace hash.
-func (n *Net) nameOf(node string) uint64 {
+// nameDigest returns a digest of a node's name for the trace hash.
+func (n *Net) nameDigest(node string) uint64 {
 	sum, ok := n.names[node]
 	if !ok {
 		sum = uint64(crc32.Checksum([]byte(node), castagnoli))

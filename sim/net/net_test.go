@@ -163,7 +163,7 @@ func TestDialCostsTwoRoundTrips(t *testing.T) {
 	}
 }
 
-func TestIdentityIsProved(t *testing.T) {
+func TestPeerIdentityIsVerified(t *testing.T) {
 	token := identity("a join token")
 	for _, c := range []struct {
 		name   string
@@ -211,7 +211,7 @@ func TestIdentityIsProved(t *testing.T) {
 	}
 }
 
-func TestTokenIsThePeer(t *testing.T) {
+func TestDialWithTokenIdentity(t *testing.T) {
 	w := flatWorld(t)
 	token := identity("a join token")
 	a, b := w.nodes["a1"], w.nodes["b1"]
@@ -245,7 +245,7 @@ func TestDialEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// A dial during a cut succeeds with the first repetition after the cut has healed.
+// A dial started during a partition succeeds with the first retransmission after the partition heals.
 func TestDialAfterHeal(t *testing.T) {
 	w := flatWorld(t)
 	a := w.nodes["a1"]
@@ -355,7 +355,7 @@ func TestWriteIsBounded(t *testing.T) {
 	}
 }
 
-func TestCutIsSilence(t *testing.T) {
+func TestPartitionStallsWithoutError(t *testing.T) {
 	w := flatWorld(t)
 	a, b := w.pair("a1", "b1")
 	n := w.nodes["b1"]
@@ -375,7 +375,7 @@ func TestCutIsSilence(t *testing.T) {
 	})
 }
 
-func TestCrashIsSilenceThenReset(t *testing.T) {
+func TestCrashStallsThenResets(t *testing.T) {
 	w := flatWorld(t)
 	a, b := w.pair("a1", "b1")
 	na, nb := w.nodes["a1"], w.nodes["b1"]
@@ -417,8 +417,8 @@ func TestCrashIsSilenceThenReset(t *testing.T) {
 	}
 }
 
-// A node that crashes while it dials, or between the rounds of an incoming dial, leaves nothing behind. The
-// dialling side learns of the crash with the next packet that it sends.
+// A node that crashes while dialing, or between the rounds of an incoming handshake, leaves no state behind.
+// The dialer detects the crash with the next packet it sends.
 func TestCrashWhileDialling(t *testing.T) {
 	for _, victim := range []string{"a1", "b1"} {
 		for at := 10 * ms; at < 300*ms; at += 20 * ms {
@@ -542,7 +542,7 @@ func TestKilledProcess(t *testing.T) {
 	idle, _ := w.pair("a1", "b1")
 	from := w.s.Now()
 	b.env.Kill()
-	w.net.Killed("b1")
+	w.net.ProcessKilled("b1")
 	for _, c := range []rpc.Conn{conn, idle} {
 		w.run(a, func() {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, ErrReset) || w.s.Now() != from+50*ms {
@@ -556,7 +556,7 @@ func TestKilledProcess(t *testing.T) {
 			t.Errorf("dial: %v after %v", err, w.s.Now()-from)
 		}
 	})
-	w.net.Dark("b1")
+	w.net.PowerOff("b1")
 	w.run(a, func() {
 		_, err := a.Dial(w.within(a, 5*time.Second), w.target("b1"))
 		if !errors.Is(err, context.DeadlineExceeded) {

@@ -136,12 +136,12 @@ func (st *storm) fault() {
 	case 1:
 		model.CutOneWay(x, y)
 	case 2:
-		model.Degrade(x, y, netsim.Extra{Delay: 100 * ms, Jitter: 50 * ms, Loss: 50_000})
+		model.Degrade(x, y, netsim.Degradation{Delay: 100 * ms, Jitter: 50 * ms, Loss: 50_000})
 	case 3:
 		name := names[r.IntN(4)]
 		st.nodes[name].env.Kill()
 		if r.IntN(2) == 0 {
-			st.net.Killed(name)
+			st.net.ProcessKilled(name)
 		}
 		st.s.After(time.Duration(r.IntN(8000))*ms, func() {
 			if st.nodes[name].env.Dead() {
@@ -174,9 +174,9 @@ func runStorm(t *testing.T, seed uint64) *storm {
 	return st
 }
 
-// Under all faults, the bytes that are read are those that were written, and an EOF comes only after all of
+// Under all faults, the receiver reads exactly the bytes that were written, and sees EOF only after all of
 // them.
-func TestStorm(t *testing.T) {
+func TestStreamIntegrityUnderFaults(t *testing.T) {
 	whole, broken := 0, 0
 	for seed := range uint64(8) {
 		st := runStorm(t, seed)
@@ -199,8 +199,8 @@ func TestSameSeedSameTrace(t *testing.T) {
 	}
 }
 
-// An observer changes nothing in the run.
-func TestObserveIsHarmless(t *testing.T) {
+// Setting Options.Observe does not change the run.
+func TestObserverDoesNotAffectRun(t *testing.T) {
 	run := func(f func(Event)) uint64 {
 		topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms, Jitter: 9 * ms}, netsim.Path{})
 		o := DefaultOptions()

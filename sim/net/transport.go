@@ -10,7 +10,7 @@ import (
 	"granary/sim/sched"
 )
 
-// Transport is one incarnation of a node on the network. It implements rpc.Transport.
+// Transport is the network endpoint of one incarnation of a node. It implements rpc.Transport.
 type Transport struct {
 	net     *Net
 	env     *sched.Env
@@ -18,11 +18,11 @@ type Transport struct {
 	addr    string
 	self    rt.NodeID
 	admit   func(rt.NodeID) bool
-	conns   []*Conn // open, in order of opening
-	pending []*Conn // opened by others, not yet accepted
+	conns   []*Conn // open connections, oldest first
+	pending []*Conn // incoming connections waiting for Accept
 	waiting []rt.Waiter
 	closed  bool
-	refuses bool // the node is dead, its machine is not
+	refuses bool // the process is dead but its host is up and answers with resets
 }
 
 var _ rpc.Transport = (*Transport)(nil)
@@ -40,18 +40,18 @@ func (n *Net) NewTransport(env *sched.Env, node string, id rpc.Identity) (*Trans
 	if addr == "" {
 		return nil, fmt.Errorf("transport of %q: no such node in topology %q", node, n.model.Topology().Name)
 	}
-	if old := n.at[node]; old != nil && old.alive() && !old.closed {
+	if old := n.transports[node]; old != nil && old.alive() && !old.closed {
 		return nil, fmt.Errorf("transport of %q: the node lives and has one", node)
 	}
 	t := &Transport{net: n, env: env, node: node, addr: addr, self: PeerOf(id)}
-	n.at[node] = t
+	n.transports[node] = t
 	return t, nil
 }
 
-// Killed tells that a node's process was killed while its machine still runs: its connections are reset at
-// once, and new ones refused. Otherwise the machine of a dead node counts as dead too, and is silent.
-func (n *Net) Killed(node string) {
-	t := n.at[node]
+// ProcessKilled records that a dead node's host is still running, so that its connections are reset
+// immediately and new connections are refused. Without this call, the host of a dead node drops all packets.
+func (n *Net) ProcessKilled(node string) {
+	t := n.transports[node]
 	if t == nil || t.alive() {
 		return
 	}
@@ -59,14 +59,14 @@ func (n *Net) Killed(node string) {
 	for _, c := range t.conns {
 		if !c.closed && c.broken == nil {
 			c.out.stream.Halt()
-			c.refuse()
+			c.sendReset()
 		}
 	}
 }
 
-// Dark tells that the machine of a dead node has no power either: it answers nothing.
-func (n *Net) Dark(node string) {
-	if t := n.at[node]; t != nil {
+// PowerOff records that a dead node's host has lost power and drops all packets.
+func (n *Net) PowerOff(node string) {
+	if t := n.transports[node]; t != nil {
 		t.refuses = false
 	}
 }
@@ -94,7 +94,7 @@ func (t *Transport) Accept(ctx context.Context) (rpc.Conn, error) {
 		err := w.Park(ctx)
 		t.waiting = slices.DeleteFunc(t.waiting, func(o rt.Waiter) bool { return o == w })
 		if err != nil {
-			t.wakeAccept() // this call may have been woken for a connection
+			t.wakeAccept() // pass on a wakeup that this call may have consumed
 			return nil, err
 		}
 	}
@@ -110,8 +110,8 @@ func (t *Transport) wakeAccept() {
 	}
 }
 
-// opened adds a connection that another node opened. It reports false if too many wait.
-func (t *Transport) opened(c *Conn) bool {
+// enqueueAccepted queues an incoming connection for Accept. It returns false if the backlog is full.
+func (t *Transport) enqueueAccepted(c *Conn) bool {
 	if len(t.pending) >= t.net.opts.Backlog {
 		return false
 	}
@@ -121,7 +121,7 @@ func (t *Transport) opened(c *Conn) bool {
 	return true
 }
 
-func (t *Transport) forget(c *Conn) {
+func (t *Transport) removeConn(c *Conn) {
 	is := func(o *Conn) bool { return o == c }
 	t.conns, t.pending = slices.DeleteFunc(t.conns, is), slices.DeleteFunc(t.pending, is)
 }

@@ -1,4 +1,4 @@
-// Package outside has the HTTP servers outside of a simulated cluster: webhooks and other stores.
+// Package outside simulates HTTP servers external to the cluster, such as webhooks and other object stores.
 package outside
 
 import (
@@ -15,17 +15,17 @@ import (
 	"granary/core/rt/outbound"
 )
 
-// delay is the time from a node to a server, and back.
-const delay = 20 * time.Millisecond
+// oneWayDelay is the latency between a node and an external server, in each direction.
+const oneWayDelay = 20 * time.Millisecond
 
-// Servers are handlers by host, as URLs name it. A handler that panics with http.ErrAbortHandler breaks the
-// connection. What it did until then stays.
+// Servers maps URL hosts to their handlers. A handler that panics with http.ErrAbortHandler breaks the
+// connection; its side effects up to that point remain.
 type Servers map[string]http.Handler
 
 // ErrBroken means that the connection to a server broke.
 var ErrBroken = errors.New("the connection broke")
 
-// Client returns the client of a node. Handlers run in the node's task.
+// Client returns an HTTP client for a node. Handlers run in the calling task.
 func (s Servers) Client(env rt.Env) outbound.Client { return client{s, env} }
 
 type client struct {
@@ -39,25 +39,26 @@ func (c client) Do(r *http.Request) (*http.Response, error) {
 		defer r.Body.Close()
 	}
 	ctx := r.Context()
-	if err := c.env.Sleep(ctx, delay); err != nil {
+	if err := c.env.Sleep(ctx, oneWayDelay); err != nil {
 		return nil, err
 	}
 	server := c.servers[r.URL.Host]
 	if server == nil {
 		return nil, fmt.Errorf("no server answers at %s", r.URL.Host)
 	}
-	answer, err := Serve(ctx, server, r)
+	resp, err := Serve(ctx, server, r)
 	if err != nil {
 		return nil, err
 	}
-	return answer, c.env.Sleep(ctx, delay)
+	return resp, c.env.Sleep(ctx, oneWayDelay)
 }
 
-// Serve has a handler answer a client's request, in the caller's task. The handler's context is ctx.
+// Serve passes a client request to h in the calling task, with ctx as the request's context, and returns the
+// response.
 //
 // Errors: ErrBroken.
-func Serve(ctx context.Context, h http.Handler, r *http.Request) (answer *http.Response, err error) {
-	in := r.Clone(ctx) // as servers see it
+func Serve(ctx context.Context, h http.Handler, r *http.Request) (resp *http.Response, err error) {
+	in := r.Clone(ctx) // convert to a server-side request
 	in.RequestURI, in.RemoteAddr = r.URL.RequestURI(), "192.0.2.1:1"
 	if in.Host == "" {
 		in.Host = r.URL.Host
@@ -74,11 +75,11 @@ func Serve(ctx context.Context, h http.Handler, r *http.Request) (answer *http.R
 	}()
 	rec := httptest.NewRecorder()
 	h.ServeHTTP(rec, in)
-	answer = rec.Result()
-	for _, name := range slices.Sorted(maps.Keys(answer.Header)) { // clients see canonical names
-		values := answer.Header[name]
-		delete(answer.Header, name)
-		answer.Header[http.CanonicalHeaderKey(name)] = values
+	resp = rec.Result()
+	for _, name := range slices.Sorted(maps.Keys(resp.Header)) { // real clients canonicalize header names
+		values := resp.Header[name]
+		delete(resp.Header, name)
+		resp.Header[http.CanonicalHeaderKey(name)] = values
 	}
-	return answer, nil
+	return resp, nil
 }

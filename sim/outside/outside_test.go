@@ -13,7 +13,7 @@ import (
 	"granary/sim/sched"
 )
 
-// TestClient: a request takes time, reaches the server of its host, and may end without an answer.
+// TestClient checks that a request takes virtual time, is routed by host, and can fail without a response.
 func TestClient(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
@@ -42,7 +42,7 @@ func TestClient(t *testing.T) {
 		if code, err := post(env.Background(), "http://hook:1/a?b", "x"); code != 202 || err != nil {
 			t.Error(code, err)
 		}
-		if env.Now() != 2*delay {
+		if env.Now() != 2*oneWayDelay {
 			t.Errorf("an answer after %v", env.Now())
 		}
 		if _, err := post(env.Background(), "http://hook:1/", "break"); !errors.Is(err, ErrBroken) {
@@ -51,7 +51,7 @@ func TestClient(t *testing.T) {
 		if _, err := post(env.Background(), "http://hook:2/", ""); err == nil {
 			t.Error("an answer without a server")
 		}
-		ctx, cancel := env.WithTimeout(env.Background(), delay/2)
+		ctx, cancel := env.WithTimeout(env.Background(), oneWayDelay/2)
 		defer cancel()
 		if _, err := post(ctx, "http://hook:1/", "late"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)

@@ -27,8 +27,9 @@ func TestClockStart(t *testing.T) {
 	}
 }
 
-// TestLongestTimeout checks that the end of a timeout does not wrap around into the past.
-func TestLongestTimeout(t *testing.T) {
+// TestMaxTimeoutDoesNotOverflow checks that the deadline of a very long timeout does not wrap around into the
+// past.
+func TestMaxTimeoutDoesNotOverflow(t *testing.T) {
 	s := New(Options{})
 	defer s.Stop()
 	if err := s.Run(time.Second); err != nil {

@@ -7,16 +7,16 @@ import (
 
 type ctxKey struct{}
 
-// simCtx is a context that ends by an event in virtual time. Its children and waiting tasks are in intrusive
-// lists, in order of creation, and end in that order.
+// simCtx is a context that is cancelled in virtual time. Its children and its parked waiters are kept in
+// intrusive lists, and are cancelled in order of creation.
 type simCtx struct {
-	context.Context // parent, for values
+	context.Context // the parent, consulted for values
 	env             *Env
-	up              *simCtx // nearest simCtx above, nil for a root
+	ancestor        *simCtx // nearest enclosing simCtx; nil for a root
 	err             error
-	done            signal        // for libraries
-	deadline        time.Duration // of the run
-	limited         bool
+	done            signal        // backs Done, which only third-party libraries use
+	deadline        time.Duration // virtual time since the start of the run
+	hasDeadline     bool
 	timer           Timer
 	firstChild      *simCtx
 	lastChild       *simCtx
@@ -25,7 +25,7 @@ type simCtx struct {
 	lastWaiter      *waiter
 }
 
-// Value finds the nearest simCtx by its private key, and other values in the parents.
+// Value returns c itself for the package's private key, and delegates other keys to the parent context.
 func (c *simCtx) Value(key any) any {
 	if key == (ctxKey{}) {
 		return c
@@ -36,22 +36,22 @@ func (c *simCtx) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// Deadline reports the deadline as an instant of the run's epoch.
+// Deadline returns the deadline as a wall time relative to the run's epoch.
 func (c *simCtx) Deadline() (time.Time, bool) {
-	if !c.limited {
+	if !c.hasDeadline {
 		return time.Time{}, false
 	}
 	return c.env.s.opts.Epoch.Add(c.deadline), true
 }
 
-// Err is nil until the context ends.
+// Err returns nil until the context is cancelled or its deadline passes.
 func (c *simCtx) Err() error { return c.err }
 
 // Done returns a channel for libraries that select on it; core never does.
 func (c *simCtx) Done() signalChan { return c.done.channel(c.err != nil) }
 
-// find returns the simCtx that governs ctx, nil if none does.
-func find(ctx context.Context) *simCtx {
+// findCtx returns the innermost simCtx in ctx's chain, or nil if there is none.
+func findCtx(ctx context.Context) *simCtx {
 	if ctx == nil {
 		return nil
 	}
@@ -60,8 +60,8 @@ func find(ctx context.Context) *simCtx {
 }
 
 func (e *Env) newCtx(parent context.Context) *simCtx {
-	c := &simCtx{Context: parent, env: e, up: find(parent)}
-	up := c.up
+	c := &simCtx{Context: parent, env: e, ancestor: findCtx(parent)}
+	up := c.ancestor
 	if up == nil {
 		return c
 	}
@@ -69,7 +69,7 @@ func (e *Env) newCtx(parent context.Context) *simCtx {
 		c.err = up.err
 		return c
 	}
-	c.deadline, c.limited = up.deadline, up.limited
+	c.deadline, c.hasDeadline = up.deadline, up.hasDeadline
 	c.prev = up.lastChild
 	if up.lastChild == nil {
 		up.firstChild = c
@@ -80,27 +80,27 @@ func (e *Env) newCtx(parent context.Context) *simCtx {
 	return c
 }
 
-// finish ends c and all its descendants.
-func (c *simCtx) finish(err error) {
+// cancel cancels c and all its descendants with err, and wakes their waiters.
+func (c *simCtx) cancel(err error) {
 	if c.err != nil {
 		return
 	}
 	c.err = err
 	c.timer.Stop()
 	c.done.raise()
-	if up := c.up; up != nil && up.err == nil {
-		c.unlink(up)
+	if up := c.ancestor; up != nil && up.err == nil {
+		c.unlinkFrom(up)
 	}
 	for c.firstWaiter != nil {
 		c.firstWaiter.wake(err)
 	}
 	for child := c.firstChild; child != nil; child = child.next {
-		child.finish(err)
+		child.cancel(err)
 	}
 	c.firstChild, c.lastChild = nil, nil
 }
 
-func (c *simCtx) unlink(up *simCtx) {
+func (c *simCtx) unlinkFrom(up *simCtx) {
 	if c.prev == nil {
 		up.firstChild = c.next
 	} else {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// coro is a pooled coroutine. It runs one task after another and yields in between.
+// coro is a pooled coroutine that executes one task at a time and is reused when the task finishes.
 type coro struct {
 	next  func() (struct{}, bool)
 	stop  func()
@@ -14,20 +14,20 @@ type coro struct {
 	task  *task
 }
 
-// task is one thread of control.
+// task is a simulated goroutine.
 type task struct {
-	id         uint64
-	name       string
-	env        *Env
-	co         *coro
-	f          func()
-	ready      bool // in the ready queue
-	running    bool
-	done       bool
-	locks      int // number of locks that it holds
-	steps      int // runtime calls since it last waited
-	since      time.Duration
-	prev, next *task // among the tasks of its Env
+	id           uint64
+	name         string
+	env          *Env
+	co           *coro
+	f            func()
+	ready        bool // in the ready queue
+	running      bool
+	done         bool
+	locks        int // number of locks the task holds
+	steps        int // runtime calls since the task last blocked
+	waitingSince time.Duration
+	prev, next   *task // links in the Env's task list
 }
 
 // taskList holds the running tasks of an Env, oldest first.
@@ -56,30 +56,30 @@ func (l *taskList) remove(t *task) {
 	}
 }
 
-func (s *Sched) spawn(e *Env, name string, f func()) {
+func (s *Sched) spawnTask(e *Env, name string, f func()) {
 	s.taskSeq++
-	t := &task{id: s.taskSeq, name: name, env: e, f: f, since: s.now}
+	t := &task{id: s.taskSeq, name: name, env: e, f: f, waitingSince: s.now}
 	e.tasks.add(t)
-	s.trace.fold(s, "spawn", t.id, e.index)
+	s.trace.addEvent(s, "spawn", t.id, e.index)
 	s.makeReady(t)
 }
 
 func (s *Sched) makeReady(t *task) {
 	t.ready = true
 	if t.env.paused {
-		t.env.held = append(t.env.held, t)
+		t.env.deferred = append(t.env.deferred, t)
 		return
 	}
 	s.ready.push(t)
 }
 
-// resume runs t until it parks or ends.
-func (s *Sched) resume(t *task) {
+// resumeTask runs t until it parks or finishes.
+func (s *Sched) resumeTask(t *task) {
 	if t.co == nil {
-		t.co = s.coroutine()
+		t.co = s.acquireCoro()
 		t.co.task = t
 	}
-	s.trace.fold(s, "run", uint64(s.now), t.id, t.env.index)
+	s.trace.addEvent(s, "run", uint64(s.now), t.id, t.env.index)
 	t.ready, t.running, t.steps = false, true, 0
 	s.cur = t
 	t.co.next()
@@ -92,7 +92,7 @@ func (s *Sched) resume(t *task) {
 	}
 }
 
-func (s *Sched) coroutine() *coro {
+func (s *Sched) acquireCoro() *coro {
 	if n := len(s.idle); n > 0 {
 		c := s.idle[n-1]
 		s.idle = s.idle[:n-1]
@@ -122,19 +122,19 @@ func (s *Sched) runTask(t *task) {
 	t.done = true
 }
 
-// park returns control to the scheduler. It returns when the task is resumed; a killed task never returns.
-func (s *Sched) park(t *task) {
-	t.since = s.now
+// parkTask returns control to the scheduler until t is resumed. It never returns if t is killed.
+func (s *Sched) parkTask(t *task) {
+	t.waitingSince = s.now
 	if !t.co.yield(struct{}{}) {
 		runtime.Goexit()
 	}
 }
 
-// kill ends t wherever it waits, and runs its deferred functions. The node is already dead, so they have no
-// effect.
-func (s *Sched) kill(t *task) {
+// killTask terminates t at the point where it is parked and runs its deferred functions. These have no
+// external effect, because the node is already marked dead.
+func (s *Sched) killTask(t *task) {
 	if t.ready {
-		s.ready.drop(t)
+		s.ready.remove(t)
 	}
 	t.env.tasks.remove(t)
 	if t.co == nil {
@@ -142,13 +142,13 @@ func (s *Sched) kill(t *task) {
 	}
 	prev := s.cur
 	s.cur = t
-	t.co.end()
+	t.co.terminate()
 	s.cur = prev
 }
 
-// end stops the coroutine from another goroutine, since Goexit in a coroutine also ends the goroutine that
-// stops it.
-func (c *coro) end() {
+// terminate stops the coroutine from a helper goroutine, because Goexit in a coroutine also terminates the
+// goroutine that stops it.
+func (c *coro) terminate() {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -157,13 +157,13 @@ func (c *coro) end() {
 	<-ended
 }
 
-// exit ends the current task for good, running its deferred functions.
-func exit() { runtime.Goexit() }
+// exitTask terminates the current task and runs its deferred functions.
+func exitTask() { runtime.Goexit() }
 
-// signalChan is what context.Context.Done returns.
+// signalChan is the return type of context.Context.Done.
 type signalChan = <-chan struct{}
 
-// signal is a channel that is closed once. It is created only when it is needed.
+// signal is a lazily allocated channel that is closed at most once.
 type signal struct{ ch chan struct{} }
 
 func (s *signal) channel(raised bool) signalChan {

@@ -7,14 +7,14 @@ import (
 	"granary/core/rt"
 )
 
-// CPU is the speed of the nodes' processors. With the zero value, computations take no time.
+// CPU models the processors of a simulated node. With the zero value, computation takes no virtual time.
 type CPU struct {
-	Cores int             // of each node; 0 means 1
-	Speed [rt.Works]int64 // bytes per second of one core; 0 means no time
+	Cores int                    // cores per node; 0 means 1
+	Speed [rt.NumWorkKinds]int64 // throughput per core in bytes per second; 0 means instantaneous
 }
 
-// MeasuredCPU returns the speed of a small server: two cores of an AMD EPYC. It was measured with the
-// libraries that core uses, on pieces of a megabyte.
+// MeasuredCPU returns the CPU model of a small server with two AMD EPYC cores. The throughputs were measured
+// on 1 MB inputs with the libraries that core uses.
 func MeasuredCPU() CPU {
 	c := CPU{Cores: 2}
 	c.Speed[rt.MD5] = 550_000_000
@@ -24,8 +24,8 @@ func MeasuredCPU() CPU {
 	return c
 }
 
-// span returns how long the work takes on one core.
-func (c *CPU) span(w rt.Work, bytes int) time.Duration {
+// workDuration returns the time one core needs to process the given number of bytes.
+func (c *CPU) workDuration(w rt.Work, bytes int) time.Duration {
 	speed := c.Speed[w]
 	if speed == 0 || bytes <= 0 {
 		return 0

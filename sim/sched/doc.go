@@ -1,17 +1,17 @@
-// Package sched is the simulator's runtime: it implements [rt.Env] with coroutines, of which exactly one runs
-// at a time, in virtual time.
+// Package sched is the simulator's deterministic scheduler. It implements [rt.Env] in virtual time with
+// coroutines, exactly one of which runs at any moment.
 //
-// A run is a pure function of its seed and of the code. All randomness derives from the seed, through named
-// streams. Time advances only when every task waits. Ties are broken by order of creation, or by a seeded
-// shuffle. The trace hash covers every switch between tasks, every timer, and all values that are given to
-// [Sched.Fold]. The same seed and commit give the same hash, on every machine and with any GOMAXPROCS.
+// A run is a pure function of its seed and the code. All randomness is derived from the seed through named
+// streams. Virtual time advances only when every task is blocked. Ties are broken by creation order or by a
+// seeded shuffle. The trace hash covers every task switch, every timer and all values passed to [Sched.Fold],
+// so the same seed and commit produce the same hash on every machine and with any GOMAXPROCS.
 //
-// A task is a coroutine of iter.Pull. Killing a node first marks it dead, so that its deferred functions have
-// no effect outside. Then runtime.Goexit ends each of its tasks, which no recover can prevent.
+// Tasks are iter.Pull coroutines. Killing a node first marks it dead, so that its deferred functions have no
+// external effect, and then terminates each of its tasks with runtime.Goexit, which recover cannot intercept.
 //
-// Running one task at a time could hide races. So Unlock, Now, Wall and Rand yield to another task with a
-// small seeded probability. A lock that is held during a wait causes a panic at that line. A task that makes
-// more than StepsMax runtime calls without a wait is reported.
+// Because running one task at a time could hide races, Unlock, Now, Wall and Rand yield to another task with
+// a small seeded probability. Blocking while holding a lock panics at the offending line. A task that makes
+// more than StepsMax runtime calls without blocking fails the run.
 //
-// A Sched and its Envs belong to the goroutine that calls Run, and to the tasks that it resumes.
+// A Sched and its Envs may only be used by the goroutine that calls Run and by the tasks it resumes.
 package sched

@@ -11,41 +11,42 @@ import (
 	"granary/core/rt"
 )
 
-// Env is one incarnation of a node in the simulator. It ends with the node's crash, and a restart creates a
-// new one.
+// Env is the runtime environment of one incarnation of a simulated node. It dies when the node crashes; a
+// restart creates a new Env.
 type Env struct {
-	s       *Sched
-	id      rt.NodeID
-	name    string
-	index   uint64
-	boot    time.Duration // virtual time at which the monotonic clock read zero
-	wall    time.Duration // offset of the node's wall clock from true time
-	dead    bool
-	paused  bool
-	held    []*task // ready, but paused
-	life    int     // number of earlier incarnations
-	root    *simCtx
-	tasks   taskList
-	cores   []time.Duration // time at which each core is free
-	streams map[string]*rand.Rand
+	s           *Sched
+	id          rt.NodeID
+	name        string
+	index       uint64
+	boot        time.Duration // virtual time at which the monotonic clock read zero
+	wallOffset  time.Duration // offset of the node's wall clock from true time
+	dead        bool
+	paused      bool
+	deferred    []*task // runnable tasks held back while the node is paused
+	incarnation int     // number of earlier incarnations
+	root        *simCtx
+	tasks       taskList
+	coreFreeAt  []time.Duration // virtual time at which each core becomes idle
+	streams     map[string]*rand.Rand
 }
 
-// NewEnv adds a node, or a new incarnation of one. Logs show the name. The node's random streams derive from
-// the name and the number of earlier incarnations. So the restart of a node changes no random numbers of
-// others.
+// NewEnv creates the environment for a new node, or for a new incarnation of an existing node. The name
+// appears in logs. Random streams are derived from the name and the incarnation number, so restarting a node
+// does not affect the random numbers of other nodes.
 func (s *Sched) NewEnv(id rt.NodeID, name string) *Env {
-	e := &Env{s: s, id: id, name: name, index: uint64(len(s.envs)), boot: s.now, life: s.lives[name],
+	e := &Env{s: s, id: id, name: name, index: uint64(len(s.envs)), boot: s.now, incarnation: s.incarnations[name],
 		streams: map[string]*rand.Rand{}}
-	if most := s.opts.ClockStartMax; most > 0 {
-		e.boot -= 1 + time.Duration(s.stream(fmt.Sprintf("clock/%s/%d", name, e.life)).Int64N(int64(most)))
+	if limit := s.opts.ClockStartMax; limit > 0 {
+		e.boot -= 1 +
+			time.Duration(s.deriveStream(fmt.Sprintf("clock/%s/%d", name, e.incarnation)).Int64N(int64(limit)))
 	}
-	s.lives[name]++
+	s.incarnations[name]++
 	e.root = &simCtx{env: e}
 	s.envs = append(s.envs, e)
 	return e
 }
 
-// Go starts f as a task of the node, for tests and for the world, which have no Group.
+// Go starts f as a task of the node. It is meant for tests and for package world, which have no rt.Group.
 func (e *Env) Go(name string, f func()) { e.Spawn(name, f) }
 
 // Dead reports whether the node was killed.
@@ -54,11 +55,12 @@ func (e *Env) Dead() bool { return e.dead }
 // Name returns the name of the node.
 func (e *Env) Name() string { return e.name }
 
-// SetWallOffset sets how far the node's wall clock is ahead of true time; negative: behind.
-func (e *Env) SetWallOffset(d time.Duration) { e.wall = d }
+// SetWallOffset sets the offset of the node's wall clock from true time. A positive offset puts the clock
+// ahead.
+func (e *Env) SetWallOffset(d time.Duration) { e.wallOffset = d }
 
-// Kill stops the node at once, like a power cut: every task ends where it is, and its locks are not released
-// to others. If a task of the node itself calls Kill, the call does not return.
+// Kill stops the node immediately, like a power failure: every task terminates where it is, and no other task
+// acquires its locks. When called by one of the node's own tasks, Kill does not return.
 func (e *Env) Kill() {
 	if e.dead {
 		return
@@ -66,60 +68,61 @@ func (e *Env) Kill() {
 	if cur := e.s.cur; cur != nil && cur.env == e && cur.running {
 		e.s.After(0, e.Kill)
 		for {
-			e.s.park(cur)
+			e.s.parkTask(cur)
 		}
 	}
-	e.s.trace.fold(e.s, "kill", e.index)
+	e.s.trace.addEvent(e.s, "kill", e.index)
 	e.dead = true
-	e.held = nil
+	e.deferred = nil
 	for e.tasks.first != nil {
-		e.s.kill(e.tasks.first)
+		e.s.killTask(e.tasks.first)
 	}
-	e.root.finish(context.Canceled)
+	e.root.cancel(context.Canceled)
 }
 
-// Pause stops the node like SIGSTOP: its tasks do not run, while timers, clocks and connections continue. The
-// node's own tasks must not call it. Resume undoes it.
+// Pause suspends the node like SIGSTOP until Resume is called: its tasks do not run, but timers, clocks and
+// connections keep going. It must not be called by the node's own tasks.
 func (e *Env) Pause() {
 	if e.dead || e.paused {
 		return
 	}
-	e.s.trace.fold(e.s, "pause", e.index)
+	e.s.trace.addEvent(e.s, "pause", e.index)
 	e.paused = true
-	e.held = e.s.ready.dropAll(e)
+	e.deferred = e.s.ready.removeByEnv(e)
 }
 
-// Resume continues a paused node, with the tasks that became ready meanwhile.
+// Resume continues a paused node and schedules the tasks that became runnable during the pause.
 func (e *Env) Resume() {
 	if e.dead || !e.paused {
 		return
 	}
-	e.s.trace.fold(e.s, "resume", e.index)
+	e.s.trace.addEvent(e.s, "resume", e.index)
 	e.paused = false
-	for _, t := range e.held {
+	for _, t := range e.deferred {
 		e.s.ready.push(t)
 	}
-	e.held = nil
+	e.deferred = nil
 }
 
 // Paused reports whether the node is paused.
 func (e *Env) Paused() bool { return e.paused && !e.dead }
 
-// enter begins every runtime call of a task: it ends the task if its node is dead, and otherwise returns the
-// task.
-func (e *Env) enter() *task {
-	t := e.enterAny()
+// enterTask is called at the start of every blocking runtime call. It returns the current task, or terminates
+// the task if its node is dead.
+func (e *Env) enterTask() *task {
+	t := e.enterCall()
 	if t == nil {
 		rt.Break("node %s: a wait outside any task", e.name)
 	}
 	return t
 }
 
-// enterAny is enter for calls that the scheduler may also make, between tasks; the task is then nil.
-func (e *Env) enterAny() *task {
+// enterCall is like enterTask, for calls that the scheduler may also make between tasks. In that case it
+// returns nil.
+func (e *Env) enterCall() *task {
 	t := e.s.cur
 	if t != nil && t.env.dead {
-		exit()
+		exitTask()
 	}
 	if t == nil {
 		return nil
@@ -130,7 +133,7 @@ func (e *Env) enterAny() *task {
 	return t
 }
 
-// maybeYield sometimes lets another ready task run first.
+// maybeYield yields to another runnable task with probability Options.YieldPerMille.
 func (e *Env) maybeYield() {
 	t := e.s.cur
 	if e.s.opts.YieldPerMille == 0 || t == nil || t.locks > 0 || t.env.dead || !t.running ||
@@ -139,7 +142,7 @@ func (e *Env) maybeYield() {
 	}
 	if e.s.yields.IntN(1000) < e.s.opts.YieldPerMille {
 		e.s.makeReady(t)
-		e.s.park(t)
+		e.s.parkTask(t)
 	}
 }
 
@@ -148,25 +151,25 @@ func (e *Env) Self() rt.NodeID { return e.id }
 
 // Now implements rt.Env.
 func (e *Env) Now() time.Duration {
-	e.enterAny()
+	e.enterCall()
 	e.maybeYield()
 	return e.s.now - e.boot
 }
 
 // Wall implements rt.Env.
 func (e *Env) Wall() time.Time {
-	e.enterAny()
+	e.enterCall()
 	e.maybeYield()
-	return e.s.opts.Epoch.Add(e.s.now + e.wall)
+	return e.s.opts.Epoch.Add(e.s.now + e.wallOffset)
 }
 
 // Rand implements rt.Env.
 func (e *Env) Rand(stream string) *rand.Rand {
-	e.enterAny()
+	e.enterCall()
 	e.maybeYield()
 	r := e.streams[stream]
 	if r == nil {
-		r = e.s.stream(fmt.Sprintf("node/%s/%d/%s", e.name, e.life, stream))
+		r = e.s.deriveStream(fmt.Sprintf("node/%s/%d/%s", e.name, e.incarnation, stream))
 		e.streams[stream] = r
 	}
 	return r
@@ -196,44 +199,44 @@ func (e *Env) Background() context.Context { return e.root }
 
 // WithCancel implements rt.Env.
 func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
-	e.enterAny()
+	e.enterCall()
 	c := e.newCtx(ctx)
 	return c, func() {
 		if !e.dead {
-			c.finish(context.Canceled)
+			c.cancel(context.Canceled)
 		}
 	}
 }
 
 // WithTimeout implements rt.Env.
 func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	e.enterAny()
+	e.enterCall()
 	c := e.newCtx(ctx)
-	if end := rt.AddDurations(e.s.now, max(d, 0)); c.err == nil && (!c.limited || end < c.deadline) {
-		c.deadline, c.limited = end, true
-		c.timer.fire = func() { c.finish(context.DeadlineExceeded) }
-		e.s.arm(&c.timer, d)
+	if end := rt.AddDurations(e.s.now, max(d, 0)); c.err == nil && (!c.hasDeadline || end < c.deadline) {
+		c.deadline, c.hasDeadline = end, true
+		c.timer.fire = func() { c.cancel(context.DeadlineExceeded) }
+		e.s.armTimer(&c.timer, d)
 	}
 	return c, func() {
 		if !e.dead {
-			c.finish(context.Canceled)
+			c.cancel(context.Canceled)
 		}
 	}
 }
 
 // Remaining implements rt.Env.
 func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
-	c := find(ctx)
-	if c == nil || !c.limited {
+	c := findCtx(ctx)
+	if c == nil || !c.hasDeadline {
 		return 0, false
 	}
 	return max(c.deadline-e.s.now, 0), true
 }
 
-// Charge implements rt.Env: the work waits for the processor that is free first. Outside any task it takes no
-// time.
+// Charge implements rt.Env by queueing the work on the core that becomes idle first. Outside a task it takes
+// no time.
 func (e *Env) Charge(w rt.Work, bytes int) {
-	t := e.enterAny()
+	t := e.enterCall()
 	if t == nil {
 		return
 	}
@@ -241,31 +244,31 @@ func (e *Env) Charge(w rt.Work, bytes int) {
 		rt.Break("task %s/%s computes for long while it holds a lock", t.env.name, t.name)
 	}
 	cpu := &e.s.opts.CPU
-	d := cpu.span(w, bytes)
+	d := cpu.workDuration(w, bytes)
 	if d == 0 {
 		return
 	}
-	if e.cores == nil {
-		e.cores = make([]time.Duration, max(cpu.Cores, 1))
+	if e.coreFreeAt == nil {
+		e.coreFreeAt = make([]time.Duration, max(cpu.Cores, 1))
 	}
 	first := 0
-	for i, free := range e.cores {
-		if free < e.cores[first] {
+	for i, free := range e.coreFreeAt {
+		if free < e.coreFreeAt[first] {
 			first = i
 		}
 	}
-	e.cores[first] = max(e.cores[first], e.s.now) + d
+	e.coreFreeAt[first] = max(e.coreFreeAt[first], e.s.now) + d
 	wait := waiter{env: e}
-	_ = wait.ParkFor(rt.Forever, e.cores[first]-e.s.now)
+	_ = wait.ParkFor(rt.Forever, e.coreFreeAt[first]-e.s.now)
 }
 
 // Spawn implements rt.Env.
 func (e *Env) Spawn(name string, f func()) {
-	e.enterAny()
+	e.enterCall()
 	if e.dead {
 		return
 	}
-	e.s.spawn(e, name, f)
+	e.s.spawnTask(e, name, f)
 }
 
 // NewLock implements rt.Env.
@@ -277,10 +280,10 @@ func (e *Env) NewWaiter() rt.Waiter { return &waiter{env: e} }
 // NewPool implements rt.Env.
 func (e *Env) NewPool() rt.Pool { return new(pool) }
 
-// poolMax is how many values a pool keeps.
+// poolMax is the maximum number of values in a pool.
 const poolMax = 16
 
-// pool returns the value that was put last, so that a use after Put soon does harm.
+// pool is a LIFO rt.Pool. Reusing the most recent value first exposes use-after-Put bugs quickly.
 type pool []any
 
 func (p *pool) Get() (v any) {
@@ -298,13 +301,13 @@ func (p *pool) Put(v any) {
 
 // Buggify implements rt.Env.
 func (e *Env) Buggify(name string, p float64) bool {
-	e.enterAny()
+	e.enterCall()
 	if !e.s.opts.Buggify {
 		return false
 	}
 	on, known := e.s.sites[name]
 	if !known {
-		on = e.s.stream("buggify/"+name).IntN(4) == 0 || slices.Contains(e.s.opts.Sites, name)
+		on = e.s.deriveStream("buggify/"+name).IntN(4) == 0 || slices.Contains(e.s.opts.Sites, name)
 		e.s.sites[name] = on
 	}
 	return on && e.Rand("buggify/"+name).Float64() < p
@@ -325,4 +328,4 @@ func (e *Env) Always(cond bool, what string) {
 }
 
 // Mutant implements rt.Env.
-func (e *Env) Mutant(name string) bool { return e.s.mutant(name) }
+func (e *Env) Mutant(name string) bool { return e.s.mutantEnabled(name) }

@@ -1,7 +1,7 @@
 package sched
 
-// timerHeap is a binary heap ordered by (at, seq). A timer knows its position, counted from 1, so that a
-// stopped timer can be removed at once; 0 means not in the heap.
+// timerHeap is a binary heap ordered by (at, seq). Each timer stores its 1-based heap index, so that Stop can
+// remove it without a search; index 0 means that the timer is not in the heap.
 type timerHeap []*Timer
 
 func (h timerHeap) less(i, j int) bool {
@@ -17,7 +17,7 @@ func (h timerHeap) swap(i, j int) {
 func (h *timerHeap) push(t *Timer) {
 	*h = append(*h, t)
 	t.index = len(*h)
-	h.up(len(*h) - 1)
+	h.siftUp(len(*h) - 1)
 }
 
 func (h *timerHeap) pop() *Timer {
@@ -35,12 +35,12 @@ func (h *timerHeap) remove(t *Timer) {
 	*h = (*h)[:last]
 	t.index = 0
 	if i != last {
-		h.down(i)
-		h.up(i)
+		h.siftDown(i)
+		h.siftUp(i)
 	}
 }
 
-func (h timerHeap) up(i int) {
+func (h timerHeap) siftUp(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
 		if !h.less(i, parent) {
@@ -51,7 +51,7 @@ func (h timerHeap) up(i int) {
 	}
 }
 
-func (h timerHeap) down(i int) {
+func (h timerHeap) siftDown(i int) {
 	for {
 		least := i
 		for c := 2*i + 1; c <= 2*i+2 && c < len(h); c++ {
@@ -77,8 +77,8 @@ func (q *readyQueue) len() int { return len(q.tasks) - q.head }
 
 func (q *readyQueue) push(t *task) { q.tasks = append(q.tasks, t) }
 
-// take removes the i-th oldest task; the oldest one moves to its position.
-func (q *readyQueue) take(i int) *task {
+// removeAt removes and returns the i-th oldest task. The oldest task takes its position.
+func (q *readyQueue) removeAt(i int) *task {
 	i += q.head
 	t := q.tasks[i]
 	q.tasks[i] = q.tasks[q.head]
@@ -94,8 +94,8 @@ func (q *readyQueue) take(i int) *task {
 	return t
 }
 
-// drop removes t.
-func (q *readyQueue) drop(t *task) {
+// remove removes t from the queue.
+func (q *readyQueue) remove(t *task) {
 	for i := q.head; i < len(q.tasks); i++ {
 		if q.tasks[i] == t {
 			q.tasks = append(q.tasks[:i], q.tasks[i+1:]...)
@@ -104,8 +104,8 @@ func (q *readyQueue) drop(t *task) {
 	}
 }
 
-// dropAll removes the tasks of e and returns them, oldest first.
-func (q *readyQueue) dropAll(e *Env) (all []*task) {
+// removeByEnv removes and returns the tasks of e, oldest first.
+func (q *readyQueue) removeByEnv(e *Env) (all []*task) {
 	rest := q.tasks[:q.head]
 	for _, t := range q.tasks[q.head:] {
 		if t.env == e {

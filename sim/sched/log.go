@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Line is one log line.
-type Line struct {
+// LogLine is a log record of a simulated node.
+type LogLine struct {
 	At    time.Duration
 	Node  string
 	Task  string
@@ -17,7 +17,7 @@ type Line struct {
 }
 
 // String renders the line as text.
-func (l Line) String() string {
+func (l LogLine) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%12v %-10s %-18s %-5s %s", l.At, l.Node, l.Task, l.Level, l.Msg)
 	for i := 0; i+1 < len(l.KV); i += 2 {
@@ -26,11 +26,11 @@ func (l Line) String() string {
 	return b.String()
 }
 
-func (e *Env) log(level, msg string, kv []any) {
+func (e *Env) emitLog(level, msg string, kv []any) {
 	if e.dead || e.s.opts.Log == nil {
 		return
 	}
-	l := Line{At: e.s.now, Node: e.name, Level: level, Msg: msg, KV: kv}
+	l := LogLine{At: e.s.now, Node: e.name, Level: level, Msg: msg, KV: kv}
 	if t := e.s.cur; t != nil {
 		l.Task = t.name
 	}
@@ -38,26 +38,26 @@ func (e *Env) log(level, msg string, kv []any) {
 }
 
 // Debug implements rt.Logger.
-func (e *Env) Debug(msg string, kv ...any) { e.log("debug", msg, kv) }
+func (e *Env) Debug(msg string, kv ...any) { e.emitLog("debug", msg, kv) }
 
 // Info implements rt.Logger.
-func (e *Env) Info(msg string, kv ...any) { e.log("info", msg, kv) }
+func (e *Env) Info(msg string, kv ...any) { e.emitLog("info", msg, kv) }
 
 // Warn implements rt.Logger.
-func (e *Env) Warn(msg string, kv ...any) { e.log("warn", msg, kv) }
+func (e *Env) Warn(msg string, kv ...any) { e.emitLog("warn", msg, kv) }
 
 // Error implements rt.Logger.
-func (e *Env) Error(msg string, kv ...any) { e.log("error", msg, kv) }
+func (e *Env) Error(msg string, kv ...any) { e.emitLog("error", msg, kv) }
 
-// Count implements rt.Meter: it adds to a counter of the run.
+// Count implements rt.Meter by adding to a run-wide counter.
 func (e *Env) Count(name string, delta float64, _ ...string) {
 	if !e.dead {
 		e.s.counters[name] += delta
 	}
 }
 
-// Gauge implements rt.Meter; the simulator keeps none.
+// Gauge implements rt.Meter. The simulator discards gauges.
 func (e *Env) Gauge(string, float64, ...string) {}
 
-// Observe implements rt.Meter; the simulator keeps none.
+// Observe implements rt.Meter. The simulator discards observations.
 func (e *Env) Observe(string, float64, ...string) {}

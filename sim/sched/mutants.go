@@ -1,7 +1,7 @@
 package sched
 
-// Variants returns the mutants with which a test runs its scenario. A normal build has no mutants, and runs
-// it once, with "". The build with mutants runs it with each of the given ones, and the scenario must fail.
+// Variants returns the mutant names with which a test should run its scenario. In a normal build that is only
+// "", meaning no mutant. In a mutant build it is the given names, and the scenario must fail for each.
 func Variants(mutants ...string) []string {
 	if Mutated {
 		return mutants
@@ -9,8 +9,9 @@ func Variants(mutants ...string) []string {
 	return []string{""}
 }
 
-// Fits reports whether a test case for this mutant, or for none, belongs to this build.
-func Fits(mutant string) bool {
+// InThisBuild reports whether a test case for the given mutant ("" for none) should run in this build. Mutant
+// cases run only in mutant builds, and other cases only in normal builds.
+func InThisBuild(mutant string) bool {
 	if Mutated {
 		return mutant != ""
 	}

@@ -12,58 +12,60 @@ import (
 	"granary/core/rt"
 )
 
-// Options configure a run. The zero value is a plain run: tasks in order of readiness, no yields, no Buggify.
+// Options configure a simulation run. With the zero value, tasks run in FIFO order, without random yields or
+// Buggify.
 type Options struct {
 	Seed uint64
-	// Shuffle picks a random ready task next, not the oldest one.
+	// Shuffle makes the scheduler pick a random runnable task instead of the oldest.
 	Shuffle bool
-	// YieldPerMille is the probability, in thousandths, that an Unlock or a read of a clock yields.
+	// YieldPerMille is the probability, in thousandths, that an Unlock or a clock read yields to another
+	// task.
 	YieldPerMille int
 	// Buggify enables env.Buggify; each site is then enabled for about a quarter of the seeds.
 	Buggify bool
-	// Sites are sites of env.Buggify that are enabled whenever Buggify is.
+	// Sites lists Buggify sites that are enabled for every seed, provided Buggify is set.
 	Sites []string
-	// Mutants are the names for which env.Mutant is true. Only a build with mutants accepts any; "" means
-	// none.
+	// Mutants lists the names for which env.Mutant returns true. Empty names are ignored; any other name
+	// requires a mutant build.
 	Mutants []string
-	// StepsMax is the maximum number of runtime calls of a task without a wait; 0 means 10 million.
+	// StepsMax is the maximum number of runtime calls a task may make without blocking; 0 means 10 million.
 	StepsMax int
-	// CPU is the speed of the processors of every node; zero means that computations take no time.
+	// CPU models the processors of every node. With the zero value, computation takes no virtual time.
 	CPU CPU
 	// Epoch is the wall time at virtual time 0; zero means 2026-01-01 00:00 UTC.
 	Epoch time.Time
-	// ClockStartMax bounds the random value at which the monotonic clock of each incarnation starts; 0 means
-	// that all start at zero.
+	// ClockStartMax bounds the random initial value of each incarnation's monotonic clock; 0 starts all
+	// clocks at zero.
 	ClockStartMax time.Duration
 	// Log, if not nil, receives every log line.
-	Log func(Line)
-	// Window, if not empty, records the events with numbers in [Window[0], Window[1]) in full; see
+	Log func(LogLine)
+	// Window selects the trace events numbered [Window[0], Window[1]) for detailed recording; see
 	// Sched.Events.
 	Window [2]uint64
 }
 
-// Sched runs tasks in virtual time.
+// Sched is a deterministic scheduler that runs tasks in virtual time.
 type Sched struct {
-	opts      Options
-	now       time.Duration
-	timers    timerHeap
-	timerSeq  uint64
-	ready     readyQueue
-	cur       *task
-	outside   task // represents the scheduler itself as holder of a lock
-	taskSeq   uint64
-	idle      []*coro
-	envs      []*Env
-	lives     map[string]int // incarnations so far, by name
-	order     *rand.Rand
-	yields    *rand.Rand
-	trace     trace
-	failure   error
-	stopped   bool
-	sometimes map[string]int
-	sites     map[string]bool
-	mutants   []string
-	counters  map[string]float64
+	opts          Options
+	now           time.Duration
+	timers        timerHeap
+	timerSeq      uint64
+	ready         readyQueue
+	cur           *task
+	schedulerTask task // stands in as the lock holder when the scheduler itself takes a lock
+	taskSeq       uint64
+	idle          []*coro
+	envs          []*Env
+	incarnations  map[string]int // number of incarnations, by node name
+	order         *rand.Rand
+	yields        *rand.Rand
+	trace         trace
+	failure       error
+	stopped       bool
+	sometimes     map[string]int
+	sites         map[string]bool
+	mutants       []string
+	counters      map[string]float64
 }
 
 // New returns a scheduler at virtual time 0.
@@ -77,11 +79,11 @@ func New(opts Options) *Sched {
 	if opts.Epoch.IsZero() {
 		opts.Epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
-	s := &Sched{opts: opts, mutants: opts.Mutants, lives: map[string]int{},
+	s := &Sched{opts: opts, mutants: opts.Mutants, incarnations: map[string]int{},
 		sometimes: map[string]int{}, sites: map[string]bool{},
 		counters: map[string]float64{}}
-	s.order = s.stream("sched/order")
-	s.yields = s.stream("sched/yield")
+	s.order = s.deriveStream("sched/order")
+	s.yields = s.deriveStream("sched/yield")
 	s.trace = trace{window: opts.Window}
 	return s
 }
@@ -93,18 +95,18 @@ func (s *Sched) Now() time.Duration { return s.now }
 func (s *Sched) Seed() uint64 { return s.opts.Seed }
 
 // Rand returns a random stream of the run, independent of any node.
-func (s *Sched) Rand(name string) *rand.Rand { return s.stream("run/" + name) }
+func (s *Sched) Rand(name string) *rand.Rand { return s.deriveStream("run/" + name) }
 
-// stream derives an independent generator from the seed and a name.
-func (s *Sched) stream(name string) *rand.Rand {
-	h := mix(mix(14695981039346656037, s.opts.Seed), uint64(len(name)))
+// deriveStream derives an independent random generator from the seed and a stream name.
+func (s *Sched) deriveStream(name string) *rand.Rand {
+	h := mixHash(mixHash(14695981039346656037, s.opts.Seed), uint64(len(name)))
 	for i := range len(name) {
-		h = mix(h, uint64(name[i]))
+		h = mixHash(h, uint64(name[i]))
 	}
-	return rand.New(rand.NewPCG(h, mix(h, 0x9e3779b97f4a7c15)))
+	return rand.New(rand.NewPCG(h, mixHash(h, 0x9e3779b97f4a7c15)))
 }
 
-// ErrStalled is returned by RunUntil if no task can ever run again and the condition does not hold.
+// ErrStalled is returned by RunUntil on deadlock: the condition is false and no task can ever run again.
 var ErrStalled = errors.New("sched: every task waits and no timer is set")
 
 // Run advances virtual time by d and runs all tasks and timers that are due. It returns the first failure of
@@ -119,8 +121,8 @@ func (s *Sched) Run(d time.Duration) error {
 	return s.failure
 }
 
-// RunUntil runs until done is true, which it checks between tasks. It fails after limit of virtual time, and
-// with ErrStalled if no task can run any more. The error lists where every task waits.
+// RunUntil runs the simulation until done, which is evaluated between tasks, returns true. It fails when
+// limit of virtual time has elapsed, or with ErrStalled on deadlock. The error lists all blocked tasks.
 func (s *Sched) RunUntil(limit time.Duration, done func() bool) error {
 	end := rt.AddDurations(s.now, limit)
 	for !done() {
@@ -138,13 +140,13 @@ func (s *Sched) RunUntil(limit time.Duration, done func() bool) error {
 	return s.failure
 }
 
-// step runs one ready task or fires one timer due by end. It reports whether there was anything to do.
+// step runs one runnable task or fires one timer that is due by end. It returns false if it did neither.
 func (s *Sched) step(end time.Duration) bool {
 	if s.failure != nil || s.stopped {
 		return false
 	}
 	if t := s.nextReady(); t != nil {
-		s.resume(t)
+		s.resumeTask(t)
 		return true
 	}
 	if len(s.timers) == 0 || s.timers[0].at > end {
@@ -152,7 +154,7 @@ func (s *Sched) step(end time.Duration) bool {
 	}
 	t := s.timers.pop()
 	s.now = max(s.now, t.at)
-	s.trace.fold(s, "timer", uint64(s.now), t.seq)
+	s.trace.addEvent(s, "timer", uint64(s.now), t.seq)
 	t.fire()
 	return true
 }
@@ -163,12 +165,12 @@ func (s *Sched) nextReady() *task {
 		return nil
 	}
 	if s.opts.Shuffle && n > 1 {
-		return s.ready.take(s.order.IntN(n))
+		return s.ready.removeAt(s.order.IntN(n))
 	}
-	return s.ready.take(0)
+	return s.ready.removeAt(0)
 }
 
-// Fail ends the run with err. Only the first failure counts.
+// Fail aborts the run with err. Only the first failure is recorded.
 func (s *Sched) Fail(err error) {
 	if s.failure == nil && err != nil {
 		s.failure = fmt.Errorf("at %v: %w", s.now, err)
@@ -185,12 +187,12 @@ func (s *Sched) Stop() {
 	}
 	s.stopped = true
 	for _, c := range s.idle {
-		c.end()
+		c.terminate()
 	}
 	s.idle = nil
 }
 
-// Timer is a callback at a virtual time.
+// Timer runs a callback at a given virtual time.
 type Timer struct {
 	s     *Sched
 	at    time.Duration
@@ -199,32 +201,33 @@ type Timer struct {
 	fire  func()
 }
 
-// After calls f at now+d, between tasks; f must not wait. Stop prevents the call.
+// After calls f after d of virtual time, unless the returned timer is stopped. f runs between tasks and must
+// not block.
 func (s *Sched) After(d time.Duration, f func()) *Timer {
 	t := s.NewTimer(f)
 	t.Reset(d)
 	return t
 }
 
-// NewTimer returns a timer that calls f like After, once Reset has set it.
+// NewTimer returns an unarmed timer. Once armed with Reset, it calls f as described for After.
 func (s *Sched) NewTimer(f func()) *Timer { return &Timer{s: s, fire: f} }
 
-// Reset sets the timer to fire in d, and cancels its previous time.
+// Reset arms the timer to fire after d, replacing any earlier expiry.
 func (t *Timer) Reset(d time.Duration) {
 	t.Stop()
-	t.s.arm(t, d)
+	t.s.armTimer(t, d)
 }
 
-func (s *Sched) arm(t *Timer, d time.Duration) {
+func (s *Sched) armTimer(t *Timer, d time.Duration) {
 	s.timerSeq++
 	t.s, t.at, t.seq = s, rt.AddDurations(s.now, max(d, 0)), s.timerSeq
 	s.timers.push(t)
 }
 
-// Set reports whether the timer will still fire.
-func (t *Timer) Set() bool { return t.index > 0 }
+// Pending reports whether the timer is armed and has not fired yet.
+func (t *Timer) Pending() bool { return t.index > 0 }
 
-// Stop removes the timer, and reports whether it would still have fired.
+// Stop disarms the timer and reports whether it was pending.
 func (t *Timer) Stop() bool {
 	if t.s == nil || t.index <= 0 {
 		return false
@@ -239,7 +242,7 @@ func (s *Sched) Sometimes() map[string]int { return s.sometimes }
 // Counter returns the sum of a counter over all nodes and labels.
 func (s *Sched) Counter(name string) float64 { return s.counters[name] }
 
-// Waiting lists every waiting task, one per line, with the line of code where it waits.
+// Waiting lists all live tasks, one per line, with their state and the time at which they last blocked.
 func (s *Sched) Waiting() string {
 	var b strings.Builder
 	for _, e := range s.envs {
@@ -248,7 +251,7 @@ func (s *Sched) Waiting() string {
 			if t.ready {
 				state = "ready"
 			}
-			fmt.Fprintf(&b, "  %s/%s#%d %s since %v\n", e.name, t.name, t.id, state, t.since)
+			fmt.Fprintf(&b, "  %s/%s#%d %s since %v\n", e.name, t.name, t.id, state, t.waitingSince)
 		}
 	}
 	return b.String()
@@ -257,16 +260,16 @@ func (s *Sched) Waiting() string {
 // Hash returns the current trace hash.
 func (s *Sched) Hash() uint64 { return s.trace.hash }
 
-// Fold adds an event to the trace hash: a constant name and some values.
-func (s *Sched) Fold(kind string, values ...uint64) { s.trace.fold(s, kind, values...) }
+// Fold mixes an event, given as a constant kind and its values, into the trace hash.
+func (s *Sched) Fold(kind string, values ...uint64) { s.trace.addEvent(s, kind, values...) }
 
-// EventCount returns the number of events so far.
+// EventCount returns the number of trace events so far.
 func (s *Sched) EventCount() uint64 { return s.trace.count }
 
-// Checkpoints returns the hashes after every 1,024 events.
+// Checkpoints returns the value of the trace hash after every 1,024 events.
 func (s *Sched) Checkpoints() []uint64 { return s.trace.checkpoints }
 
-// Events returns the events that Options.Window selects.
+// Events returns the trace events recorded for Options.Window.
 func (s *Sched) Events() []string { return s.trace.events }
 
 func (s *Sched) taskFailed(t *task, v any) {
@@ -278,6 +281,6 @@ func (s *Sched) taskFailed(t *task, v any) {
 	s.Fail(fmt.Errorf("task %s/%s panicked: %v\n%s", t.env.name, t.name, v, stack))
 }
 
-func (s *Sched) mutant(name string) bool { return slices.Contains(s.mutants, name) }
+func (s *Sched) mutantEnabled(name string) bool { return slices.Contains(s.mutants, name) }
 
 var _ rt.Env = (*Env)(nil)

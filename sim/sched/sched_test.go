@@ -110,7 +110,7 @@ func divergence(opts Options, a, b *Sched) string {
 	for i < len(a.Checkpoints()) && i < len(b.Checkpoints()) && a.Checkpoints()[i] == b.Checkpoints()[i] {
 		i++
 	}
-	opts.Window = [2]uint64{uint64(i) * CheckpointEvery, uint64(i+1) * CheckpointEvery}
+	opts.Window = [2]uint64{uint64(i) * CheckpointInterval, uint64(i+1) * CheckpointInterval}
 	x, _ := runStorm(opts)
 	y, _ := runStorm(opts)
 	return FirstDifference(x.Events(), y.Events())
@@ -118,9 +118,9 @@ func divergence(opts Options, a, b *Sched) string {
 
 const childVar = "GRANARY_SCHED_CHILD"
 
-// TestTwoProcesses runs one seed in processes with different GOMAXPROCS and GOGC. Their map seeds and
-// addresses differ anyway.
-func TestTwoProcesses(t *testing.T) {
+// TestSameHashAcrossProcesses runs one seed in processes with different GOMAXPROCS and GOGC, and therefore
+// also different map seeds and addresses.
+func TestSameHashAcrossProcesses(t *testing.T) {
 	if os.Getenv(childVar) != "" {
 		s, err := runStorm(Options{Seed: 42, Shuffle: true, YieldPerMille: 50})
 		fmt.Printf("hash %016x events %d %v\n", s.Hash(), s.EventCount(), err)
@@ -145,8 +145,8 @@ func TestTwoProcesses(t *testing.T) {
 	}
 }
 
-// TestCanary: the trace hash changes if a run depends on the order of a map.
-func TestCanary(t *testing.T) {
+// TestMapOrderChangesTraceHash checks that the trace hash detects a run that depends on map iteration order.
+func TestMapOrderChangesTraceHash(t *testing.T) {
 	run := func() uint64 {
 		s := New(Options{Seed: 1})
 		defer s.Stop()
@@ -219,7 +219,7 @@ func TestKillOfSelf(t *testing.T) {
 	}
 }
 
-func TestRulesPanic(t *testing.T) {
+func TestRuntimeMisusePanics(t *testing.T) {
 	tests := []struct {
 		name string
 		f    func(env *Env)
@@ -323,8 +323,8 @@ func TestCharge(t *testing.T) {
 	}
 }
 
-// TestPause: a paused node does nothing, even if timers become due, while its clock continues. After Resume
-// its tasks run in the order in which they became ready. A kill ends the pause.
+// TestPause checks that a paused node runs no tasks, even when timers expire, while its clock advances. After
+// Resume, tasks run in the order in which they became runnable. Killing the node ends the pause.
 func TestPause(t *testing.T) {
 	s := New(Options{})
 	defer s.Stop()
@@ -361,8 +361,9 @@ func TestPause(t *testing.T) {
 	}
 }
 
-// TestRestartsShiftNoStreams: the random numbers of a node do not depend on restarts of other nodes.
-func TestRestartsShiftNoStreams(t *testing.T) {
+// TestRestartDoesNotAffectOtherStreams checks that a node's random numbers do not depend on restarts of other
+// nodes.
+func TestRestartDoesNotAffectOtherStreams(t *testing.T) {
 	first := func(restarts int) uint64 {
 		s := New(Options{Seed: 3})
 		defer s.Stop()

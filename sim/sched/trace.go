@@ -6,8 +6,8 @@ import (
 	"runtime/debug"
 )
 
-// CheckpointEvery is the number of events between two checkpoints of the trace hash.
-const CheckpointEvery = 1024
+// CheckpointInterval is the number of events between two checkpoints of the trace hash.
+const CheckpointInterval = 1024
 
 // trace is the running hash over all events of a run.
 type trace struct {
@@ -18,34 +18,34 @@ type trace struct {
 	events      []string
 }
 
-// mix adds x to h: a multiplication, so that order matters, and a rotation, so that high bits reach the low
-// ones.
-func mix(h, x uint64) uint64 {
+// mixHash mixes x into h. The multiplication makes the result order-dependent, and the rotation propagates
+// high bits into low bits.
+func mixHash(h, x uint64) uint64 {
 	h = (h ^ x) * 0x9fb21c651e98df25
 	return h ^ bits.RotateLeft64(h, 29)
 }
 
-func (t *trace) fold(s *Sched, kind string, values ...uint64) {
-	h := mix(t.hash, uint64(len(kind))<<32|uint64(len(values)))
+func (t *trace) addEvent(s *Sched, kind string, values ...uint64) {
+	h := mixHash(t.hash, uint64(len(kind))<<32|uint64(len(values)))
 	for i := range len(kind) {
-		h = mix(h, uint64(kind[i]))
+		h = mixHash(h, uint64(kind[i]))
 	}
 	for _, v := range values {
-		h = mix(h, v)
+		h = mixHash(h, v)
 	}
 	t.hash = h
 	if t.count >= t.window[0] && t.count < t.window[1] {
-		t.record(s, kind, values)
+		t.recordEvent(s, kind, values)
 	}
 	t.count++
-	if t.count%CheckpointEvery == 0 {
+	if t.count%CheckpointInterval == 0 {
 		t.checkpoints = append(t.checkpoints, h)
 	}
 }
 
-// record keeps an event in full. It copies the values, so that the values of all other events stay on the
-// stack.
-func (t *trace) record(s *Sched, kind string, values []uint64) {
+// recordEvent stores a detailed description of an event. It copies values so that the slice does not escape
+// to the heap for events that are not recorded.
+func (t *trace) recordEvent(s *Sched, kind string, values []uint64) {
 	kept := append([]uint64(nil), values...)
 	who, stack := "scheduler", ""
 	if s.cur != nil {

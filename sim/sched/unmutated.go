@@ -2,5 +2,5 @@
 
 package sched
 
-// Mutated reports whether this build has mutants; see sim/cmd/mutants.
+// Mutated reports whether this build includes mutants (deliberately injected bugs); see sim/cmd/mutants.
 const Mutated = false

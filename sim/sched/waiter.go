@@ -11,11 +11,11 @@ import (
 type waiter struct {
 	env        *Env
 	token      bool
-	task       *task // parked here, nil if none
+	task       *task // the parked task, or nil
 	result     error
 	timer      Timer
 	ctx        *simCtx
-	prev, next *waiter // among the waiters of ctx
+	prev, next *waiter // links in ctx's list of waiters
 }
 
 // Park implements rt.Waiter.
@@ -25,7 +25,7 @@ func (w *waiter) Park(ctx context.Context) error { return w.park(ctx, -1) }
 func (w *waiter) ParkFor(ctx context.Context, d time.Duration) error { return w.park(ctx, max(d, 0)) }
 
 func (w *waiter) park(ctx context.Context, d time.Duration) error {
-	t := w.env.enter()
+	t := w.env.enterTask()
 	if t.locks > 0 {
 		rt.Break("task %s/%s waits while it holds a lock", t.env.name, t.name)
 	}
@@ -36,7 +36,7 @@ func (w *waiter) park(ctx context.Context, d time.Duration) error {
 		w.token = false
 		return nil
 	}
-	c := find(ctx)
+	c := findCtx(ctx)
 	if c != nil && c.err != nil {
 		return c.err
 	}
@@ -45,13 +45,13 @@ func (w *waiter) park(ctx context.Context, d time.Duration) error {
 	}
 	w.task, w.result = t, nil
 	if c != nil {
-		w.link(c)
+		w.linkToCtx(c)
 	}
 	if d > 0 {
 		w.timer.fire = func() { w.wake(rt.ErrTimeout) }
-		w.env.s.arm(&w.timer, d)
+		w.env.s.armTimer(&w.timer, d)
 	}
-	w.env.s.park(t)
+	w.env.s.parkTask(t)
 	return w.result
 }
 
@@ -60,7 +60,7 @@ func (w *waiter) Unpark() {
 	if w.env.dead {
 		return
 	}
-	w.env.enterAny()
+	w.env.enterCall()
 	if w.task == nil {
 		w.token = true
 		return
@@ -68,24 +68,24 @@ func (w *waiter) Unpark() {
 	w.wake(nil)
 }
 
-// wake makes the parked task ready, with the result of its Park.
+// wake makes the parked task runnable and makes its Park return err.
 func (w *waiter) wake(err error) {
 	t := w.task
 	if t == nil || w.env.dead {
 		if w.ctx != nil {
-			w.unlink()
+			w.unlinkFromCtx()
 		}
 		return
 	}
 	w.task, w.result = nil, err
 	w.timer.Stop()
 	if w.ctx != nil {
-		w.unlink()
+		w.unlinkFromCtx()
 	}
 	w.env.s.makeReady(t)
 }
 
-func (w *waiter) link(c *simCtx) {
+func (w *waiter) linkToCtx(c *simCtx) {
 	w.ctx, w.prev, w.next = c, c.lastWaiter, nil
 	if c.lastWaiter == nil {
 		c.firstWaiter = w
@@ -95,7 +95,7 @@ func (w *waiter) link(c *simCtx) {
 	c.lastWaiter = w
 }
 
-func (w *waiter) unlink() {
+func (w *waiter) unlinkFromCtx() {
 	c := w.ctx
 	if w.prev == nil {
 		c.firstWaiter = w.next
@@ -116,21 +116,21 @@ type locker struct {
 	holder *task
 }
 
-// Lock implements rt.Locker. A held lock means that its holder waits, which park forbids, so Lock never has
-// to wait.
+// Lock implements rt.Locker. It never blocks: contention would mean that the holder is parked with the lock
+// held, which park forbids.
 func (l *locker) Lock() {
-	t := l.env.enterAny()
+	t := l.env.enterCall()
 	if l.holder != nil {
-		rt.Break("lock taken twice: by %s, held by %s", nameOf(t), l.holder.name)
+		rt.Break("lock taken twice: by %s, held by %s", taskName(t), l.holder.name)
 	}
 	if t == nil {
-		t = &l.env.s.outside
+		t = &l.env.s.schedulerTask
 	}
 	l.holder = t
 	t.locks++
 }
 
-// Unlock implements rt.Locker. It may yield, so that code before and after it is not atomic by accident.
+// Unlock implements rt.Locker. It may yield, so that the code around it is not accidentally atomic.
 func (l *locker) Unlock() {
 	if l.env.dead && l.holder == nil {
 		return
@@ -143,7 +143,7 @@ func (l *locker) Unlock() {
 	l.env.maybeYield()
 }
 
-func nameOf(t *task) string {
+func taskName(t *task) string {
 	if t == nil {
 		return "the scheduler"
 	}

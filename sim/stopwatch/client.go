@@ -12,11 +12,11 @@ import (
 	"granary/sim/world"
 )
 
-// timeout bounds a request.
-const timeout = 10 * time.Minute
+// requestTimeout bounds the duration of a request.
+const requestTimeout = 10 * time.Minute
 
-// Client sends signed requests to one machine, without network delay. It belongs to one task of the world's
-// Env.
+// Client sends signed S3 requests to one machine, without network delay. It must be used by a single task of
+// the world's Env.
 type Client struct {
 	world   *world.World
 	machine int
@@ -24,32 +24,33 @@ type Client struct {
 	content *rand.Rand
 }
 
-// NewClient returns a client of the machine with that index, which uses a key.
+// NewClient returns a client for the machine with the given index that signs its requests with key.
 func NewClient(w *world.World, machine int, key bucket.Key) *Client {
 	return &Client{
-		world: w, machine: machine, s3: w.S3Client(key, timeout),
+		world: w, machine: machine, s3: w.S3Client(key, requestTimeout),
 		content: w.Sched.Rand(fmt.Sprintf("stopwatch/%d", machine)),
 	}
 }
 
-// Lap has the times of one request.
+// Lap holds the measured latencies of one request.
 type Lap struct {
-	Total time.Duration // until the whole answer had arrived
-	First time.Duration // until the first byte of the answer's body had arrived; Total without a body
-	Tail  time.Duration // from the last byte of the request's body to the end; Total without a body
-	Bytes int64         // of the answer's body
+	Total time.Duration // time until the response was complete
+	First time.Duration // time to the first byte of the response body; equals Total if there is no body
+	// time from the last byte of the request body to the end of the response; equals Total if there is no
+	// body
+	Tail  time.Duration
+	Bytes int64 // size of the response body
 }
 
-// Do sends a request with a body of size random bytes, or without a body if size is 0, and reads the whole
-// answer.
+// Do sends a request with a body of size random bytes, or no body if size is 0, and reads the whole response.
 //
-// Errors: a status other than 2xx, with the answer; *wire.Error.
+// Errors: *wire.Error, or an error that quotes the response if its status is not 2xx.
 func (c *Client) Do(method, target string, size int64) (Lap, error) {
 	req := wire.Request{Method: method, Target: target, Length: size}
 	now := c.world.Sched.Now
 	start, sent := now(), now()
 	if size > 0 {
-		req.Body = &body{left: size, random: c.content, ended: func() { sent = now() }}
+		req.Body = &randomBody{remaining: size, random: c.content, onEOF: func() { sent = now() }}
 	}
 	resp, err := c.s3.Do(c.machine, req)
 	if err != nil {
@@ -82,22 +83,22 @@ func (c *Client) Do(method, target string, size int64) (Lap, error) {
 	return lap, nil
 }
 
-// Pause lets time pass without a request.
+// Pause sleeps for d of virtual time.
 func (c *Client) Pause(ctx context.Context, d time.Duration) error { return c.world.Env.Sleep(ctx, d) }
 
-// body is a stream of random bytes; ended is called after the last one was read.
-type body struct {
-	left   int64
-	random *rand.Rand
-	ended  func()
+// randomBody is a request body of random bytes. It calls onEOF after the last byte has been read.
+type randomBody struct {
+	remaining int64
+	random    *rand.Rand
+	onEOF     func()
 }
 
 // Read implements io.Reader.
-func (b *body) Read(p []byte) (int, error) {
-	if b.left == 0 {
+func (b *randomBody) Read(p []byte) (int, error) {
+	if b.remaining == 0 {
 		return 0, io.EOF
 	}
-	p = p[:min(int64(len(p)), b.left)]
+	p = p[:min(int64(len(p)), b.remaining)]
 	for i := 0; i < len(p); i += 8 {
 		word := b.random.Uint64()
 		for k := i; k < min(i+8, len(p)); k++ {
@@ -105,8 +106,8 @@ func (b *body) Read(p []byte) (int, error) {
 			word >>= 8
 		}
 	}
-	if b.left -= int64(len(p)); b.left == 0 {
-		b.ended()
+	if b.remaining -= int64(len(p)); b.remaining == 0 {
+		b.onEOF()
 	}
 	return len(p), nil
 }

@@ -1,5 +1,5 @@
-// Package stopwatch times S3 requests to a simulated cluster, in virtual time.
+// Package stopwatch measures the latency of S3 requests to a simulated cluster, in virtual time.
 //
-// A [Client] sends signed requests to one machine of a [world.World], one at a time, without network delay.
-// They go through the HTTP handler of production. Each request gives a [Lap].
+// A [Client] sends signed requests, one at a time and without network delay, to the production HTTP handler
+// of one machine of a [world.World]. Each request yields a [Lap].
 package stopwatch

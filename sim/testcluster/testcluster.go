@@ -61,7 +61,7 @@ func New(t testing.TB, topo netsim.Topology, roundTrip time.Duration, so sched.O
 		h.ID = simnet.PeerOf(h.identity)
 		c.Hosts = append(c.Hosts, h)
 	}
-	c.View = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, c.hostIDs())}}
+	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, c.hostIDs())}}
 	return c
 }
 
@@ -174,11 +174,11 @@ func (t Topology) EachView(f func(first, last layout.Prefix, v migration.View)) 
 // HedgeDelay returns three round-trip times.
 func (t Topology) HedgeDelay([]rt.NodeID) time.Duration { return 3 * t.cluster.roundTrip }
 
-// Learn has no effect, since all hosts share one view.
-func (t Topology) Learn(context.Context, rt.NodeID) error { return nil }
+// FetchDocument has no effect, since all hosts share one view.
+func (t Topology) FetchDocument(context.Context, rt.NodeID) error { return nil }
 
-// Holders returns all hosts.
-func (t Topology) Holders() []rt.NodeID { return t.cluster.hostIDs() }
+// DataHolders returns all hosts.
+func (t Topology) DataHolders() []rt.NodeID { return t.cluster.hostIDs() }
 
 // SameZone reports whether id is this host; each host is a zone.
 func (t Topology) SameZone(id rt.NodeID) bool { return id == t.ID }

@@ -1,6 +1,6 @@
-// Package trace makes the recordings of a run readable. It has the last lines of the log, and a space-time
-// diagram of the messages. A timeline of client operations and node incarnations is for the trace viewers of
-// Chrome and Perfetto.
+// Package trace renders a simulation run for debugging: the tail of the log, a space-time diagram of the
+// messages, and a timeline of client operations and node incarnations for the Chrome and Perfetto trace
+// viewers.
 //
-// Tracing never changes a run.
+// Tracing never changes the course of a run.
 package trace

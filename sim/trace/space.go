@@ -11,25 +11,25 @@ import (
 	"granary/sim/net"
 )
 
-// messagesMax is the maximum number of messages in a Space; the oldest are dropped first.
+// messagesMax is the maximum number of messages in a Diagram; later messages are not recorded.
 const messagesMax = 400_000
 
-// Space collects the messages between nodes for a space-time diagram. Each node is a line, and time goes from
-// left to right. Messages are slanted arrows, and lost ones are crosses.
-type Space struct {
+// Diagram collects the messages between nodes for a space-time diagram. Each node is a horizontal line, with
+// time running from left to right. Delivered messages are slanted lines, and lost messages are crosses.
+type Diagram struct {
 	nodes    []string
 	messages []message
 	flows    map[flowID]*flow
 	spans    []Span
 }
 
-// message is the data of one Write.
+// message records the data of one Write on a connection.
 type message struct {
-	from, to   string
-	sent, came time.Duration
-	bytes      int64
-	end        int64 // offset of its end in the flow
-	there      bool
+	from, to      string
+	sent, arrived time.Duration
+	bytes         int64
+	end           int64 // stream offset just past the message's last byte
+	delivered     bool
 }
 
 // flowID is one direction of a connection.
@@ -40,24 +40,24 @@ type flowID struct {
 
 // flow matches sent messages with delivered ones.
 type flow struct {
-	sent, came int64
-	open       []int // messages under way, in order
+	sent, delivered int64
+	inFlight        []int // indexes of undelivered messages, oldest first
 }
 
-// proofBytes travel ahead of the data of the dialling side; see package net.
+// proofBytes is the size of the handshake flight that precedes the dialer's data; see package net.
 const proofBytes = 800
 
-// NewSpace returns an empty diagram with the nodes in this order.
-func NewSpace(nodes []string) *Space {
-	return &Space{nodes: nodes, flows: map[flowID]*flow{}}
+// NewDiagram returns an empty diagram that shows the nodes in the given order.
+func NewDiagram(nodes []string) *Diagram {
+	return &Diagram{nodes: nodes, flows: map[flowID]*flow{}}
 }
 
-// Add adds an event. It can be used as net.Options.Observe.
-func (s *Space) Add(e net.Event) {
+// Add records a network event. It can be used as net.Options.Observe.
+func (s *Diagram) Add(e net.Event) {
 	id := flowID{e.Conn, e.From}
 	switch e.Kind {
 	case net.Open:
-		s.flows[id] = &flow{came: -proofBytes}
+		s.flows[id] = &flow{delivered: -proofBytes}
 		s.flows[flowID{e.Conn, e.To}] = &flow{}
 	case net.Send:
 		f := s.flows[id]
@@ -65,7 +65,7 @@ func (s *Space) Add(e net.Event) {
 			return
 		}
 		f.sent += e.Bytes
-		f.open = append(f.open, len(s.messages))
+		f.inFlight = append(f.inFlight, len(s.messages))
 		s.messages = append(s.messages, message{from: e.From, to: e.To, sent: e.At, bytes: e.Bytes,
 			end: f.sent})
 	case net.Deliver:
@@ -73,20 +73,21 @@ func (s *Space) Add(e net.Event) {
 		if f == nil {
 			return
 		}
-		f.came += e.Bytes
-		for len(f.open) > 0 && s.messages[f.open[0]].end <= f.came {
-			m := &s.messages[f.open[0]]
-			m.came, m.there = e.At, true
-			f.open = f.open[1:]
+		f.delivered += e.Bytes
+		for len(f.inFlight) > 0 && s.messages[f.inFlight[0]].end <= f.delivered {
+			m := &s.messages[f.inFlight[0]]
+			m.arrived, m.delivered = e.At, true
+			f.inFlight = f.inFlight[1:]
 		}
 	}
 }
 
-// Mark adds a fault, or any other span. Its track is a node, a zone (the first letter of its nodes) or all.
-func (s *Space) Mark(span Span) { s.spans = append(s.spans, span) }
+// Mark adds a span, such as a fault, to the diagram. The span's track is a node name, a zone (the first
+// letter of its nodes' names) or "*" for all nodes.
+func (s *Diagram) Mark(span Span) { s.spans = append(s.spans, span) }
 
 // Spans returns the marked spans.
-func (s *Space) Spans() []Span { return s.spans }
+func (s *Diagram) Spans() []Span { return s.spans }
 
 // Sizes of the diagram, in pixels.
 const (
@@ -96,77 +97,77 @@ const (
 	drawnMax      = 6000 // maximum number of messages in a diagram; the largest are drawn
 )
 
-// picture is a diagram being drawn.
-type picture struct {
+// canvas accumulates the SVG of a Diagram for one time range.
+type canvas struct {
 	strings.Builder
-	space    *Space
+	diagram  *Diagram
 	from, to time.Duration
 	clients  []int
 }
 
-// SVG draws the period between from and to, with the operations on the keys of faults.
-func (s *Space) SVG(h *check.History, faults []check.Violation, from, to time.Duration) []byte {
-	p := &picture{space: s, from: from, to: max(to, from+time.Millisecond)}
+// SVG renders the time range from from to to, including the client operations on keys that have violations.
+func (s *Diagram) SVG(h *check.History, violations []check.Violation, from, to time.Duration) []byte {
+	p := &canvas{diagram: s, from: from, to: max(to, from+time.Millisecond)}
 	height := clientsHeight + rowHeight*len(s.nodes) + 40
 	fmt.Fprintf(p, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" `+
 		`font-size="11"><rect width="100%%" height="100%%" fill="white"/>`+"\n", width+20, height)
 	for i, name := range s.nodes {
 		fmt.Fprintf(p, `<text x="4" y="%d">%s</text>`+
 			`<line x1="%d" x2="%d" y1="%d" y2="%d" stroke="black"/>`+"\n",
-			p.y(name)+4, html.EscapeString(name), left, width, p.row(i), p.row(i))
+			p.nodeY(name)+4, html.EscapeString(name), left, width, p.rowY(i), p.rowY(i))
 	}
-	p.ticks(height)
-	p.faults()
-	p.operations(h, faults)
-	p.messages()
+	p.drawTicks(height)
+	p.drawFaults()
+	p.drawOperations(h, violations)
+	p.drawMessages()
 	p.WriteString("</svg>\n")
 	return []byte(p.String())
 }
 
-func (p *picture) row(i int) int { return clientsHeight + rowHeight*i + rowHeight/2 }
+func (p *canvas) rowY(i int) int { return clientsHeight + rowHeight*i + rowHeight/2 }
 
-func (p *picture) y(node string) int { return p.row(slices.Index(p.space.nodes, node)) }
+func (p *canvas) nodeY(node string) int { return p.rowY(slices.Index(p.diagram.nodes, node)) }
 
-func (p *picture) x(t time.Duration) int {
+func (p *canvas) timeX(t time.Duration) int {
 	t = min(max(t, p.from), p.to)
 	return left + int(int64(t-p.from)*(width-left)/int64(p.to-p.from))
 }
 
-func (p *picture) ticks(height int) {
+func (p *canvas) drawTicks(height int) {
 	for i := range 11 {
 		t := p.from + (p.to-p.from)*time.Duration(i)/10
-		fmt.Fprintf(p, `<text x="%d" y="%d" fill="gray">%v</text>`+"\n", p.x(t), height-8,
+		fmt.Fprintf(p, `<text x="%d" y="%d" fill="gray">%v</text>`+"\n", p.timeX(t), height-8,
 			t.Round(time.Millisecond))
 	}
 }
 
-// faults draws a bar on every node that a fault affects, for as long as it lasts.
-func (p *picture) faults() {
-	for _, s := range p.space.spans {
+// drawFaults draws a bar for the duration of each fault on every affected node.
+func (p *canvas) drawFaults() {
+	for _, s := range p.diagram.spans {
 		if s.To < p.from || s.From > p.to {
 			continue
 		}
-		for i, node := range p.space.nodes {
+		for i, node := range p.diagram.nodes {
 			if s.Track != "*" && s.Track != node && s.Track != node[:1] {
 				continue
 			}
 			fmt.Fprintf(p, `<rect x="%d" y="%d" width="%d" height="16" fill="orange" fill-opacity="0.4">`+
 				`<title>%[4]s</title></rect><text x="%[1]d" y="%[5]d" fill="chocolate">%[4]s</text>`+"\n",
-				p.x(s.From), p.row(i)-20, max(p.x(s.To)-p.x(s.From), 2), html.EscapeString(s.Name),
-				p.row(i)-8)
+				p.timeX(s.From), p.rowY(i)-20, max(p.timeX(s.To)-p.timeX(s.From), 2), html.EscapeString(s.Name),
+				p.rowY(i)-8)
 		}
 	}
 }
 
-// operations draws the operations on faulty keys above the nodes, a line for each client.
-func (p *picture) operations(h *check.History, faults []check.Violation) {
+// drawOperations draws the operations on keys with violations above the nodes, one line per client.
+func (p *canvas) drawOperations(h *check.History, violations []check.Violation) {
 	keys, bad := map[string]bool{}, map[int]string{}
-	for _, f := range faults {
+	for _, f := range violations {
 		keys[f.Key], bad[f.Op] = true, f.Text
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if !keys[op.Key] || op.CalledAt > p.to || op.Return < check.Forever && op.ReturnedAt < p.from {
+		if !keys[op.Key] || op.CalledAt > p.to || op.Return < check.Never && op.ReturnedAt < p.from {
 			continue
 		}
 		line := slices.Index(p.clients, op.Client)
@@ -175,23 +176,23 @@ func (p *picture) operations(h *check.History, faults []check.Violation) {
 			p.clients = append(p.clients, op.Client)
 		}
 		colour, end := "steelblue", op.ReturnedAt
-		if op.Return == check.Forever {
+		if op.Return == check.Never {
 			end = p.to
 		}
 		if bad[i] != "" {
 			colour = "crimson"
 		}
 		fmt.Fprintf(p, `<rect x="%d" y="%d" width="%d" height="9" fill="%s" fill-opacity="0.7">`+
-			`<title>%s</title></rect>`+"\n", p.x(op.CalledAt), 4+11*(line%12),
-			max(p.x(end)-p.x(op.CalledAt), 2), colour,
+			`<title>%s</title></rect>`+"\n", p.timeX(op.CalledAt), 4+11*(line%12),
+			max(p.timeX(end)-p.timeX(op.CalledAt), 2), colour,
 			html.EscapeString(fmt.Sprintf("#%d %s %s", i, op, bad[i])))
 	}
 }
 
-func (p *picture) messages() {
+func (p *canvas) drawMessages() {
 	var drawn []*message
-	for i := range p.space.messages {
-		m := &p.space.messages[i]
+	for i := range p.diagram.messages {
+		m := &p.diagram.messages[i]
 		if m.sent <= p.to && m.sent >= p.from && m.from != m.to {
 			drawn = append(drawn, m)
 		}
@@ -201,15 +202,15 @@ func (p *picture) messages() {
 		drawn = drawn[:drawnMax]
 	}
 	for _, m := range drawn {
-		if !m.there {
+		if !m.delivered {
 			fmt.Fprintf(p, `<text x="%d" y="%d" fill="red">×`+
 				`<title>%d bytes to %s never came</title></text>`+"\n",
-				p.x(m.sent), p.y(m.from)+4, m.bytes, html.EscapeString(m.to))
+				p.timeX(m.sent), p.nodeY(m.from)+4, m.bytes, html.EscapeString(m.to))
 			continue
 		}
 		fmt.Fprintf(p, `<line x1="%d" y1="%d" x2="%d" y2="%d" stroke="teal" stroke-opacity="0.5">`+
-			`<title>%d bytes, %v to %v</title></line>`+"\n", p.x(m.sent), p.y(m.from), p.x(m.came),
-			p.y(m.to), m.bytes, m.sent,
-			m.came)
+			`<title>%d bytes, %v to %v</title></line>`+"\n", p.timeX(m.sent), p.nodeY(m.from), p.timeX(m.arrived),
+			p.nodeY(m.to), m.bytes, m.sent,
+			m.arrived)
 	}
 }

@@ -8,16 +8,16 @@ import (
 
 // Tail keeps the last lines of a log. The zero value keeps none; use NewTail.
 type Tail struct {
-	lines []sched.Line
+	lines []sched.LogLine
 	next  int // index of the next line, which is also that of the oldest one when the buffer is full
 	total int
 }
 
 // NewTail returns a Tail of n lines, at least one.
-func NewTail(n int) *Tail { return &Tail{lines: make([]sched.Line, 0, max(n, 1))} }
+func NewTail(n int) *Tail { return &Tail{lines: make([]sched.LogLine, 0, max(n, 1))} }
 
 // Add adds a line. It can be used as sched.Options.Log.
-func (t *Tail) Add(l sched.Line) {
+func (t *Tail) Add(l sched.LogLine) {
 	t.total++
 	if len(t.lines) < cap(t.lines) {
 		t.lines = append(t.lines, l)
@@ -30,8 +30,8 @@ func (t *Tail) Add(l sched.Line) {
 // Dropped returns the number of lines that were dropped.
 func (t *Tail) Dropped() int { return t.total - len(t.lines) }
 
-// String returns the lines, oldest first. They are formatted only here, so that a run that passes costs
-// little.
+// String returns the retained log lines, oldest first. Formatting is deferred until this call, which keeps
+// passing runs cheap.
 func (t *Tail) String() string {
 	var b strings.Builder
 	for i := range t.lines {

@@ -8,16 +8,16 @@ import (
 	"granary/sim/check"
 )
 
-// Span is a period on a track, such as a node's incarnation or a partition of the network.
+// Span is a named time interval on a track, such as a node's incarnation or a network partition.
 type Span struct {
 	Group, Track string // the viewer's process and thread
 	Name         string
 	From, To     time.Duration
 }
 
-// event is one event of the format.
+// event is an entry of a trace file. Times are in microseconds.
 //
-// Source: "Trace Event Format", which Chrome and Perfetto read; times are in microseconds.
+// Source: "Trace Event Format", as read by Chrome and Perfetto.
 type event struct {
 	Name  string            `json:"name"`
 	Phase string            `json:"ph"`
@@ -35,48 +35,48 @@ type timeline struct {
 	tracks map[[2]string]int
 }
 
-// Timeline returns a trace of a history and of further spans. Each client, and each track of a span, has its
-// own line. Operations that break the promise are marked with the fault. Operations that never returned last
-// until end.
+// Timeline renders a history and additional spans in Trace Event Format, with one track per client and per
+// span track. Operations that violate consistency are annotated with the violation. Operations that never
+// returned extend to end.
 //
-// Errors: those of package json, which no history causes.
-func Timeline(h *check.History, faults []check.Violation, spans []Span, end time.Duration) ([]byte, error) {
+// Errors: JSON encoding errors, which no history can cause.
+func Timeline(h *check.History, violations []check.Violation, spans []Span, end time.Duration) ([]byte, error) {
 	t := &timeline{groups: map[string]int{}, tracks: map[[2]string]int{}}
 	for _, s := range spans {
-		t.add(s, nil)
+		t.addSpan(s, nil)
 	}
 	marks := map[int]string{}
-	for _, f := range faults {
-		marks[f.Op] = string(f.Fault) + ": " + f.Text
+	for _, f := range violations {
+		marks[f.Op] = string(f.Kind) + ": " + f.Text
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		s := Span{Group: "clients", Track: fmt.Sprintf("client %d", op.Client), From: op.CalledAt,
 			To: op.ReturnedAt}
 		s.Name = fmt.Sprintf("%s %s", op.Kind, op.Key)
-		if op.Return == check.Forever {
+		if op.Return == check.Never {
 			s.To = end
 		}
 		args := map[string]string{"operation": fmt.Sprintf("#%d %s", i, op)}
 		if mark := marks[i]; mark != "" {
 			s.Name, args["fault"] = "FAULT "+s.Name, mark
 		}
-		t.add(s, args)
+		t.addSpan(s, args)
 	}
 	return json.Marshal(map[string]any{"displayTimeUnit": "ms", "traceEvents": t.events})
 }
 
-// add puts a span on its track.
-func (t *timeline) add(s Span, args map[string]string) {
-	group, track := t.place(s)
-	at, length := micros(s.From), micros(max(s.To-s.From, 0))
+// addSpan appends a span to its track.
+func (t *timeline) addSpan(s Span, args map[string]string) {
+	group, track := t.trackIDs(s)
+	at, length := toMicroseconds(s.From), toMicroseconds(max(s.To-s.From, 0))
 	t.events = append(t.events, event{Name: s.Name, Phase: "X", At: at, For: length, Group: group,
 		Track: track,
 		Args:  args})
 }
 
-// place returns the numbers of a span's group and track, and names new ones.
-func (t *timeline) place(s Span) (group, track int) {
+// trackIDs returns the numeric IDs of a span's group and track, emitting name metadata on first use.
+func (t *timeline) trackIDs(s Span) (group, track int) {
 	name := func(what, text string) {
 		t.events = append(t.events, event{Name: what, Phase: "M", Group: group, Track: track,
 			Args: map[string]string{"name": text}})
@@ -96,4 +96,4 @@ func (t *timeline) place(s Span) (group, track int) {
 	return group, track
 }
 
-func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+func toMicroseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

@@ -18,7 +18,7 @@ func TestTail(t *testing.T) {
 		if got, want := strings.Count(tail.String(), "\n"), min(i, 3); got != want {
 			t.Errorf("%d lines after %d", got, i)
 		}
-		tail.Add(sched.Line{Msg: fmt.Sprint("line ", i)})
+		tail.Add(sched.LogLine{Msg: fmt.Sprint("line ", i)})
 	}
 	lines := strings.Split(strings.TrimSpace(tail.String()), "\n")
 	for i, line := range lines {
@@ -71,10 +71,10 @@ func TestTimeline(t *testing.T) {
 	}
 }
 
-// TestSpace: delivered messages are drawn as lines, and lost ones as crosses. Faults are drawn on the nodes
-// that they affect, and operations on a faulty key above the nodes.
-func TestSpace(t *testing.T) {
-	s := NewSpace([]string{"a1", "b1"})
+// TestDiagram checks that delivered messages are drawn as lines and lost messages as crosses, faults on the
+// affected nodes, and operations on a key with a violation above the nodes.
+func TestDiagram(t *testing.T) {
+	s := NewDiagram([]string{"a1", "b1"})
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	s.Add(net.Event{Kind: net.Open, Conn: 1, From: "a1", To: "b1", At: at(0)})
 	s.Add(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 100, At: at(1)})

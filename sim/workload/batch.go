@@ -17,8 +17,8 @@ const pagesMax = 500
 
 func escapeKey(key string) string { return auth.EscapePath(key) }
 
-// decode parses a document of the store. Missing fields stay empty, which the checkers detect.
-func decode(document []byte, into any) bool { return xml.Unmarshal(document, into) == nil }
+// decodeXML parses an XML response. Missing fields stay empty, which the checkers detect.
+func decodeXML(document []byte, into any) bool { return xml.Unmarshal(document, into) == nil }
 
 // escapeXML escapes character data.
 func escapeXML(s string) string {
@@ -34,16 +34,16 @@ func (r *runner) deleteMany(op *Op) {
 	at := map[string]int{}
 	for _, key := range op.Keys {
 		fmt.Fprintf(&doc, "<Object><Key>%s</Key></Object>", escapeXML(key))
-		at[key] = r.begin(op, check.Op{Kind: check.Delete, Key: key, Size: -1, Note: "delete-many"})
+		at[key] = r.beginOp(op, check.Op{Kind: check.Delete, Key: key, Size: -1, Note: "delete-many"})
 	}
 	doc.WriteString("</Delete>")
-	ans := r.ask(op, ask{method: http.MethodPost, query: "delete="}.text(doc.String()))
+	ans := r.roundTrip(op, request{method: http.MethodPost, query: "delete="}.withText(doc.String()))
 	var x struct {
 		Deleted []struct{ Key string }
 		Error   []struct{ Key, Code string }
 	}
 	outcome := map[string]check.Outcome{}
-	if ans.outcome == check.OK && decode(ans.document, &x) {
+	if ans.outcome == check.OK && decodeXML(ans.xmlBody, &x) {
 		for _, d := range x.Deleted {
 			outcome[d.Key] = check.OK
 		}
@@ -58,18 +58,18 @@ func (r *runner) deleteMany(op *Op) {
 			outcome[key] = ans.outcome
 		}
 		r.h.Ops[at[key]].Note += " " + ans.name
-		r.end(at[key], outcome[key])
+		r.endOp(at[key], outcome[key])
 	}
 }
 
-// list reads all pages of a listing.
-func (r *runner) list(op *Op) {
+// listObjects reads all pages of a listing and records it in the history.
+func (r *runner) listObjects(op *Op) {
 	l := &check.Listing{Prefix: op.Prefix, Delimiter: op.Delim, Max: op.Max}
-	i := r.begin(op, check.Op{Kind: check.List, Size: -1, Listing: l, Note: fmt.Sprintf("list %q",
+	i := r.beginOp(op, check.Op{Kind: check.List, Size: -1, Listing: l, Note: fmt.Sprintf("list %q",
 		op.Prefix)})
 	outcome, token := check.Failed, ""
 	for range pagesMax {
-		page, next, ok := r.page(op, token)
+		page, next, ok := r.listPage(op, token)
 		if !ok {
 			break
 		}
@@ -79,11 +79,11 @@ func (r *runner) list(op *Op) {
 			break
 		}
 	}
-	r.end(i, outcome)
+	r.endOp(i, outcome)
 }
 
-// page reads one page of a listing.
-func (r *runner) page(op *Op, token string) (page check.Page, next string, ok bool) {
+// listPage reads one page of a listing.
+func (r *runner) listPage(op *Op, token string) (page check.Page, next string, ok bool) {
 	query := ""
 	for _, p := range [][2]string{
 		{"continuation-token", token}, {"delimiter", op.Delim}, {"encoding-type", "url"}, {"list-type", "2"},
@@ -94,7 +94,7 @@ func (r *runner) page(op *Op, token string) (page check.Page, next string, ok bo
 		}
 	}
 	page.Call = r.h.Tick()
-	ans := r.ask(op, ask{method: http.MethodGet, query: query[1:]})
+	ans := r.roundTrip(op, request{method: http.MethodGet, query: query[1:]})
 	page.Return = r.h.Tick()
 	var x struct {
 		XMLName     xml.Name `xml:"ListBucketResult"`
@@ -106,66 +106,67 @@ func (r *runner) page(op *Op, token string) (page check.Page, next string, ok bo
 		}
 		CommonPrefixes []struct{ Prefix string }
 	}
-	if ans.outcome != check.OK || !decode(ans.document, &x) {
+	if ans.outcome != check.OK || !decodeXML(ans.xmlBody, &x) {
 		return page, "", false
 	}
 	for _, c := range x.Contents {
-		page.Entries = append(page.Entries, check.Entry{Key: unescape(c.Key), ETag: unquoted(c.ETag),
+		page.Entries = append(page.Entries, check.Entry{Key: unescapeKey(c.Key), ETag: unquoteETag(c.ETag),
 			Size: c.Size})
 	}
 	for _, c := range x.CommonPrefixes {
-		page.Prefixes = append(page.Prefixes, unescape(c.Prefix))
+		page.Prefixes = append(page.Prefixes, unescapeKey(c.Prefix))
 	}
 	page.Truncated = x.IsTruncated
 	return page, x.NextToken, true
 }
 
-// unescape undoes encoding-type=url. Text that cannot be parsed is kept, and matches no key of the history.
-func unescape(s string) string {
+// unescapeKey decodes a key returned with encoding-type=url. Malformed input is returned unchanged, and then
+// matches no key in the history.
+func unescapeKey(s string) string {
 	if plain, err := url.PathUnescape(s); err == nil {
 		return plain
 	}
 	return s
 }
 
-// multipart uploads a value in parts, and completes or aborts it. The object is visible only after Complete
-// was called, so the put begins there.
-func (r *runner) multipart(op *Op) {
+// multipartUpload uploads a value in parts and completes or aborts the upload. The object can become visible
+// only after CompleteMultipartUpload is called, so the recorded put begins there.
+func (r *runner) multipartUpload(op *Op) {
 	id, parts, ok := r.uploadParts(op)
 	query := "uploadId=" + auth.EscapeQuery(id)
 	if !ok || op.Kind == Abort {
 		if id != "" {
-			r.ask(op, ask{method: http.MethodDelete, key: op.Key, query: query})
+			r.roundTrip(op, request{method: http.MethodDelete, key: op.Key, query: query})
 		}
-		r.end(r.begin(op, op.record()), check.Failed)
+		r.endOp(r.beginOp(op, op.historyOp()), check.Failed)
 		return
 	}
-	i := r.begin(op, op.record())
-	ans := r.ask(op, ask{method: http.MethodPost, key: op.Key, query: query}.text(parts))
+	i := r.beginOp(op, op.historyOp())
+	ans := r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: query}.withText(parts))
 	if ans.outcome == check.OK {
 		var x struct{ ETag string }
-		decode(ans.document, &x)
+		decodeXML(ans.xmlBody, &x)
 		ans.Header = http.Header{"Etag": {x.ETag}}
 	}
-	r.acknowledged(i, ans)
+	r.recordPut(i, ans)
 }
 
-// uploadParts begins an upload, sends its parts and returns the document that completes it.
+// uploadParts creates a multipart upload, sends its parts and returns the request body that completes it.
 func (r *runner) uploadParts(op *Op) (id, document string, ok bool) {
-	a := ask{method: http.MethodPost, key: op.Key, query: "uploads="}
+	a := request{method: http.MethodPost, key: op.Key, query: "uploads="}
 	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)}}
-	ans := r.ask(op, a)
+	ans := r.roundTrip(op, a)
 	var x struct{ UploadId string }
-	if ans.outcome != check.OK || !decode(ans.document, &x) || x.UploadId == "" {
+	if ans.outcome != check.OK || !decodeXML(ans.xmlBody, &x) || x.UploadId == "" {
 		return "", "", false
 	}
 	var doc strings.Builder
 	doc.WriteString("<CompleteMultipartUpload>")
-	v := op.value()
+	v := op.writtenValue()
 	for n := range op.Parts {
-		off, end := v.part(n, op.Parts)
+		off, end := v.partRange(n, op.Parts)
 		query := fmt.Sprintf("partNumber=%d&uploadId=%s", n+1, auth.EscapeQuery(x.UploadId))
-		part := r.ask(op, ask{method: http.MethodPut, key: op.Key, query: query, signed: "none"}.content(v,
+		part := r.roundTrip(op, request{method: http.MethodPut, key: op.Key, query: query, signed: "none"}.withValue(v,
 			off, end))
 		if part.outcome != check.OK {
 			return x.UploadId, "", false

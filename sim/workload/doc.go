@@ -1,17 +1,17 @@
-// Package workload is the load of object clients in the simulator: a plan drawn from a seed, S3 clients that
-// carry it out through package wire, and the history that they record for sim/check.
+// Package workload generates and runs S3 client workloads in the simulator. It draws a plan from a seed,
+// executes it through package wire and records the history for sim/check.
 //
-// A [Plan] is data, with one line for each operation. Removing a line changes no other line, so a failing
-// plan can be shrunk. Values verify themselves: their bytes derive from the id of the operation, and are
-// generated and compared on the fly. The id is also in the metadata of the object.
+// A [Plan] has one line per operation. Lines are independent of each other, so a failing plan can be shrunk.
+// Object contents are self-verifying: their bytes are derived from the operation's ID, which is also stored
+// in the object's metadata, and are generated and compared on the fly.
 //
-// The answer to a write decides the recorded outcome:
+// The response to a write determines its recorded outcome:
 //
-//	2xx                                      acknowledged
-//	a request that was not sent completely   failed: the store cannot have acted on it
-//	4xx, 503 other than OutcomeUnknown       failed: the store says so
-//	everything else, also no answer          unknown
+//	2xx                                  acknowledged
+//	request not sent completely          failed: the store cannot have applied it
+//	4xx, 503 other than OutcomeUnknown   failed, as reported by the store
+//	any other response, or none          unknown
 //
-// Clients try another node if one refuses the connection. They never retry, since a retry would be a new
-// write.
+// Clients try another node if the connection is refused. They never retry a request, because a retry would be
+// a new write.
 package workload

@@ -13,7 +13,7 @@ import (
 // BeginUpload creates a multipart upload, and never completes or aborts it.
 const BeginUpload Kind = "begin-upload"
 
-// ExpiringPrefix begins the keys of [Expiring] that a lifecycle rule must expire.
+// ExpiringPrefix is the prefix of the keys written by [Expiring] that a lifecycle rule must expire.
 const ExpiringPrefix = "tmp/"
 
 // Expiring draws operations for a bucket with lifecycle rules, to be run by [RunVersions]. Keys outside
@@ -43,25 +43,25 @@ type Inspector struct{ r *runner }
 // NewInspector returns an inspector of c.Bucket.
 func NewInspector(c Config) Inspector { return Inspector{newRunner(c)} }
 
-// request sends a request, and returns an error unless it succeeds.
-func (in Inspector) request(a ask) (answer, error) {
-	ans := in.r.ask(&Op{}, a)
+// doRequest sends a request and returns an error unless it succeeds.
+func (in Inspector) doRequest(a request) (response, error) {
+	ans := in.r.roundTrip(&Op{}, a)
 	if ans.outcome != check.OK {
 		return ans, fmt.Errorf("%s /%s/%s?%s: %s %s", a.method, in.r.c.Bucket, a.key, a.query, ans.name,
-			ans.document)
+			ans.xmlBody)
 	}
 	return ans, nil
 }
 
 // Contents lists the versions and uploads of the bucket. It does not set Versioned.
 func (in Inspector) Contents() (*check.Contents, error) {
-	lister := &versioned{runner: in.r, h: &check.VersionHistory{}}
-	lister.list(&Op{Kind: List, Max: 1000})
+	lister := &versionRunner{runner: in.r, h: &check.VersionHistory{}}
+	lister.listVersions(&Op{Kind: List, Max: 1000})
 	listing := lister.h.Ops[0]
 	if listing.Outcome != check.OK {
 		return nil, fmt.Errorf("list the versions of bucket %s: %s", in.r.c.Bucket, listing.Note)
 	}
-	ans, err := in.request(ask{method: http.MethodGet, query: "uploads="})
+	ans, err := in.doRequest(request{method: http.MethodGet, query: "uploads="})
 	if err != nil {
 		return nil, err
 	}
@@ -69,9 +69,9 @@ func (in Inspector) Contents() (*check.Contents, error) {
 		IsTruncated bool
 		Keys        []string `xml:"Upload>Key"`
 	}
-	if !decode(ans.document, &uploads) || uploads.IsTruncated {
+	if !decodeXML(ans.xmlBody, &uploads) || uploads.IsTruncated {
 		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket,
-			ans.document)
+			ans.xmlBody)
 	}
 	return &check.Contents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
 }
@@ -80,13 +80,13 @@ func (in Inspector) Contents() (*check.Contents, error) {
 // which is zero if it has no retention.
 func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, err error) {
 	id := "versionId=" + auth.EscapeQuery(v.Version)
-	ans, err := in.request(ask{method: http.MethodHead, key: v.Key, query: id})
+	ans, err := in.doRequest(request{method: http.MethodHead, key: v.Key, query: id})
 	if err != nil {
 		return time.Time{}, err
 	}
 	if ans.Header.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
-		_, err = in.request(ask{method: http.MethodPut, key: v.Key, query: "legal-hold=&" + id}.
-			text("<LegalHold><Status>OFF</Status></LegalHold>"))
+		_, err = in.doRequest(request{method: http.MethodPut, key: v.Key, query: "legal-hold=&" + id}.
+			withText("<LegalHold><Status>OFF</Status></LegalHold>"))
 	}
 	if date := ans.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"); date != "" && err == nil {
 		return time.Parse(time.RFC3339, date)
@@ -96,7 +96,7 @@ func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, e
 
 // DeleteVersion deletes a version by its id, without bypassing a retention.
 func (in Inspector) DeleteVersion(v check.ListedVersion) error {
-	_, err := in.request(ask{method: http.MethodDelete, key: v.Key,
+	_, err := in.doRequest(request{method: http.MethodDelete, key: v.Key,
 		query: "versionId=" + auth.EscapeQuery(v.Version)})
 	return err
 }

@@ -13,11 +13,11 @@ import (
 	"granary/sim/check"
 )
 
-// errAbandoned ends a request body that the client abandons.
+// errAbandoned is returned by a request body that the client abandons midway.
 var errAbandoned = errors.New("workload: the client gave up")
 
-// value returns the value that an operation writes.
-func (op *Op) value() value {
+// writtenValue returns the content that the operation writes.
+func (op *Op) writtenValue() value {
 	v := value{id: op.ID, size: op.Size}
 	if op.Parts > 1 {
 		v.size += int64(op.Parts-1) * partSize
@@ -25,16 +25,16 @@ func (op *Op) value() value {
 	return v
 }
 
-// record returns the history entry of a put of the operation's value.
-func (op *Op) record() check.Op {
-	v := op.value()
+// historyOp returns the history entry for a put of the operation's value.
+func (op *Op) historyOp() check.Op {
+	v := op.writtenValue()
 	return check.Op{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Size: v.size,
 		ETag: v.etag(op.Parts),
 		Note: string(op.Kind)}
 }
 
-// content returns an ask that sends the bytes [off, end) of a value.
-func (a ask) content(v value, off, end int64) ask {
+// withValue returns the request with bytes [off, end) of v as its body.
+func (a request) withValue(v value, off, end int64) request {
 	a.size = end - off
 	a.body = func() io.Reader { return v.reader(off, end) }
 	if a.signed == "hash" {
@@ -45,28 +45,28 @@ func (a ask) content(v value, off, end int64) ask {
 	return a
 }
 
-func (r *runner) put(op *Op) {
-	v := op.value()
-	a := ask{method: http.MethodPut, key: op.Key, signed: op.Signed, expect: op.Expect}.content(v, 0, v.size)
+func (r *runner) putObject(op *Op) {
+	v := op.writtenValue()
+	a := request{method: http.MethodPut, key: op.Key, signed: op.Signed, expect: op.Expect}.withValue(v, 0, v.size)
 	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)},
 		"Content-Type": {"application/x-granary"}}
-	rec := op.record()
-	rec.If = r.condition(op, a.header)
+	rec := op.historyOp()
+	rec.Condition = r.setCondition(op, a.header)
 	if op.Kind == Abandon {
-		a.body = func() io.Reader { return &valueReader{v: v, end: op.Offset, cut: errAbandoned} }
+		a.body = func() io.Reader { return &valueReader{v: v, end: op.Offset, endErr: errAbandoned} }
 	}
-	i := r.begin(op, rec)
-	ans := r.ask(op, a)
-	r.h.Ops[i].Refused = refused(ans)
-	r.acknowledged(i, ans)
-	if rec.If != "" && ans.outcome == check.OK {
+	i := r.beginOp(op, rec)
+	ans := r.roundTrip(op, a)
+	r.h.Ops[i].ConditionFailed = conditionFailed(ans)
+	r.recordPut(i, ans)
+	if rec.Condition != "" && ans.outcome == check.OK {
 		r.etags[op.Key] = rec.ETag
 	}
 }
 
-// condition adds the condition of an operation to the headers of its request, and returns it. Without an ETag
-// to expect, an operation expects one that no object has.
-func (r *runner) condition(op *Op, h http.Header) string {
+// setCondition adds the operation's precondition to the request headers and returns it. If no ETag has been
+// observed for the key, it uses one that no object has.
+func (r *runner) setCondition(op *Op, h http.Header) string {
 	switch op.Kind {
 	case Create:
 		h.Set("If-None-Match", "*")
@@ -79,91 +79,91 @@ func (r *runner) condition(op *Op, h http.Header) string {
 	return ""
 }
 
-// refused reports whether the condition of a write did not hold.
-func refused(ans answer) bool {
-	code := errorCode(ans.document)
+// conditionFailed reports whether a conditional write was rejected because of its precondition.
+func conditionFailed(ans response) bool {
+	code := errorCode(ans.xmlBody)
 	return ans.Response != nil && (code == "PreconditionFailed" || code == "NoSuchKey")
 }
 
-// acknowledged records the return of a put that may return an ETag.
-func (r *runner) acknowledged(i int, ans answer) {
+// recordPut records the return of a put and verifies the ETag in the response, if there is one.
+func (r *runner) recordPut(i int, ans response) {
 	rec := &r.h.Ops[i]
 	if ans.outcome == check.OK {
-		if etag := unquoted(ans.Header.Get("Etag")); etag != "" && etag != rec.ETag {
-			rec.Fault = fmt.Sprintf("acknowledged with etag %q, it is %q", etag, rec.ETag)
+		if etag := unquoteETag(ans.Header.Get("Etag")); etag != "" && etag != rec.ETag {
+			rec.Mismatch = fmt.Sprintf("acknowledged with etag %q, it is %q", etag, rec.ETag)
 		}
 	}
 	rec.Note += " " + ans.name
-	r.end(i, ans.outcome)
+	r.endOp(i, ans.outcome)
 }
 
-func (r *runner) delete(op *Op) {
-	a := ask{method: http.MethodDelete, key: op.Key, header: http.Header{}}
-	i := r.begin(op, check.Op{Kind: check.Delete, Key: op.Key, Size: -1, If: r.condition(op, a.header)})
-	ans := r.ask(op, a)
-	r.h.Ops[i].Note, r.h.Ops[i].Refused = ans.name, refused(ans)
-	r.end(i, ans.outcome)
+func (r *runner) deleteObject(op *Op) {
+	a := request{method: http.MethodDelete, key: op.Key, header: http.Header{}}
+	i := r.beginOp(op, check.Op{Kind: check.Delete, Key: op.Key, Size: -1, Condition: r.setCondition(op, a.header)})
+	ans := r.roundTrip(op, a)
+	r.h.Ops[i].Note, r.h.Ops[i].ConditionFailed = ans.name, conditionFailed(ans)
+	r.endOp(i, ans.outcome)
 }
 
-// get reads an object as a whole or in part.
-func (r *runner) get(op *Op) {
-	a := ask{method: http.MethodGet, key: op.Key, header: http.Header{}}
+// getObject reads an object or a range of it and verifies the content.
+func (r *runner) getObject(op *Op) {
+	a := request{method: http.MethodGet, key: op.Key, header: http.Header{}}
 	off := int64(0)
 	if op.Kind == Range {
 		off = op.Offset
 		a.header.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+op.Length-1))
 	}
-	i := r.begin(op, check.Op{Kind: check.Get, Key: op.Key, Size: -1, Note: string(op.Kind)})
-	ans := r.send(op, a)
+	i := r.beginOp(op, check.Op{Kind: check.Get, Key: op.Key, Size: -1, Note: string(op.Kind)})
+	ans := r.sendRequest(op, a)
 	if ans.Response == nil {
-		r.read(op, i, ans, nil)
+		r.recordRead(op, i, ans, nil)
 		return
 	}
 	defer ans.Close()
 	if ans.Status != http.StatusOK && ans.Status != http.StatusPartialContent {
-		ans.document, _ = io.ReadAll(io.LimitReader(ans.Body, documentMax))
-		r.read(op, i, ans, nil)
+		ans.xmlBody, _ = io.ReadAll(io.LimitReader(ans.Body, responseSizeMax))
+		r.recordRead(op, i, ans, nil)
 		return
 	}
 	if ans.Status == http.StatusOK {
 		off = 0
 	}
-	v := &verifier{v: value{id: idOf(ans.Header)}, off: off}
+	v := &verifier{v: value{id: valueIDOf(ans.Header)}, off: off}
 	n, err := io.Copy(v, ans.Body)
 	if err == nil && ans.Length >= 0 && n != ans.Length {
-		v.fault = fmt.Sprintf("%d bytes came, %d were announced", n, ans.Length)
+		v.mismatch = fmt.Sprintf("%d bytes came, %d were announced", n, ans.Length)
 	}
 	if err != nil {
 		ans.name += " cut off"
 	}
-	r.read(op, i, ans, v)
+	r.recordRead(op, i, ans, v)
 }
 
-func (r *runner) head(op *Op) {
-	i := r.begin(op, check.Op{Kind: check.Head, Key: op.Key, Size: -1})
-	ans := r.send(op, ask{method: http.MethodHead, key: op.Key})
+func (r *runner) headObject(op *Op) {
+	i := r.beginOp(op, check.Op{Kind: check.Head, Key: op.Key, Size: -1})
+	ans := r.sendRequest(op, request{method: http.MethodHead, key: op.Key})
 	if ans.Response != nil {
 		ans.Close()
 	}
-	r.read(op, i, ans, &verifier{})
+	r.recordRead(op, i, ans, &verifier{})
 }
 
-// read records the return of a Get or Head. Without an object v is nil or unused.
-func (r *runner) read(op *Op, i int, ans answer, v *verifier) {
+// recordRead records the return of a Get or Head. v is used only if the response has an object.
+func (r *runner) recordRead(op *Op, i int, ans response, v *verifier) {
 	rec := &r.h.Ops[i]
 	rec.Note = strings.TrimSpace(rec.Note + " " + ans.name)
 	outcome := check.Failed
 	switch {
 	case ans.Response == nil:
-	case ans.Status == http.StatusNotFound && (op.Kind == Head || errorCode(ans.document) == "NoSuchKey"):
+	case ans.Status == http.StatusNotFound && (op.Kind == Head || errorCode(ans.xmlBody) == "NoSuchKey"):
 		rec.Absent, outcome = true, check.OK
 	case ans.Status == http.StatusOK || ans.Status == http.StatusPartialContent:
-		rec.Value, rec.ETag = check.ValueID(idOf(ans.Header)), unquoted(ans.Header.Get("Etag"))
-		rec.Size, rec.Fault = sizeOf(ans), v.fault
+		rec.Value, rec.ETag = check.ValueID(valueIDOf(ans.Header)), unquoteETag(ans.Header.Get("Etag"))
+		rec.Size, rec.Mismatch = objectSize(ans), v.mismatch
 		if rec.Value == 0 {
-			rec.Fault = "the object carries no value id"
+			rec.Mismatch = "the object carries no value id"
 		}
-		if !strings.HasSuffix(ans.name, "cut off") || rec.Fault != "" {
+		if !strings.HasSuffix(ans.name, "cut off") || rec.Mismatch != "" {
 			outcome = check.OK
 		}
 	}
@@ -171,12 +171,12 @@ func (r *runner) read(op *Op, i int, ans answer, v *verifier) {
 	if strings.HasPrefix(op.Key, conditionalPrefix) && outcome == check.OK && rec.ETag != "" {
 		r.etags[op.Key] = rec.ETag
 	}
-	r.count(op, ans)
-	r.end(i, outcome)
+	r.countResponse(op, ans)
+	r.endOp(i, outcome)
 }
 
-// idOf returns the value id in the metadata of an object, 0 if it has none.
-func idOf(h http.Header) uint64 {
+// valueIDOf returns the value ID in an object's metadata, or 0 if there is none.
+func valueIDOf(h http.Header) uint64 {
 	id, err := strconv.ParseUint(h.Get(idHeader), 10, 64)
 	if err != nil {
 		return 0
@@ -184,8 +184,8 @@ func idOf(h http.Header) uint64 {
 	return id
 }
 
-// sizeOf returns the whole size of an object, -1 if the answer does not have it.
-func sizeOf(ans answer) int64 {
+// objectSize returns the object's total size according to the response, or -1 if it is not given.
+func objectSize(ans response) int64 {
 	text := ans.Header.Get("Content-Length")
 	if ans.Status == http.StatusPartialContent {
 		_, text, _ = strings.Cut(ans.Header.Get("Content-Range"), "/")
@@ -197,28 +197,28 @@ func sizeOf(ans answer) int64 {
 	return n
 }
 
-// copy copies an object. It reads the source, which is recorded as a read, and writes the other key.
-func (r *runner) copy(op *Op) {
-	a := ask{method: http.MethodPut, key: op.Key, header: http.Header{}}
+// copyObject copies an object, recording a read of the source and a write of the destination.
+func (r *runner) copyObject(op *Op) {
+	a := request{method: http.MethodPut, key: op.Key, header: http.Header{}}
 	a.header.Set("X-Amz-Copy-Source", r.c.Bucket+"/"+escapeKey(op.From))
-	to := r.begin(op, check.Op{Kind: check.Put, Key: op.Key, From: op.From, Size: -1, Note: "copy"})
-	from := r.begin(op, check.Op{Kind: check.Head, Key: op.From, Size: -1, Note: "source of copy"})
-	ans := r.ask(op, a)
+	to := r.beginOp(op, check.Op{Kind: check.Put, Key: op.Key, CopySource: op.From, Size: -1, Note: "copy"})
+	from := r.beginOp(op, check.Op{Kind: check.Head, Key: op.From, Size: -1, Note: "source of copy"})
+	ans := r.roundTrip(op, a)
 	r.h.Ops[to].Note += " " + ans.name
 	seen := check.Failed
 	switch {
 	case ans.outcome == check.OK:
 		var x struct{ ETag string }
-		decode(ans.document, &x)
-		etag := unquoted(x.ETag)
+		decodeXML(ans.xmlBody, &x)
+		etag := unquoteETag(x.ETag)
 		r.h.Ops[to].ETag, r.h.Ops[from].ETag = etag, etag
 		seen = check.OK
-	case ans.Response != nil && ans.Status == http.StatusNotFound && errorCode(ans.document) == "NoSuchKey":
+	case ans.Response != nil && ans.Status == http.StatusNotFound && errorCode(ans.xmlBody) == "NoSuchKey":
 		r.h.Ops[from].Absent, seen = true, check.OK
 	}
-	r.end(from, seen)
-	r.end(to, ans.outcome)
+	r.endOp(from, seen)
+	r.endOp(to, ans.outcome)
 }
 
-// unquoted returns an ETag without its quotes.
-func unquoted(etag string) string { return strings.Trim(etag, `"`) }
+// unquoteETag returns an ETag without its quotes.
+func unquoteETag(etag string) string { return strings.Trim(etag, `"`) }

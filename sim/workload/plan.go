@@ -12,10 +12,10 @@ import (
 // Kind is the kind of an operation.
 type Kind string
 
-// The kinds.
+// Operation kinds.
 const (
 	Put        Kind = "put"
-	Abandon    Kind = "abandon" // a put whose body ends in the middle
+	Abandon    Kind = "abandon" // a put whose body is cut off midway
 	Get        Kind = "get"
 	Range      Kind = "range"
 	Head       Kind = "head"
@@ -25,42 +25,43 @@ const (
 	Copy       Kind = "copy"
 	Multipart  Kind = "multipart"
 	Abort      Kind = "abort"   // a multipart upload that is aborted
-	Create     Kind = "create"  // a put if there is no object
-	Replace    Kind = "replace" // a put if the object is the one that was seen last
-	Remove     Kind = "remove"  // a delete on the same condition
+	Create     Kind = "create"  // a put with If-None-Match: *
+	Replace    Kind = "replace" // a put with If-Match on the last observed ETag
+	Remove     Kind = "remove"  // a delete with If-Match on the last observed ETag
 )
 
-// Op is one line of a plan.
+// Op is one client operation of a plan.
 type Op struct {
 	ID     uint64        `json:"id"` // identifies the value; unique, never 0
 	Client int           `json:"client"`
-	Node   int           `json:"node"` // the first node that is asked
+	Node   int           `json:"node"` // the node to try first
 	Pause  time.Duration `json:"pause"`
 	Kind   Kind          `json:"kind"`
 	Key    string        `json:"key,omitempty"`
-	Keys   []string      `json:"keys,omitempty"` // DeleteMany
-	From   string        `json:"from,omitempty"` // Copy
+	Keys   []string      `json:"keys,omitempty"` // for DeleteMany
+	From   string        `json:"from,omitempty"` // for Copy: the source key
 	Size   int64         `json:"size,omitempty"`
-	Parts  int           `json:"parts,omitempty"`  // Multipart: all but the last have the least size
+	Parts  int           `json:"parts,omitempty"`  // for Multipart; all parts but the last have the minimum size
 	Offset int64         `json:"offset,omitempty"` // Range: first byte; Abandon: where the body ends
-	Length int64         `json:"length,omitempty"` // Range
+	Length int64         `json:"length,omitempty"` // for Range
 	Signed string        `json:"signed,omitempty"` // how a body is signed: hash, none, chunks
 	Expect bool          `json:"expect,omitempty"` // wait for 100 Continue
-	Prefix string        `json:"prefix,omitempty"` // List
-	Delim  string        `json:"delim,omitempty"`  // List
-	Max    int           `json:"max,omitempty"`    // List: lines of a page
-	Level  check.Level   `json:"level,omitempty"`  // of a read; empty: that of the bucket
-	// Retain is how long the version must stay that the operation writes, or names; negative: a legal hold.
+	Prefix string        `json:"prefix,omitempty"` // for List
+	Delim  string        `json:"delim,omitempty"`  // for List
+	Max    int           `json:"max,omitempty"`    // for List: the page size
+	Level  check.Level   `json:"level,omitempty"`  // for reads; empty means the bucket's level
+	// Retain is the retention period for the version that the operation writes or locks. A negative value
+	// requests a legal hold.
 	Retain time.Duration `json:"retain,omitempty"`
 }
 
-// Plan is a list of operations. Each client runs its own operations, one after another.
+// Plan is a list of operations. Each client runs its own operations sequentially.
 type Plan struct {
 	Clients int  `json:"clients"`
 	Ops     []Op `json:"ops"`
 }
 
-// Options control what a plan has. The zero value means the defaults.
+// Options control plan generation. The zero value selects the defaults.
 type Options struct {
 	Clients int           // 0: 4 to 10
 	Ops     int           // number of operations of all clients; 0: 400
@@ -68,21 +69,21 @@ type Options struct {
 	Span    time.Duration // approximate duration of the plan; 0: one minute
 	Inline  int64         // the store's limit for inline payloads; many sizes are near it; 0: 32 KiB
 	Block   int64         // the store's block size; many sizes are near it; 0: 1 MiB
-	// Large is the number of operations per thousand with more than three blocks, or with parts of 5 MiB.
-	// They take much real time. 0: 5; negative: none.
+	// Large is the number of operations per thousand that write more than three blocks or 5 MiB parts, which
+	// are expensive to simulate. 0 means 5, and a negative value means none.
 	Large int
 	Kinds []Kind // the kinds that may be drawn; nil: all
 	First uint64 // id of the first operation; 0: 1
 }
 
-// partSize is the least size of a part that is not the last, in bytes.
+// partSize is the minimum size in bytes of every part but the last.
 const partSize = 5 << 20
 
-// conditionalPrefix is the prefix of the keys that are written under conditions only.
+// conditionalPrefix is the prefix of the keys that are only written conditionally.
 const conditionalPrefix = "if/"
 
-// Conditional draws clients that fight for a few keys under conditions. Their operations have ids from first
-// on, and their own clients from the given number on.
+// Conditional draws operations for clients that contend for a few keys with conditional writes. Operation IDs
+// start at first, and client numbers at client.
 func Conditional(r *rand.Rand, nodes int, span time.Duration, client int, first uint64) (ops []Op) {
 	clients, keys := 2+r.IntN(4), 1+r.IntN(3)
 	kinds := []Kind{Create, Create, Replace, Replace, Replace, Remove, Get, Head}
@@ -95,7 +96,7 @@ func Conditional(r *rand.Rand, nodes int, span time.Duration, client int, first 
 		}
 		if op.Kind == Create || op.Kind == Replace {
 			if op.Size = 16 + r.Int64N(200); r.IntN(8) == 0 {
-				op.Size = 40_000 + r.Int64N(40_000) // in blocks
+				op.Size = 40_000 + r.Int64N(40_000) // large enough to be stored in blocks
 			}
 		}
 		ops = append(ops, op)
@@ -103,7 +104,7 @@ func Conditional(r *rand.Rand, nodes int, span time.Duration, client int, first 
 	return ops
 }
 
-// copyPrefix is the prefix of the keys that copies write. Copies never read them.
+// copyPrefix is the prefix of copy destinations. These keys are never used as copy sources.
 const copyPrefix = "copy/"
 
 func (o Options) withDefaults(r *rand.Rand) Options {
@@ -129,11 +130,11 @@ func (o Options) withDefaults(r *rand.Rand) Options {
 	return o
 }
 
-// planner draws a plan.
+// planner holds the parameters from which one plan's operations are drawn.
 type planner struct {
 	r       *rand.Rand
 	o       Options
-	kinds   []Kind // each kind as often as its weight
+	kinds   []Kind // each kind repeated according to its weight
 	hot     int
 	tail    int
 	folders int
@@ -142,8 +143,8 @@ type planner struct {
 	nodes   []int // the node of each client, -1 for any
 }
 
-// New draws a plan from a seed. Each seed first draws the kinds of operations and their frequencies, the
-// number of hot keys, and how often those are used. So plans differ in character, not only in order.
+// New draws a plan from a seed. It first draws the operation mix, the number of hot keys and their share of
+// the traffic, so that plans differ in character and not just in order.
 func New(seed uint64, o Options) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
 	p := &planner{r: r, o: o.withDefaults(r)}
@@ -154,11 +155,11 @@ func New(seed uint64, o Options) Plan {
 		{Delete, 6}, {DeleteMany, 2}, {Range, 4}, {Head, 4}, {List, 5},
 		{Copy, 3}, {Multipart, 3}, {Abort, 1}, {Abandon, 2},
 	}
-	p.add(Put, 3+r.IntN(8))
-	p.add(Get, 3+r.IntN(8))
+	p.addKind(Put, 3+r.IntN(8))
+	p.addKind(Get, 3+r.IntN(8))
 	for _, w := range weights {
 		if r.IntN(4) > 0 {
-			p.add(w.kind, 1+r.IntN(w.most))
+			p.addKind(w.kind, 1+r.IntN(w.most))
 		}
 	}
 	if o.Kinds != nil {
@@ -175,20 +176,20 @@ func New(seed uint64, o Options) Plan {
 	}
 	plan := Plan{Clients: p.o.Clients}
 	for i := range p.o.Ops {
-		plan.Ops = append(plan.Ops, p.op(max(o.First, 1)+uint64(i)))
+		plan.Ops = append(plan.Ops, p.drawOp(max(o.First, 1)+uint64(i)))
 	}
 	return plan
 }
 
-// reads reports whether an operation of the kind only reads.
-func (k Kind) reads() bool { return k == Get || k == Range || k == Head || k == List }
+// isRead reports whether operations of this kind are read-only.
+func (k Kind) isRead() bool { return k == Get || k == Range || k == Head || k == List }
 
 // DrawLevels gives some of the reads their own consistency level.
 func DrawLevels(r *rand.Rand, ops []Op) {
 	for i := range ops {
 		n := r.IntN(8)
 		switch {
-		case !ops[i].Kind.reads():
+		case !ops[i].Kind.isRead():
 		case n == 0:
 			ops[i].Level = check.Eventual
 		case n == 1:
@@ -197,26 +198,26 @@ func DrawLevels(r *rand.Rand, ops []Op) {
 	}
 }
 
-func (p *planner) add(k Kind, n int) {
+func (p *planner) addKind(k Kind, n int) {
 	for range n {
 		p.kinds = append(p.kinds, k)
 	}
 }
 
-// op draws an operation.
-func (p *planner) op(id uint64) Op {
+// drawOp draws one operation with the given ID.
+func (p *planner) drawOp(id uint64) Op {
 	r := p.r
 	op := Op{ID: id, Client: r.IntN(p.o.Clients), Kind: p.kinds[r.IntN(len(p.kinds))]}
 	if op.Node = p.nodes[op.Client]; op.Node < 0 {
 		op.Node = r.IntN(p.o.Nodes)
 	}
-	if r.IntN(5) > 0 { // otherwise at once, which makes bursts
+	if r.IntN(5) > 0 { // otherwise no pause, which creates bursts
 		op.Pause = time.Duration(r.Int64N(int64(p.pause) * 5 / 4))
 	}
-	op.Key = p.key()
+	op.Key = p.drawKey()
 	switch op.Kind {
 	case Put, Abandon:
-		op.Size = p.size()
+		op.Size = p.drawSize()
 		op.Signed = []string{"hash", "none", "chunks"}[r.IntN(3)]
 		op.Expect = r.IntN(8) == 0
 		if op.Kind == Abandon {
@@ -225,33 +226,33 @@ func (p *planner) op(id uint64) Op {
 		}
 	case Get, Head:
 		if r.IntN(8) == 0 {
-			op.Key = p.copyKey()
+			op.Key = p.drawCopyKey()
 		}
 	case Range:
 		op.Offset, op.Length = r.Int64N(p.o.Inline), 1+r.Int64N(p.o.Inline)
 	case DeleteMany:
 		seen := map[string]bool{}
 		for range 1 + r.IntN(6) {
-			if k := p.key(); !seen[k] {
+			if k := p.drawKey(); !seen[k] {
 				seen[k] = true
 				op.Keys = append(op.Keys, k)
 			}
 		}
 		op.Key = ""
 	case Copy:
-		op.From, op.Key = op.Key, p.copyKey()
+		op.From, op.Key = op.Key, p.drawCopyKey()
 	case Multipart, Abort:
 		op.Size, op.Parts = 1+r.Int64N(2*p.o.Inline), 1
 		if r.IntN(100) < p.o.Large {
 			op.Parts = 2
 		}
 	case List:
-		p.list(&op)
+		p.drawListing(&op)
 	}
 	return op
 }
 
-func (p *planner) list(op *Op) {
+func (p *planner) drawListing(op *Op) {
 	op.Key = ""
 	op.Max = []int{1, 2, 3, 10, 1000}[p.r.IntN(5)]
 	if p.r.IntN(2) == 0 {
@@ -267,8 +268,8 @@ func (p *planner) list(op *Op) {
 	}
 }
 
-// key draws a hot key, or one of many others.
-func (p *planner) key() string {
+// drawKey draws a hot key or a key from the long tail.
+func (p *planner) drawKey() string {
 	if p.r.IntN(10) < p.hotness {
 		return fmt.Sprintf("hot-%d", p.r.IntN(p.hot))
 	}
@@ -277,10 +278,11 @@ func (p *planner) key() string {
 	return fmt.Sprintf("tail/%d/%d%s", n%p.folders, n, odd)
 }
 
-func (p *planner) copyKey() string { return fmt.Sprint(copyPrefix, p.r.IntN(5)) }
+func (p *planner) drawCopyKey() string { return fmt.Sprint(copyPrefix, p.r.IntN(5)) }
 
-// size draws a size: a tiny one, one near a limit, or sometimes one of several blocks.
-func (p *planner) size() int64 {
+// drawSize draws an object size: usually tiny or near the inline or block size limit, occasionally several
+// blocks.
+func (p *planner) drawSize() int64 {
 	r := p.r
 	if r.IntN(1000) < p.o.Large {
 		return 3*p.o.Block + r.Int64N(2*p.o.Block)

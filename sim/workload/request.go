@@ -19,13 +19,13 @@ import (
 // idHeader is the metadata header with the id of the value.
 const idHeader = "X-Amz-Meta-Granary-Value"
 
-// documentMax limits the size of an answer that is a document, in bytes.
-const documentMax = 4 << 20
+// responseSizeMax is the maximum size in bytes of a response body that is buffered in memory.
+const responseSizeMax = 4 << 20
 
-// ask is a request before it is signed.
-type ask struct {
+// request describes an S3 request before it is signed.
+type request struct {
 	method, key string
-	query       string // canonical
+	query       string // in canonical form
 	header      http.Header
 	body        func() io.Reader // nil for none
 	size        int64
@@ -34,17 +34,17 @@ type ask struct {
 	expect      bool
 }
 
-// answer is what came back.
-type answer struct {
-	*wire.Response               // nil if there was no answer; otherwise the user must close it
-	outcome        check.Outcome // outcome of a write with this answer
-	name           string        // for the statistics
-	document       []byte        // of an answer that is not content
+// response is the result of a request, including the case that no HTTP response arrived.
+type response struct {
+	*wire.Response               // nil if there was no response; otherwise the caller must close it
+	outcome        check.Outcome // the outcome, if the request was a write
+	name           string        // label in Stats
+	xmlBody        []byte        // the body, unless it is object content
 }
 
-// send sends a request and returns the head of the answer. If Response is nil, only the outcome and name are
-// valid.
-func (r *runner) send(op *Op, a ask) answer {
+// sendRequest sends a request and returns once the response headers have arrived. If Response is nil, only
+// outcome and name are set.
+func (r *runner) sendRequest(op *Op, a request) response {
 	if op.Level != "" {
 		if a.header == nil {
 			a.header = http.Header{}
@@ -57,25 +57,25 @@ func (r *runner) send(op *Op, a ask) answer {
 	}
 	client := r.client.Client
 	client.Link.Silent = r.c.Silent > 0 && r.c.Sched.Rand(fmt.Sprint("silent/", op.ID)).IntN(1000) < r.c.Silent
-	for i := range r.c.At {
-		env, h, ok := r.c.Serve(r.c.At[(op.Node+i)%len(r.c.At)])
+	for i := range r.c.Reachable {
+		env, h, ok := r.c.Serve(r.c.Reachable[(op.Node+i)%len(r.c.Reachable)])
 		if !ok {
 			continue
 		}
 		resp, err := client.Do(env, h, req, r.c.Timeout)
 		if err != nil {
-			return lost(err)
+			return failedResponse(err)
 		}
-		return answer{Response: resp, name: strconv.Itoa(resp.Status)}
+		return response{Response: resp, name: strconv.Itoa(resp.Status)}
 	}
-	return answer{outcome: check.Failed, name: "refused"}
+	return response{outcome: check.Failed, name: "refused"}
 }
 
-// lost returns the answer for an error without a response.
-func lost(err error) answer {
+// failedResponse converts a transport error into a response without an HTTP status.
+func failedResponse(err error) response {
 	var e *wire.Error
-	a := answer{name: "reset"}
-	if errors.As(err, &e) && !e.Whole {
+	a := response{name: "reset"}
+	if errors.As(err, &e) && !e.RequestSent {
 		a.outcome = check.Failed
 	}
 	switch {
@@ -87,27 +87,27 @@ func lost(err error) answer {
 	return a
 }
 
-// ask sends a request whose answer is a document or empty, and reads it completely.
-func (r *runner) ask(op *Op, a ask) answer {
-	ans := r.send(op, a)
+// roundTrip sends a request that has an XML or empty response, and reads the response completely.
+func (r *runner) roundTrip(op *Op, a request) response {
+	ans := r.sendRequest(op, a)
 	if ans.Response != nil {
 		var err error
-		ans.document, err = io.ReadAll(io.LimitReader(ans.Body, documentMax))
+		ans.xmlBody, err = io.ReadAll(io.LimitReader(ans.Body, responseSizeMax))
 		ans.Close()
-		ans.outcome = meaning(ans.Status, ans.document)
+		ans.outcome = writeOutcome(ans.Status, ans.xmlBody)
 		if err != nil && ans.outcome == check.OK {
 			ans.outcome, ans.name = check.Unknown, ans.name+" cut off"
 		}
 	}
-	r.count(op, ans)
+	r.countResponse(op, ans)
 	return ans
 }
 
-// count adds an answer to the statistics and to the trace hash.
-func (r *runner) count(op *Op, a answer) {
+// countResponse adds a response to the statistics and to the trace hash.
+func (r *runner) countResponse(op *Op, a response) {
 	name := string(op.Kind) + " " + a.name
 	if a.Response != nil && a.Status >= 400 {
-		name += " " + errorCode(a.document)
+		name += " " + errorCode(a.xmlBody)
 	}
 	r.stats[name]++
 	status := 0
@@ -117,8 +117,8 @@ func (r *runner) count(op *Op, a answer) {
 	r.c.Sched.Fold("s3 answer", op.ID, uint64(status), uint64(a.outcome))
 }
 
-// meaning returns the outcome of a write with this answer.
-func meaning(status int, document []byte) check.Outcome {
+// writeOutcome classifies the response to a write as acknowledged, failed or unknown.
+func writeOutcome(status int, document []byte) check.Outcome {
 	code := errorCode(document)
 	switch {
 	case status < 300 && code == "":
@@ -132,7 +132,7 @@ func meaning(status int, document []byte) check.Outcome {
 	return check.Unknown
 }
 
-// errorCode returns the code of an error document, "" if it is not one.
+// errorCode returns the code of an S3 error response, or "" if the document is not an error.
 func errorCode(document []byte) string {
 	var x struct {
 		XMLName xml.Name
@@ -145,7 +145,7 @@ func errorCode(document []byte) string {
 }
 
 // newRequest returns the unsigned HTTP request for a, and the payload hash to sign it with.
-func (r *runner) newRequest(a ask) (req wire.Request, payload string) {
+func (r *runner) newRequest(a request) (req wire.Request, payload string) {
 	req = wire.Request{Method: a.method, Target: "/" + r.c.Bucket, Header: a.header, Expect: a.expect}
 	if a.key != "" {
 		req.Target += "/" + auth.EscapePath(a.key)
@@ -167,8 +167,8 @@ func (r *runner) newRequest(a ask) (req wire.Request, payload string) {
 	return req, auth.PayloadHash(mode, a.sum)
 }
 
-// text returns an ask with a fixed body.
-func (a ask) text(s string) ask {
+// withText returns the request with s as its body.
+func (a request) withText(s string) request {
 	a.body = func() io.Reader { return strings.NewReader(s) }
 	a.size, a.sum = int64(len(s)), sha256.Sum256([]byte(s))
 	return a

@@ -27,25 +27,25 @@ type Config struct {
 	Serve func(node int) (env *sched.Env, handler http.Handler, ok bool)
 	// Nodes is the number of nodes; 0 means 1.
 	Nodes int
-	// At, if not nil, lists the nodes that clients may ask. The node of an operation is then an index into
-	// At, modulo its length.
-	At     []int
-	Bucket string
-	Level  check.Level // consistency level of the bucket
-	Region string
-	Key    auth.KeyID
-	Secret auth.Secret
-	Link   wire.Link
+	// Reachable, if not nil, lists the nodes that clients may contact. Op.Node is then an index into this
+	// list, modulo its length.
+	Reachable []int
+	Bucket    string
+	Level     check.Level // consistency level of the bucket
+	Region    string
+	Key       auth.KeyID
+	Secret    auth.Secret
+	Link      wire.Link
 	// Silent is the number of requests per thousand that get no reset when their node is killed.
 	Silent int
 	// Timeout is a client's deadline for one request; 0 means 30 s.
 	Timeout time.Duration
-	// Until is the time after which no client begins another operation; 0: never.
+	// Until is the virtual time after which clients start no more operations; 0 means no limit.
 	Until   time.Duration
 	History *check.History
 }
 
-// Stats counts answers by the kind of the request and the result, as "put 200" or "get refused".
+// Stats counts responses by operation kind and result, such as "put 200" or "get refused".
 type Stats map[string]int
 
 // String lists the counts, sorted by name.
@@ -57,11 +57,11 @@ func (s Stats) String() string {
 	return text
 }
 
-// Run carries out a plan and returns when every client has finished. It must be called from a task of c.Env,
-// after the bucket was created.
+// Run executes a plan and returns when every client has finished. It must be called from a task of c.Env,
+// after the bucket has been created.
 func Run(c Config, p Plan) Stats {
 	r := newRunner(c)
-	r.clients("client", p, r.do)
+	r.runClients("client", p, r.execute)
 	return r.stats
 }
 
@@ -85,25 +85,25 @@ func Verify(c Config) (since int64, s Stats) {
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 	const readers = 4
-	r.parallel("verify", readers, func(reader int) {
+	r.runParallel("verify", readers, func(reader int) {
 		for i := reader; i < len(keys); i += readers {
-			r.get(&Op{Client: reader, Node: i % len(r.c.At), Kind: Get, Key: keys[i],
+			r.getObject(&Op{Client: reader, Node: i % len(r.c.Reachable), Kind: Get, Key: keys[i],
 				Level: level})
 		}
 	})
-	for node := range r.c.At {
-		r.list(&Op{Node: node, Kind: List, Max: 1000, Level: level})
+	for node := range r.c.Reachable {
+		r.listObjects(&Op{Node: node, Kind: List, Max: 1000, Level: level})
 	}
 	return since, r.stats
 }
 
-// runner carries out operations.
+// runner executes operations and records them in the history.
 type runner struct {
 	c      Config
 	h      *check.History
 	client wire.S3Client
 	stats  Stats
-	etags  map[string]string // seen last, of keys that are written under conditions
+	etags  map[string]string // last observed ETag of each conditionally written key
 }
 
 func newRunner(c Config) *runner {
@@ -111,9 +111,9 @@ func newRunner(c Config) *runner {
 		c.Timeout = 30 * time.Second
 	}
 	c.Nodes = max(c.Nodes, 1)
-	if c.At == nil {
+	if c.Reachable == nil {
 		for i := range c.Nodes {
-			c.At = append(c.At, i)
+			c.Reachable = append(c.Reachable, i)
 		}
 	}
 	return &runner{
@@ -126,8 +126,8 @@ func newRunner(c Config) *runner {
 	}
 }
 
-// parallel calls f in n tasks and waits for them. A panic in one ends the run.
-func (r *runner) parallel(name string, n int, f func(i int)) {
+// runParallel calls f in n tasks and waits for them. A panic in any task fails the run.
+func (r *runner) runParallel(name string, n int, f func(i int)) {
 	g := rt.NewGroup(r.c.Env, r.c.Env.Background())
 	for i := range n {
 		g.Go(fmt.Sprintf("%s-%d", name, i), func(context.Context) error { f(i); return nil })
@@ -138,13 +138,13 @@ func (r *runner) parallel(name string, n int, f func(i int)) {
 	}
 }
 
-// clients calls do for each operation of a plan. The clients work at once, each in the order of the plan.
-func (r *runner) clients(name string, p Plan, do func(*Op)) {
+// runClients calls do for each operation of a plan. Clients run concurrently, each in plan order.
+func (r *runner) runClients(name string, p Plan, do func(*Op)) {
 	lines := make([][]Op, p.Clients)
 	for _, op := range p.Ops {
 		lines[op.Client] = append(lines[op.Client], op)
 	}
-	r.parallel(name, p.Clients, func(client int) {
+	r.runParallel(name, p.Clients, func(client int) {
 		for i := range lines[client] {
 			op := &lines[client][i]
 			r.c.Env.Sleep(r.c.Env.Background(), op.Pause)
@@ -156,39 +156,39 @@ func (r *runner) clients(name string, p Plan, do func(*Op)) {
 	})
 }
 
-func (r *runner) do(op *Op) {
+func (r *runner) execute(op *Op) {
 	switch op.Kind {
 	case Put, Abandon, Create, Replace:
-		r.put(op)
+		r.putObject(op)
 	case Get, Range:
-		r.get(op)
+		r.getObject(op)
 	case Head:
-		r.head(op)
+		r.headObject(op)
 	case Delete, Remove:
-		r.delete(op)
+		r.deleteObject(op)
 	case DeleteMany:
 		r.deleteMany(op)
 	case List:
-		r.list(op)
+		r.listObjects(op)
 	case Copy:
-		r.copy(op)
+		r.copyObject(op)
 	case Multipart, Abort:
-		r.multipart(op)
+		r.multipartUpload(op)
 	default:
 		rt.Break("workload: kind %q", op.Kind)
 	}
 }
 
-// begin records a call of the operation's client.
-func (r *runner) begin(op *Op, rec check.Op) int {
+// beginOp records the call of an operation, filling in its client and consistency level.
+func (r *runner) beginOp(op *Op, rec check.Op) int {
 	rec.Client, rec.Level = op.Client, op.Level
 	if op.Level == "" {
 		rec.Level = r.c.Level
 	}
-	if rec.Level == check.Eventual && !op.Kind.reads() { // writes never depend on an eventual read
+	if rec.Level == check.Eventual && !op.Kind.isRead() { // writes never depend on an eventual read
 		rec.Level = check.ReadAfterWrite
 	}
 	return r.h.Begin(r.c.Sched.Now(), rec)
 }
 
-func (r *runner) end(i int, o check.Outcome) { r.h.End(r.c.Sched.Now(), i, o) }
+func (r *runner) endOp(i int, o check.Outcome) { r.h.End(r.c.Sched.Now(), i, o) }

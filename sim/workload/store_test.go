@@ -191,7 +191,7 @@ func (n *testNode) get(w http.ResponseWriter, r *http.Request, key string) {
 
 func (n *testNode) deleteMany(w http.ResponseWriter, body []byte) {
 	var x struct{ Object []struct{ Key string } }
-	decode(body, &x)
+	decodeXML(body, &x)
 	fmt.Fprint(w, "<DeleteResult>")
 	for _, o := range x.Object {
 		n.delete(o.Key)
@@ -262,7 +262,7 @@ func (n *testNode) complete(w http.ResponseWriter, key, id string, up map[int][]
 		XMLName xml.Name `xml:"CompleteMultipartUpload"`
 		Part    []struct{ PartNumber int }
 	}
-	decode(body, &x)
+	decodeXML(body, &x)
 	var all, sums []byte
 	for _, p := range x.Part {
 		sum := md5.Sum(up[p.PartNumber])

@@ -15,7 +15,7 @@ import (
 	"granary/sim/check"
 )
 
-// Kinds of operations on versions, beside Put, Create, Delete and List.
+// Operation kinds for versioned buckets, in addition to Put, Create, Delete and List.
 const (
 	GetVersion    Kind = "get-version"
 	RemoveVersion Kind = "remove-version"
@@ -26,9 +26,9 @@ const (
 	RemoveNewest Kind = "remove-newest"
 )
 
-// Versions draws the operations of clients in a bucket with versions. They write a few keys, and read, list
-// and delete the versions that they made. With locks, they also retain versions, or put them on legal hold.
-// The ids of the operations begin with first.
+// Versions draws client operations for a versioned bucket. The clients write a few keys, and read, list and
+// delete the resulting versions. If locks is set, they also apply retentions and legal holds. Operation IDs
+// start at first.
 func Versions(r *rand.Rand, nodes int, span time.Duration, first uint64, locks bool) (ops []Op) {
 	clients, keys, n := 2+r.IntN(4), 1+r.IntN(4), 40+r.IntN(60)
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, RemoveVersion, RemoveVersion, RemoveVersion,
@@ -44,12 +44,12 @@ func Versions(r *rand.Rand, nodes int, span time.Duration, first uint64, locks b
 			op.Pause = 0
 		}
 		if op.Size = 16 + r.Int64N(200); r.IntN(5) == 0 {
-			op.Size = 40_000 + r.Int64N(40_000) // in blocks
+			op.Size = 40_000 + r.Int64N(40_000) // large enough to be stored in blocks
 		}
 		op.Max = []int{1, 3, 1000}[r.IntN(3)]
 		lock := op.Kind == LockVersion || (op.Kind == Put || op.Kind == Create) && r.IntN(2) == 0
 		if locks && lock {
-			// Many end while the clients work, and some long after that.
+			// Many retentions expire during the workload, and some long after it.
 			op.Retain = []time.Duration{-1, span, time.Hour, span / 2, span / 4, span / 8}[r.IntN(6)]
 			if op.Retain > 0 {
 				op.Retain = time.Second + time.Duration(r.Int64N(int64(op.Retain)))
@@ -60,61 +60,61 @@ func Versions(r *rand.Rand, nodes int, span time.Duration, first uint64, locks b
 	return ops
 }
 
-// made is a version that a client was told of.
-type made struct{ key, version string }
+// versionRef identifies a version whose ID was returned to a client.
+type versionRef struct{ key, version string }
 
-// versioned carries out operations on versions.
-type versioned struct {
+// versionRunner executes operations on a versioned bucket.
+type versionRunner struct {
 	*runner
-	h    *check.VersionHistory
-	made []made
+	h       *check.VersionHistory
+	created []versionRef
 	// removed is the version whose deletion was requested last.
-	removed made
+	removed versionRef
 }
 
-// RunVersions carries out a plan of Versions, as Run does.
+// RunVersions is like Run, for a plan drawn by Versions.
 func RunVersions(c Config, h *check.VersionHistory, p Plan) Stats {
-	r := &versioned{runner: newRunner(c), h: h}
-	r.clients("versions", p, r.do)
+	r := &versionRunner{runner: newRunner(c), h: h}
+	r.runClients("versions", p, r.execute)
 	return r.stats
 }
 
-// VerifyVersions reads every version that was acknowledged, and lists all, after everything was healed. It
-// returns the event number before, for check.Versions.
+// VerifyVersions reads every acknowledged version and lists all versions, after all faults have been healed.
+// It returns the event number at which it started, for check.Versions.
 func VerifyVersions(c Config, h *check.VersionHistory) (since int64) {
-	r := &versioned{runner: newRunner(c), h: h}
-	since = h.Now()
-	var all []made
+	r := &versionRunner{runner: newRunner(c), h: h}
+	since = h.NextEvent()
+	var all []versionRef
 	for _, op := range h.Ops {
 		if op.Outcome == check.OK && !op.ByID && (op.Kind == check.Put || op.Kind == check.Delete) {
-			all = append(all, made{op.Key, op.Version})
+			all = append(all, versionRef{op.Key, op.Version})
 		}
 	}
 	for i, v := range all {
-		r.read(&Op{Node: i % len(r.c.At), Kind: GetVersion}, v)
+		r.readVersion(&Op{Node: i % len(r.c.Reachable), Kind: GetVersion}, v)
 	}
-	for node := range r.c.At {
-		r.list(&Op{Node: node, Kind: List, Max: 100})
+	for node := range r.c.Reachable {
+		r.listVersions(&Op{Node: node, Kind: List, Max: 100})
 	}
-	for _, v := range h.Ops[len(h.Ops)-1].Listed { // and the versions that no client was told of
-		if listed := (made{v.Key, v.Version}); !slices.Contains(all, listed) {
-			r.read(&Op{Kind: GetVersion}, listed)
+	for _, v := range h.Ops[len(h.Ops)-1].Listed { // also read versions that were never acknowledged
+		if listed := (versionRef{v.Key, v.Version}); !slices.Contains(all, listed) {
+			r.readVersion(&Op{Kind: GetVersion}, listed)
 		}
 	}
 	keys := map[string]bool{}
 	for i, v := range all {
 		if !keys[v.key] {
 			keys[v.key] = true
-			r.head(&Op{Node: i % len(r.c.At), Kind: Head, Key: v.key})
+			r.readCurrent(&Op{Node: i % len(r.c.Reachable), Kind: Head, Key: v.key})
 		}
 	}
 	return since
 }
 
-// head asks which version is the present state of a key.
-func (r *versioned) head(op *Op) {
+// readCurrent records which version of a key is current.
+func (r *versionRunner) readCurrent(op *Op) {
 	i := r.h.Begin(check.VersionOp{Kind: check.Head, Key: op.Key})
-	ans := r.ask(op, ask{method: http.MethodGet, key: op.Key})
+	ans := r.roundTrip(op, request{method: http.MethodGet, key: op.Key})
 	outcome := check.Failed
 	if ans.Response != nil && (ans.Status == http.StatusOK || ans.Status == http.StatusNotFound) {
 		outcome = check.OK
@@ -124,47 +124,47 @@ func (r *versioned) head(op *Op) {
 	r.h.End(i, outcome, r.c.Sched.Now())
 }
 
-func (r *versioned) do(op *Op) {
+func (r *versionRunner) execute(op *Op) {
 	if slices.Contains([]Kind{GetVersion, RemoveVersion, RemoveNewest, LockVersion}, op.Kind) {
-		if len(r.made) == 0 {
+		if len(r.created) == 0 {
 			return
 		}
-		v := r.made[op.ID*0x9e3779b97f4a7c15>>32%uint64(len(r.made))]
+		v := r.created[op.ID*0x9e3779b97f4a7c15>>32%uint64(len(r.created))]
 		switch op.Kind {
 		case GetVersion:
-			r.read(op, v)
+			r.readVersion(op, v)
 		case LockVersion:
-			r.lock(op, v)
+			r.lockVersion(op, v)
 		default:
 			if op.Kind == RemoveNewest {
-				v = r.made[len(r.made)-1]
+				v = r.created[len(r.created)-1]
 			}
 			r.removed = v
-			r.write(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
-				ask{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
+			r.writeVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
+				request{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
 					header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
 		}
 		return
 	}
 	switch op.Kind {
 	case List:
-		r.list(op)
+		r.listVersions(op)
 	case CompareVersion:
 		if v := r.removed; v.key != "" {
-			r.read(op, v)
-			r.head(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
+			r.readVersion(op, v)
+			r.readCurrent(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
 		}
 	case BeginUpload:
-		r.ask(op, ask{method: http.MethodPost, key: op.Key, query: "uploads="})
+		r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: "uploads="})
 	case Delete:
-		r.write(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
-			ask{method: http.MethodDelete, key: op.Key})
+		r.writeVersion(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
+			request{method: http.MethodDelete, key: op.Key})
 	default:
-		v := op.value()
-		a := ask{method: http.MethodPut, key: op.Key, signed: op.Signed}.content(v, 0, v.size)
+		v := op.writtenValue()
+		a := request{method: http.MethodPut, key: op.Key, signed: op.Signed}.withValue(v, 0, v.size)
 		a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)}}
-		r.condition(op, a.header)
-		until, date := r.until(op)
+		r.setCondition(op, a.header)
+		until, date := r.lockExpiry(op)
 		switch {
 		case op.Retain > 0:
 			a.header.Set("X-Amz-Object-Lock-Mode", "COMPLIANCE")
@@ -172,12 +172,12 @@ func (r *versioned) do(op *Op) {
 		case op.Retain < 0:
 			a.header.Set("X-Amz-Object-Lock-Legal-Hold", "ON")
 		}
-		r.write(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
+		r.writeVersion(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
 			Locks: locksOf(a.header)}, a)
 	}
 }
 
-// locksOf returns the locks that the headers of a request or response name.
+// locksOf returns the retention date and legal hold found in request or response headers.
 func locksOf(h http.Header) (locks []string) {
 	if date := h.Get("X-Amz-Object-Lock-Retain-Until-Date"); date != "" {
 		locks = append(locks, date)
@@ -188,8 +188,8 @@ func locksOf(h http.Header) (locks []string) {
 	return locks
 }
 
-// until returns when the lock of an operation ends, by the true time and as a date.
-func (r *versioned) until(op *Op) (end time.Duration, date string) {
+// lockExpiry returns the expiry of the operation's lock, as virtual time and as a date for the request.
+func (r *versionRunner) lockExpiry(op *Op) (end time.Duration, date string) {
 	switch {
 	case op.Retain == 0:
 		return 0, ""
@@ -200,9 +200,9 @@ func (r *versioned) until(op *Op) (end time.Duration, date string) {
 	return r.c.Sched.Now() + at.Sub(r.c.Env.Wall()), at.UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// lock retains a version, or puts it on legal hold.
-func (r *versioned) lock(op *Op, v made) {
-	until, date := r.until(op)
+// lockVersion sets a retention or a legal hold on a version.
+func (r *versionRunner) lockVersion(op *Op, v versionRef) {
+	until, date := r.lockExpiry(op)
 	what, document := "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>"
 	lock := check.LegalHold
 	if op.Retain > 0 {
@@ -210,29 +210,29 @@ func (r *versioned) lock(op *Op, v made) {
 		what, document = "retention", "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+date+
 			"</RetainUntilDate></Retention>"
 	}
-	r.write(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
+	r.writeVersion(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
 		Locks: []string{lock}},
-		ask{method: http.MethodPut, key: v.key, query: what + "=&versionId=" + auth.EscapeQuery(v.version)}.
-			text(document))
+		request{method: http.MethodPut, key: v.key, query: what + "=&versionId=" + auth.EscapeQuery(v.version)}.
+			withText(document))
 }
 
-// write carries out an operation that makes or deletes a version.
-func (r *versioned) write(op *Op, rec check.VersionOp, a ask) {
+// writeVersion executes and records an operation that creates, deletes or locks a version.
+func (r *versionRunner) writeVersion(op *Op, rec check.VersionOp, a request) {
 	i := r.h.Begin(rec)
-	ans := r.ask(op, a)
+	ans := r.roundTrip(op, a)
 	done := &r.h.Ops[i]
 	done.Note = ans.name
 	if ans.outcome == check.OK && rec.Version == "" {
 		done.Version = ans.Header.Get("X-Amz-Version-Id")
-		r.made = append(r.made, made{rec.Key, done.Version})
+		r.created = append(r.created, versionRef{rec.Key, done.Version})
 	}
 	r.h.End(i, ans.outcome, r.c.Sched.Now())
 }
 
-// read reads a version as a whole.
-func (r *versioned) read(op *Op, v made) {
+// readVersion reads a whole version and verifies its content.
+func (r *versionRunner) readVersion(op *Op, v versionRef) {
 	i := r.h.Begin(check.VersionOp{Kind: check.Get, Key: v.key, Version: v.version})
-	ans := r.send(op, ask{method: http.MethodGet, key: v.key, query: "versionId=" +
+	ans := r.sendRequest(op, request{method: http.MethodGet, key: v.key, query: "versionId=" +
 		auth.EscapeQuery(v.version)})
 	outcome := check.Failed
 	r.h.Ops[i].Note = ans.name
@@ -240,11 +240,11 @@ func (r *versioned) read(op *Op, v made) {
 		defer ans.Close()
 		switch ans.Status {
 		case http.StatusOK:
-			content := &verifier{v: value{id: idOf(ans.Header)}}
+			content := &verifier{v: value{id: valueIDOf(ans.Header)}}
 			n, err := io.Copy(content, ans.Body)
 			if err == nil && n == ans.Length {
-				rec := &r.h.Ops[i] // which may have moved during the copy
-				rec.Value, rec.Fault, outcome = check.ValueID(content.v.id), content.fault, check.OK
+				rec := &r.h.Ops[i] // Ops may have been reallocated during the copy
+				rec.Value, rec.Mismatch, outcome = check.ValueID(content.v.id), content.mismatch, check.OK
 				rec.Locks = locksOf(ans.Header)
 			}
 		case http.StatusMethodNotAllowed:
@@ -254,7 +254,7 @@ func (r *versioned) read(op *Op, v made) {
 		}
 	}
 	ans.outcome = outcome
-	r.count(op, ans)
+	r.countResponse(op, ans)
 	r.h.End(i, outcome, r.c.Sched.Now())
 }
 
@@ -264,7 +264,7 @@ type versionPage struct {
 	IsTruncated         bool
 	NextKeyMarker       string
 	NextVersionIdMarker string
-	Elements            []struct { // in their order
+	Elements            []struct { // versions and delete markers, in document order
 		XMLName        xml.Name
 		Key, VersionId string
 		IsLatest       bool
@@ -273,19 +273,19 @@ type versionPage struct {
 	} `xml:",any"`
 }
 
-// versions returns the entries of a page.
-func (p *versionPage) versions() (all []check.ListedVersion) {
+// listedVersions returns the versions and delete markers of the page.
+func (p *versionPage) listedVersions() (all []check.ListedVersion) {
 	for _, e := range p.Elements {
 		if marker := e.XMLName.Local == "DeleteMarker"; marker || e.XMLName.Local == "Version" {
 			all = append(all, check.ListedVersion{Key: e.Key, Version: e.VersionId, Latest: e.IsLatest,
-				Marker: marker, ETag: unquoted(e.ETag), Size: e.Size})
+				Marker: marker, ETag: unquoteETag(e.ETag), Size: e.Size})
 		}
 	}
 	return all
 }
 
-// list reads all pages of a listing of all versions.
-func (r *versioned) list(op *Op) {
+// listVersions reads and records all pages of ListObjectVersions.
+func (r *versionRunner) listVersions(op *Op) {
 	i := r.h.Begin(check.VersionOp{Kind: check.List})
 	var all []check.ListedVersion
 	outcome, page := check.Failed, versionPage{IsTruncated: true}
@@ -295,13 +295,13 @@ func (r *versioned) list(op *Op) {
 			query = fmt.Sprintf("key-marker=%s&max-keys=%d&version-id-marker=%s&versions=",
 				auth.EscapeQuery(page.NextKeyMarker), op.Max, auth.EscapeQuery(page.NextVersionIdMarker))
 		}
-		ans := r.ask(op, ask{method: http.MethodGet, query: query})
+		ans := r.roundTrip(op, request{method: http.MethodGet, query: query})
 		page = versionPage{}
 		r.h.Ops[i].Note = ans.name
-		if ans.outcome != check.OK || !decode(ans.document, &page) {
+		if ans.outcome != check.OK || !decodeXML(ans.xmlBody, &page) {
 			break
 		}
-		all = append(all, page.versions()...)
+		all = append(all, page.listedVersions()...)
 		if !page.IsTruncated {
 			outcome = check.OK
 			break

@@ -11,7 +11,8 @@ import (
 	"granary/sim/workload/wire"
 )
 
-// TestSlowRead: the history has the result of a read during which other clients began many operations.
+// TestSlowRead checks that the history records the result of a read during which other clients started many
+// operations.
 func TestSlowRead(t *testing.T) {
 	sim := sched.New(sched.Options{Seed: 1})
 	defer sim.Stop()
@@ -22,7 +23,7 @@ func TestSlowRead(t *testing.T) {
 		Serve: func(int) (*sched.Env, http.Handler, bool) {
 			return node, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				content := make([]byte, 100_000)
-				value{id: 7}.fill(content, 0)
+				value{id: 7}.fillAt(content, 0)
 				w.Header().Set(idHeader, "7")
 				w.Header().Set("Content-Length", "100000")
 				w.Write(content[:50_000])
@@ -32,8 +33,8 @@ func TestSlowRead(t *testing.T) {
 		}}
 	done := false
 	c.Env.Go("read", func() {
-		r := &versioned{runner: newRunner(c), h: h}
-		r.read(&Op{Kind: GetVersion}, made{"k", "v"})
+		r := &versionRunner{runner: newRunner(c), h: h}
+		r.readVersion(&Op{Kind: GetVersion}, versionRef{"k", "v"})
 		done = true
 	})
 	c.Env.Go("others", func() {
@@ -45,7 +46,7 @@ func TestSlowRead(t *testing.T) {
 	if err := sim.RunUntil(time.Minute, func() bool { return done }); err != nil {
 		t.Fatal(err)
 	}
-	if op := h.Ops[0]; op.Outcome != check.OK || op.Value != 7 || op.Fault != "" {
+	if op := h.Ops[0]; op.Outcome != check.OK || op.Value != 7 || op.Mismatch != "" {
 		t.Errorf("%+v", op)
 	}
 }

@@ -88,15 +88,15 @@ func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Optio
 	return res
 }
 
-func judge(t *testing.T, res result) map[check.Fault]int {
+func judge(t *testing.T, res result) map[check.ViolationKind]int {
 	t.Helper()
-	v, err := check.Agree(res.h, 0)
+	v, err := check.CrossCheck(res.h, 0)
 	if err != nil {
 		t.Error(err)
 	}
-	faults := map[check.Fault]int{}
+	faults := map[check.ViolationKind]int{}
 	for _, x := range append(v.Violations, check.Durable(res.h, res.since)...) {
-		faults[x.Fault]++
+		faults[x.Kind]++
 	}
 	if len(v.Report.Unknown) > 0 {
 		t.Errorf("porcupine gave up on %q", v.Report.Unknown)
@@ -104,9 +104,9 @@ func judge(t *testing.T, res result) map[check.Fault]int {
 	return faults
 }
 
-// TestHonestStore: a correct store has no faults, with and without crashes, and operations of every kind
-// succeed.
-func TestHonestStore(t *testing.T) {
+// TestCorrectStorePasses checks that a correct store causes no violations, with or without crashes, and that
+// operations of every kind succeed.
+func TestCorrectStorePasses(t *testing.T) {
 	total := Stats{}
 	for seed := range uint64(8) {
 		res := simulate(t, seed, newStore(3), seed%3 > 0, nil)
@@ -134,22 +134,22 @@ func TestHonestStore(t *testing.T) {
 	}
 }
 
-// TestBrokenStores: the checkers find every injected fault, and give it the right name.
+// TestBrokenStores checks that the checkers detect and correctly classify every injected bug.
 func TestBrokenStores(t *testing.T) {
 	tests := []struct {
 		name string
 		set  func(*store)
-		want []check.Fault
+		want []check.ViolationKind
 	}{
-		{"stale cache", func(s *store) { s.stale = true }, []check.Fault{check.Stale, check.Resurrected}},
-		{"lost delete", func(s *store) { s.lostDelete = true }, []check.Fault{check.Resurrected}},
-		{"lost put", func(s *store) { s.lostPut = true }, []check.Fault{check.Lost}},
-		{"bit flip", func(s *store) { s.flip = true }, []check.Fault{check.WrongBytes}},
-		{"listing hides a key", func(s *store) { s.hide = true }, []check.Fault{check.ListMissing}},
-		{"refused and stored", func(s *store) { s.takeBack = true }, []check.Fault{check.TakenBack}},
+		{"stale cache", func(s *store) { s.stale = true }, []check.ViolationKind{check.Stale, check.Resurrected}},
+		{"lost delete", func(s *store) { s.lostDelete = true }, []check.ViolationKind{check.Resurrected}},
+		{"lost put", func(s *store) { s.lostPut = true }, []check.ViolationKind{check.Lost}},
+		{"bit flip", func(s *store) { s.flip = true }, []check.ViolationKind{check.WrongBytes}},
+		{"listing hides a key", func(s *store) { s.hide = true }, []check.ViolationKind{check.ListMissing}},
+		{"refused and stored", func(s *store) { s.takeBack = true }, []check.ViolationKind{check.FailedWriteSeen}},
 	}
 	for _, tt := range tests {
-		seen := map[check.Fault]int{}
+		seen := map[check.ViolationKind]int{}
 		for seed := range uint64(3) {
 			s := newStore(3)
 			tt.set(s)
@@ -194,8 +194,8 @@ func TestLargeObjects(t *testing.T) {
 	}
 }
 
-// TestPlanIsData: a plan can be written as JSON and read back. Drawing it does not depend on running it.
-func TestPlanIsData(t *testing.T) {
+// TestPlanRoundTrips: a plan can be written as JSON and read back. Drawing it does not depend on running it.
+func TestPlanRoundTrips(t *testing.T) {
 	p := New(3, Options{})
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -223,18 +223,18 @@ func TestPlanIsData(t *testing.T) {
 	}
 }
 
-func TestValueKnowsItself(t *testing.T) {
+func TestValueIsSelfVerifying(t *testing.T) {
 	v := value{id: 42, size: 10_000}
 	r := rand.New(rand.NewPCG(1, 1))
 	whole := make([]byte, v.size)
-	v.fill(whole, 0)
+	v.fillAt(whole, 0)
 	for range 200 {
 		off := r.Int64N(v.size)
 		n := r.Int64N(v.size - off)
 		c := &verifier{v: v, off: off}
 		c.Write(whole[off : off+n])
-		if c.fault != "" || c.off != off+n {
-			t.Fatalf("[%d, %d): %s", off, off+n, c.fault)
+		if c.mismatch != "" || c.off != off+n {
+			t.Fatalf("[%d, %d): %s", off, off+n, c.mismatch)
 		}
 		if n == 0 {
 			continue
@@ -244,15 +244,15 @@ func TestValueKnowsItself(t *testing.T) {
 		bad[at] ^= 1 << r.IntN(8)
 		c = &verifier{v: v, off: off}
 		c.Write(bad)
-		if c.fault == "" {
+		if c.mismatch == "" {
 			t.Fatalf("a flipped byte at %d of [%d, %d) passes", at, off, off+n)
 		}
 	}
 	other := make([]byte, 100)
-	value{id: 43, size: 100}.fill(other, 0)
+	value{id: 43, size: 100}.fillAt(other, 0)
 	c := &verifier{v: v}
 	c.Write(other)
-	if !strings.Contains(c.fault, "v43") {
-		t.Errorf("content of v43 for v42: %q", c.fault)
+	if !strings.Contains(c.mismatch, "v43") {
+		t.Errorf("content of v43 for v42: %q", c.mismatch)
 	}
 }

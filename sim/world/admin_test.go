@@ -14,9 +14,9 @@ import (
 	"granary/sim/sched"
 )
 
-// Of three nodes that ask at the same moment, one may stop. The next may when that one is back, or has not
-// stopped in time.
-func TestOneStopsAtATime(t *testing.T) {
+// When three nodes request permission to stop simultaneously, only one gets it. The next gets it once the
+// first is back or has failed to stop in time.
+func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 	for seed := range uint64(5) {
 		w, c := withBucket(t, threeSites(seed))
 		w.mustRun(t, 5*time.Second)
@@ -24,8 +24,8 @@ func TestOneStopsAtATime(t *testing.T) {
 		w.within(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
 				rec, s := httptest.NewRecorder(), admin.StopCheck{}
-				err := w.admin(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
-				if json.Unmarshal(rec.Body.Bytes(), &s); s.May {
+				err := w.serveAdmin(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
+				if json.Unmarshal(rec.Body.Bytes(), &s); s.MayStop {
 					may = append(may, i)
 				}
 				return err
@@ -38,8 +38,8 @@ func TestOneStopsAtATime(t *testing.T) {
 		asks := func(method, path string, waitsFor *Machine) {
 			t.Helper()
 			s := answerOf[admin.StopCheck](c, method, path, "")
-			if s.May != (waitsFor == nil) ||
-				!s.May && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
+			if s.MayStop != (waitsFor == nil) ||
+				!s.MayStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
 			}
 		}
@@ -51,15 +51,15 @@ func TestOneStopsAtATime(t *testing.T) {
 		asks("GET", "/v1/stop-check?node="+first.Name, nil) // which gives no permit
 		asks("POST", "/v1/stop-check?zone="+second.Zone, nil)
 		asks("GET", "/v1/stop-check?node="+first.Name, second)
-		w.mustRun(t, restart.PermitTime)
+		w.mustRun(t, restart.PermitTTL)
 		asks("POST", "/v1/stop-check?node="+first.Name, nil)
 	}
 }
 
-// A request for what is not there is no failure in the log. Other refusals are.
+// Requests for missing resources are not logged as failures, but other denied requests are.
 func TestNotFoundIsNotLogged(t *testing.T) {
 	o, failures := threeSites(1), 0
-	o.Sched.Log = func(l sched.Line) { failures += strings.Count(l.String(), "request failed") }
+	o.Sched.Log = func(l sched.LogLine) { failures += strings.Count(l.String(), "request failed") }
 	_, c := withBucket(t, o)
 	c.expect(404, "GET", "/photos/none", nil)
 	c.expect(400, "GET", "/photos/none?partNumber=x", nil)
@@ -68,12 +68,12 @@ func TestNotFoundIsNotLogged(t *testing.T) {
 	}
 }
 
-// A revoked key leaves the description of its buckets, at all nodes.
+// A revoked key disappears from the permissions of its buckets on all nodes.
 func TestRevokedKeyLeavesBuckets(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	answerOf[admin.Key](c, "POST", "/v1/keys", `{"name":"ben"}`)
 	before := answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"ben","read":true}`)
-	answerOf[admin.Done](c, "DELETE", "/v1/keys/ben", "")
+	answerOf[admin.Empty](c, "DELETE", "/v1/keys/ben", "")
 	w.mustRun(t, time.Second)
 	after := answerOf[admin.Bucket](c.from(2), "GET", "/v1/buckets/photos", "")
 	if len(before.Grants) != 2 || len(after.Grants) != 1 {

@@ -76,9 +76,9 @@ func TestCatchUpWithoutReads(t *testing.T) {
 	}
 }
 
-// Only B stores X, cut off from A and C. A gets X from B by anti-entropy, and B fails. A and C are a quorum
-// and return X, so its content must be there. If anti-entropy sends only the row, the content is missing.
-func TestStoryRowWithoutItsPayload(t *testing.T) {
+// Only B, partitioned from A and C, stores X. A then receives X from B through anti-entropy, and B fails. A
+// and C form a quorum and return X, so anti-entropy must have copied the payload along with the row.
+func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
 	for _, mutant := range sched.Variants("anti-entropy: row without its parts") {
 		w, c := newBucket(t, 1, mutant)
 		a, b, other := w.Machines[0], w.Machines[1], w.Machines[2]

@@ -57,9 +57,9 @@ func (c *client) latencies(method string, n int) (all []time.Duration) {
 // of a zone.
 const worsening = 1.15
 
-// TestZoneLossIsHardlyNoticed: one of three zones fails, or its nodes are stopped as by SIGSTOP. From the
-// first request on, the 99th percentile of reads and of writes grows by 15 % at most.
-func TestZoneLossIsHardlyNoticed(t *testing.T) {
+// TestZoneLossBarelyAffectsLatency crashes or pauses one of three zones. From the first request on, the 99th
+// percentile latency of reads and of writes grows by at most 15%.
+func TestZoneLossBarelyAffectsLatency(t *testing.T) {
 	for name, fail := range map[string]func(w *World, m *Machine){
 		"power cut": func(w *World, m *Machine) { w.Crash(m) },
 		"SIGSTOP":   func(_ *World, m *Machine) { m.SetPaused(true) },
@@ -91,9 +91,9 @@ func TestZoneLossIsHardlyNoticed(t *testing.T) {
 // answerMax is well above a hedge delay and a round trip, and below every time-out.
 const answerMax = time.Second
 
-// TestStoppedPeerCostsAHedge: a block is read from the nearest node that has it, which is stopped as by
-// SIGSTOP. The read asks another node after the hedge delay. With the mutant it does not.
-func TestStoppedPeerCostsAHedge(t *testing.T) {
+// TestBlockReadHedgesAroundPausedPeer pauses the nearest node that holds a block. The read must ask another
+// node after the hedge delay; with the mutant it does not.
+func TestBlockReadHedgesAroundPausedPeer(t *testing.T) {
 	for _, mutant := range sched.Variants("block: no hedged read") {
 		took := stoppedPeer(t, mutant)
 		if quick := took < answerMax; quick != (mutant == "") {
@@ -127,10 +127,11 @@ func stoppedPeer(t *testing.T, mutant string) (slowest time.Duration) {
 	return slowest
 }
 
-// TestFrozenReplica: one of three near nodes is stopped as by SIGSTOP, while clients of another one upload
-// blocks without a pause. The copies for it soon hold all buffers. That delays each client once, by the time
-// that a probe gets. Later no request waits for the node, though each new connection to it hangs.
-func TestFrozenReplica(t *testing.T) {
+// TestPausedReplicaDelaysUploadsOnce pauses one of three nearby nodes while clients of another node upload
+// continuously. The copies destined for the paused node soon occupy all buffers, which delays each client
+// once, by the probe timeout. After that no request waits for the node, although every new connection to it
+// hangs.
+func TestPausedReplicaDelaysUploadsOnce(t *testing.T) {
 	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
 		netsim.Path{})))
 	const clients = 2
@@ -167,9 +168,9 @@ func TestFrozenReplica(t *testing.T) {
 	}
 }
 
-// TestSlowReplicaIsNotSilent: a replica with a slow disk answers probes. So uploads wait for buffers, and it
-// gets all its copies.
-func TestSlowReplicaIsNotSilent(t *testing.T) {
+// TestSlowReplicaReceivesAllCopies checks that a replica with a slow disk still answers probes, so that
+// uploads wait for buffers and the replica receives all its copies.
+func TestSlowReplicaReceivesAllCopies(t *testing.T) {
 	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
 		netsim.Path{})))
 	w.mustRun(t, 5*time.Second)

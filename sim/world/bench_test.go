@@ -36,7 +36,7 @@ type benchClient struct {
 
 // do sends one request. The answer must have a status below 300.
 func (c *benchClient) do(ctx context.Context, at int, method, path string, body []byte) error {
-	env, handler, up := c.w.Serve(at)
+	env, handler, up := c.w.ServeS3(at)
 	if !up {
 		return fmt.Errorf("node %d is down", at)
 	}
@@ -76,12 +76,12 @@ func benchWorld(b *testing.B, preset string) *benchClient {
 		b.Fatal(err)
 	}
 	b.Cleanup(w.Close)
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		b.Fatal(err)
 	}
 	c := &benchClient{w: w}
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		err := w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
+		err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			c.key, err = n.Buckets().CreateKey(ctx, "bench", true)
 			return err
 		})

@@ -78,9 +78,9 @@ var catchUps = map[string]func(*testing.T, *catchingUp){
 	},
 }
 
-// A node is catching up with the version that is read when the next version is applied, or it loses its store
-// then. It must complete the version that is read first. So another replica can fail before the next version
-// is readable.
+// A node is catching up with the layout version used for reads, or loses its store, when the next version is
+// applied. It must finish the read version first, so that another replica can fail before the next version
+// becomes readable.
 func TestCatchUpWithReadVersion(t *testing.T) {
 	for name, begin := range catchUps {
 		for _, mutant := range sched.Variants("migration: the newest version first") {
@@ -100,7 +100,7 @@ func TestCatchUpWithReadVersion(t *testing.T) {
 			}
 			if (len(m.wrong) > 0) != (mutant != "") {
 				t.Errorf("%s, mutant %q: %d reads failed: %.200s\n%s", name, mutant, len(m.wrong),
-					fmt.Sprint(m.wrong), w.Progress())
+					fmt.Sprint(m.wrong), w.MigrationProgress())
 			}
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"granary/sim/disk"
 )
 
-// Check does for every machine what granary check does for a stopped node. It reads all current data of the
-// machine's store and disk, including every block, whether they are durable yet or not.
+// Check runs the offline integrity check of "granary check" on every machine. It reads the current contents
+// of the metadata store and every block on disk, including data that is not yet durable.
 func (w *World) Check() (all []check.Violation, err error) {
 	for _, m := range w.Machines {
 		report, err := w.inspectStore(m.kv.Reader(), m)
@@ -22,7 +22,7 @@ func (w *World) Check() (all []check.Violation, err error) {
 			return all, fmt.Errorf("check of %s: %w", m.Name, err)
 		}
 		for _, fault := range report.Faults {
-			all = append(all, check.Violation{Fault: check.Unsound, Op: -1, By: -1, Key: "store of " + m.Name,
+			all = append(all, check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "store of " + m.Name,
 				Text: fault})
 		}
 	}
@@ -30,12 +30,12 @@ func (w *World) Check() (all []check.Violation, err error) {
 }
 
 func (w *World) inspectStore(r kv.Reader, m *Machine) (*node.Report, error) {
-	stopped := node.Stopped{Env: w.Env, KV: r, Disk: image{Image: m.Disk}, Content: true}
+	stopped := node.OfflineChecker{Env: w.Env, KV: r, Disk: readOnlyDisk{Image: m.Disk}, Content: true}
 	return stopped.Check(w.Env.Background())
 }
 
-// Holds reports whether a row or a block of the machine has a text, uncompressed.
-func (m *Machine) Holds(text string) (found bool) {
+// ContainsText reports whether text appears verbatim in any row or block stored on the machine.
+func (m *Machine) ContainsText(text string) (found bool) {
 	has := func(data []byte) bool { return bytes.Contains(data, []byte(text)) }
 	m.kv.Reader().Ascend(nil, nil, func(key, value []byte) bool {
 		found = has(key) || has(value)
@@ -45,14 +45,14 @@ func (m *Machine) Holds(text string) (found bool) {
 	return found || slices.ContainsFunc(m.Disk.Files(), inBlock)
 }
 
-// image reads a disk directly, in its current state.
-type image struct {
+// readOnlyDisk is a block.Disk that reads a disk image directly, without latency or faults.
+type readOnlyDisk struct {
 	block.Disk // nil, so that any write panics
 	*disk.Image
 }
 
 // Read implements block.Disk.
-func (i image) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error) {
+func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	data := i.Peek(h)
 	if data == nil {
 		return dst, block.ErrNotFound
@@ -61,7 +61,7 @@ func (i image) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error)
 }
 
 // List implements block.Disk.
-func (i image) List(_ context.Context, after block.Hash, limit int) ([]block.Hash, error) {
+func (i readOnlyDisk) List(_ context.Context, after block.Hash, limit int) ([]block.Hash, error) {
 	var page []block.Hash
 	for _, h := range i.Files() {
 		if h.Compare(after) > 0 && len(page) < limit {
@@ -71,9 +71,9 @@ func (i image) List(_ context.Context, after block.Hash, limit int) ([]block.Has
 	return page, nil
 }
 
-// Progress describes, for every machine that is up, what it knows about the progress of all nodes in the
-// layout change.
-func (w *World) Progress() (s string) {
+// MigrationProgress describes each running machine's view of all nodes' progress in the current layout
+// migration, for error messages.
+func (w *World) MigrationProgress() (s string) {
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue

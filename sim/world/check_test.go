@@ -165,8 +165,9 @@ var damages = []struct {
 	}},
 }
 
-// TestCheck: a healthy cluster has no faults, and Check names each of many injected ones.
-func TestCheck(t *testing.T) {
+// TestCheckFindsInjectedDamage checks that Check passes on a healthy cluster and reports each of many
+// injected inconsistencies.
+func TestCheckFindsInjectedDamage(t *testing.T) {
 	w := stocked(t)
 	m := w.Machines[0]
 	inspect := func(t *testing.T, image *memkv.Image) *node.Report {
@@ -209,8 +210,9 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestCheckCountsWhatIsNoFault: Check distinguishes the normal leftovers of crashes from faults.
-func TestCheckCountsWhatIsNoFault(t *testing.T) {
+// TestCheckToleratesCrashLeftovers checks that Check does not report the normal leftovers of a crash as
+// inconsistencies.
+func TestCheckToleratesCrashLeftovers(t *testing.T) {
 	w := stocked(t)
 	m := w.Machines[0]
 	image := m.kv.Copy()

@@ -20,8 +20,9 @@ func (c *client) level(name string, level table.Consistency) {
 	}
 }
 
-// TestRoundsByConsistency: the cost of reads at each level, set for the bucket or by a header.
-func TestRoundsByConsistency(t *testing.T) {
+// TestRoundTripsByConsistencyLevel measures the round trips of reads at each consistency level, set per
+// bucket or by header.
+func TestRoundTripsByConsistencyLevel(t *testing.T) {
 	_, c := flatWorld(t, 5)
 	c.must(200, 2, "PUT", "/bucket", nil)
 	small, big := content(1024), content(2<<20)
@@ -51,8 +52,8 @@ func TestRoundsByConsistency(t *testing.T) {
 	}
 }
 
-// TestMonotonicListing: only one replica has a key. Once it was listed, it is also listed for clients that do
-// not ask that replica.
+// TestMonotonicListing stores a key on only one replica. Once a listing has returned it, listings that do not
+// consult that replica must return it too.
 func TestMonotonicListing(t *testing.T) {
 	for _, level := range []table.Consistency{table.Monotonic, table.ReadAfterWrite} {
 		w, c := flatWorld(t, 6)

@@ -46,7 +46,7 @@ func (e *elsewhere) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	up := slices.IndexFunc(e.w.Machines, func(m *Machine) bool { return !m.Down() })
-	env, handler, _ := e.w.Serve(up)
+	env, handler, _ := e.w.ServeS3(up)
 	done, rec := rt.NewFuture[struct{}](e.w.Env), httptest.NewRecorder()
 	in := r.WithContext(env.Background())
 	in.Body = io.NopCloser(bytes.NewReader(body))
@@ -72,8 +72,8 @@ func copied(t *testing.T, seed uint64, deletions bool, setup func(*World)) (*Wor
 	e := &elsewhere{w: w, key: key, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["s3.example.org"] = e
 	c.expect(200, "PUT", "/photos/from-before", []byte("old"))
-	c.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		return s.SetCopyTo(ctx, b, &bucket.CopyTo{Endpoint: "http://s3.example.org", Bucket: "there",
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org", Bucket: "there",
 			Region: Region, Key: string(key.ID), Secret: key.Secret, Deletions: deletions})
 	}))
 	return w, c, e
@@ -83,7 +83,7 @@ func copied(t *testing.T, seed uint64, deletions bool, setup func(*World)) (*Wor
 func (w *World) versions(t *testing.T, name string) (all []object.VersionEntry) {
 	t.Helper()
 	w.within(t, func(ctx context.Context) error {
-		return w.On(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, name)
 			if err != nil {
 				return err
@@ -110,13 +110,13 @@ func (w *World) up() *Machine {
 }
 
 // waiting asks what is not there yet.
-func (w *World) waiting(t *testing.T) (s replication.State) {
+func (w *World) waiting(t *testing.T) (s replication.Status) {
 	t.Helper()
 	w.within(t, func(ctx context.Context) error {
-		return w.On(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, "photos")
 			if err == nil {
-				s, err = n.Copier().State(ctx, b.ID)
+				s, err = n.Replicator().Status(ctx, b.ID)
 			}
 			return err
 		})
@@ -128,16 +128,16 @@ func (w *World) waiting(t *testing.T) (s replication.State) {
 func (e *elsewhere) settle(t *testing.T) {
 	t.Helper()
 	for range 60 {
-		if e.w.mustRun(t, time.Minute); e.w.waiting(t).Waiting == 0 {
+		if e.w.mustRun(t, time.Minute); e.w.waiting(t).Backlog == 0 {
 			return
 		}
 	}
 	t.Errorf("not all is there after an hour: %+v\n%s", e.w.waiting(t), strings.Join(e.log, "\n"))
 }
 
-// TestCopy: another store gets what was in a bucket, and then each change, with headers and tags. Deletions
-// are repeated only if that is wanted.
-func TestCopy(t *testing.T) {
+// TestBucketReplication checks that the destination receives a bucket's existing objects and every later
+// change, including headers and tags. Deletions are replicated only if enabled.
+func TestBucketReplication(t *testing.T) {
 	for _, deletions := range []bool{true, false} {
 		w, c, e := copied(t, 1, deletions, func(*World) {})
 		w.mustRun(t, 30*time.Second)
@@ -173,14 +173,15 @@ func (letter) Sums() (object.Sums, error) {
 // SSEC implements object.Body.
 func (letter) SSEC() *ssec.Key { return nil }
 
-// TestCopyOfMany: a large bucket is copied, although one object is refused. The state names it, and why. It
-// is copied when the other store takes it.
-func TestCopyOfMany(t *testing.T) {
+// TestReplicationSkipsRejectedObject checks that a large bucket is replicated although the destination
+// rejects one object. The status reports that object and the reason, and the object is replicated once the
+// destination accepts it.
+func TestReplicationSkipsRejectedObject(t *testing.T) {
 	const many = 1100 // two pages
 	w, _, e := copied(t, 2, false, func(w *World) {
 		b := w.bucketOf(t, "photos")
 		w.within(t, func(ctx context.Context) error {
-			return w.On(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+			return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
 				return rt.Each(ctx, n.Env(), "put", 50, many, func(ctx context.Context, i int) error {
 					_, err := n.Objects().Put(ctx, &b, object.Key(fmt.Sprintf("%04d", i)), nil, 1,
 						letter{strings.NewReader("x")}, object.WriteOptions{})
@@ -198,8 +199,8 @@ func TestCopyOfMany(t *testing.T) {
 	}
 	w.mustRun(t, 3*time.Minute)
 	s := w.waiting(t)
-	if s.Waiting != 1 || s.Failed != 1 || len(s.Late) != 1 || s.Late[0].Key != "0007" || s.Listing ||
-		!strings.Contains(s.Late[0].Error, "403") {
+	if s.Backlog != 1 || s.Failed != 1 || len(s.Pending) != 1 || s.Pending[0].Key != "0007" || s.Backfilling ||
+		!strings.Contains(s.Pending[0].Error, "403") {
 		t.Errorf("%+v", s)
 	}
 	refused = false
@@ -209,9 +210,9 @@ func TestCopyOfMany(t *testing.T) {
 	}
 }
 
-// TestCopyOfParts: an object that was uploaded in parts is sent in the same ones, so that the ETags are
-// equal. After a crash of the node the copy goes on with the next part.
-func TestCopyOfParts(t *testing.T) {
+// TestReplicationPreservesParts checks that a multipart object is replicated with the same part boundaries,
+// so that the ETags match, and that replication resumes at the next part after a crash.
+func TestReplicationPreservesParts(t *testing.T) {
 	w, c, e := copied(t, 3, false, func(*World) {})
 	crashed := false
 	e.fails = func(r *http.Request) (int, bool) {
@@ -264,9 +265,10 @@ func between(s, before, after string) string {
 	return s
 }
 
-// TestCopyOfLocks: a copy is locked as its original, also by what changes later. Its retention never becomes
-// shorter. So it stays when the original goes, and the state says why.
-func TestCopyOfLocks(t *testing.T) {
+// TestReplicationPreservesObjectLock checks that a replicated object follows the source's lock settings,
+// including later changes, but that its retention is never shortened. It therefore outlives a deleted source,
+// and the status reports why.
+func TestReplicationPreservesObjectLock(t *testing.T) {
 	w, c, e := copied(t, 4, true, func(w *World) {
 		for _, name := range []string{"photos", "there"} {
 			if err := w.SetVersioning(name, bucket.Versioned); err != nil {
@@ -303,7 +305,7 @@ func TestCopyOfLocks(t *testing.T) {
 	c.lock("/photos/a?retention", "<Retention></Retention>", "X-Amz-Bypass-Governance-Retention", "true")
 	c.expect(204, "DELETE", "/photos/a?versionId="+a.Header().Get("X-Amz-Version-Id"), nil)
 	w.mustRun(t, 2*time.Minute)
-	if s := w.waiting(t); len(s.Late) != 1 || !strings.Contains(s.Late[0].Error, "AccessDenied") {
+	if s := w.waiting(t); len(s.Pending) != 1 || !strings.Contains(s.Pending[0].Error, "AccessDenied") {
 		t.Errorf("%+v", s)
 	}
 }
@@ -366,8 +368,9 @@ func (e *elsewhere) change(c *client, steps int) {
 	e.w.mustRun(c.t, 20*time.Second)
 }
 
-// TestCopyUnderFaults: whatever fails meanwhile, in the end both sides are equal, also in their versions.
-func TestCopyUnderFaults(t *testing.T) {
+// TestReplicationUnderFaults checks that source and destination converge, including their versions, despite
+// faults.
+func TestReplicationUnderFaults(t *testing.T) {
 	versioned := func(w *World) {
 		for _, name := range []string{"photos", "there"} {
 			if err := w.SetVersioning(name, bucket.Versioned); err != nil {

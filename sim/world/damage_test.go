@@ -31,8 +31,8 @@ func overwriteWithoutThird(t *testing.T, w *World, c *client) Backup {
 	return backup
 }
 
-// The only reachable replica of an acknowledged write has a flipped bit in the row's key. It must not answer
-// that it has no such row, or the quorum would return the older object of the third replica.
+// The only reachable replica of an acknowledged write has a flipped bit in the row's key. It must not report
+// the row as missing, or the quorum would return the third replica's older object.
 func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 	for _, mutant := range sched.Variants("kv: keys are not verified") {
 		w, c := newBucket(t, 1, mutant)
@@ -61,15 +61,15 @@ func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 	}
 }
 
-// A rollback goes unnoticed while the only node that knows the newer state is away. The status warns of that
-// possibility until the node is back, and exposes the rollback.
+// A rollback goes undetected while the only node that witnessed the newer state is offline. The status warns
+// of this possibility until that node returns and exposes the rollback.
 func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 	const warning = "has not been confirmed by"
 	for _, rolledBack := range []bool{false, true} {
 		w, c := newBucket(t, 1)
 		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
 		backup := overwriteWithoutThird(t, w, c)
-		w.mustRun(t, admin.ConnectTime+10*time.Second) // b stores its record of a
+		w.mustRun(t, admin.ConnectGracePeriod+10*time.Second) // b stores its record of a
 		if warns(t, w, 0, warning) {
 			t.Error("a node that has not restarted warns")
 		}
@@ -77,7 +77,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		w.Crash(b)
 		w.mustRun(t, time.Second)
 		if rolledBack {
-			w.SetBack(a, backup)
+			w.RollBack(a, backup)
 		}
 		w.Boot(a)
 		w.Boot(late)
@@ -106,7 +106,7 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
 	a.kv.FlipBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
 	w.within(t, func(ctx context.Context) error {
-		return w.On(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
+		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
 	})
 	if w.mustRun(t, 5*time.Second); !warns(t, w, 0, warning) {
 		t.Error("no warning")

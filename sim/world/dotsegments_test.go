@@ -29,7 +29,7 @@ func TestReadThroughDotSegments(t *testing.T) {
 	}
 	e.checkNoDotSegments(t)
 	here.expect(404, "GET", "/photos/a../.../.b", nil)
-	here.ok(e.w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	here.ok(e.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		source := *b.Source
 		source.AllowDotSegments = true
 		return s.SetSource(ctx, b, &source)
@@ -38,9 +38,9 @@ func TestReadThroughDotSegments(t *testing.T) {
 	here.sees("/photos/a/../b", []byte("literal"))
 }
 
-// TestCopyDotSegments: a key with a dot segment waits, with the reason, until it is deleted or the operator
-// allows it.
-func TestCopyDotSegments(t *testing.T) {
+// TestReplicationOfDotSegmentKeys checks that a key with a dot segment stays pending, with a reason, until it
+// is deleted or the operator allows such keys.
+func TestReplicationOfDotSegmentKeys(t *testing.T) {
 	w, c, e := copied(t, 1, true, func(*World) {})
 	c.expect(200, "PUT", "/photos/../kept", []byte("a"))
 	c.expect(200, "PUT", "/photos/../deleted", []byte("b"))
@@ -48,13 +48,13 @@ func TestCopyDotSegments(t *testing.T) {
 	c.expect(204, "DELETE", "/photos/../deleted", nil)
 	w.mustRun(t, 2*time.Minute)
 	e.checkNoDotSegments(t)
-	if late := w.waiting(t).Late; len(late) != 1 || !strings.Contains(late[0].Error, "--allow-dot-segments") {
+	if late := w.waiting(t).Pending; len(late) != 1 || !strings.Contains(late[0].Error, "--allow-dot-segments") {
 		t.Errorf("waiting: %+v", late)
 	}
-	c.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		to := *b.CopyTo
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		to := *b.Replication
 		to.AllowDotSegments = true
-		return s.SetCopyTo(ctx, b, &to)
+		return s.SetReplication(ctx, b, &to)
 	}))
 	e.settle(t)
 	if got := w.holds(t, "there"); len(got) != 2 || !strings.HasPrefix(got[0], "../kept ") {

@@ -17,64 +17,66 @@ import (
 	"granary/sim/sched"
 )
 
-// Crash cuts a machine's power: everything that was not synced is lost, and its peers get no reset. A machine
-// without power stays down.
+// Crash cuts a machine's power. Unsynced data may be lost, and peers receive no connection reset. It does
+// nothing if the machine is already powered off.
 func (w *World) Crash(m *Machine) {
-	if m.dark {
+	if m.poweredOff {
 		return
 	}
-	m.dark, m.again = true, false
+	m.poweredOff, m.restartPending = true, false
 	lose := func() {
 		m.Disk.PowerCut(w.Sched.Rand(fmt.Sprintf("world/power cut %d of %s", m.boots, m.Name)))
-		w.Net.Dark(m.Name)
+		w.Net.PowerOff(m.Name)
 	}
 	if m.Env.Dead() {
 		lose()
 		return
 	}
-	w.stop(m, lose)
+	w.scheduleStop(m, lose)
 }
 
-// Kill ends a machine's node, like kill -9 or a failed sync: all data that it has written stay, synced or
-// not, and its peers get a reset at once. A machine that is down stays down. The supervisor does not restart
-// the node.
+// Kill terminates a machine's node like kill -9 or a fatal sync error. All written data survives, synced or
+// not, and peers receive a connection reset immediately. The node is not restarted automatically, and a
+// machine that is down stays down.
 func (w *World) Kill(m *Machine) {
-	m.again = false
-	w.kill(m)
+	m.restartPending = false
+	w.killNode(m)
 }
 
-func (w *World) kill(m *Machine) {
-	if !m.Env.Dead() && m.halt == nil {
-		w.stop(m, func() { w.Net.Killed(m.Name) })
+func (w *World) killNode(m *Machine) {
+	if !m.Env.Dead() && m.pendingStop == nil {
+		w.scheduleStop(m, func() { w.Net.ProcessKilled(m.Name) })
 	}
 }
 
-// stop ends a node as soon as the current task waits, and then calls after. Any task may call it.
-func (w *World) stop(m *Machine, after func()) {
+// scheduleStop kills m's node as soon as the current task blocks, and then calls after. It may be called from
+// any task.
+func (w *World) scheduleStop(m *Machine, after func()) {
 	m.Node = nil
 	env := m.Env
-	m.halt = func() {
+	m.pendingStop = func() {
 		if env.Dead() {
 			return
 		}
-		m.halt = nil
+		m.pendingStop = nil
 		env.Kill()
 		after()
 	}
-	w.Sched.After(0, m.halt)
+	w.Sched.After(0, m.pendingStop)
 }
 
-// Start boots a machine unless its node is running. Tasks must not call it.
+// Start boots a machine unless its node is running. It must not be called from a task.
 func (w *World) Start(m *Machine) {
-	if m.halt != nil {
-		m.halt()
+	if m.pendingStop != nil {
+		m.pendingStop()
 	}
 	if m.Env.Dead() {
 		w.Boot(m)
 	}
 }
 
-// SetPaused stops the machine's node like SIGSTOP, or resumes it. Tasks of the node must not call it.
+// SetPaused suspends the machine's node like SIGSTOP, or resumes it. It must not be called from the node's
+// own tasks.
 func (m *Machine) SetPaused(on bool) {
 	if on {
 		m.Env.Pause()
@@ -83,81 +85,81 @@ func (m *Machine) SetPaused(on bool) {
 	}
 }
 
-// FailSync makes further syncs of the machine's store fail, which stops its node; false ends that.
+// FailSync controls whether syncs of the machine's metadata store fail. A failed sync stops the node.
 func (m *Machine) FailSync(on bool) {
-	m.sync = nil
+	m.syncErr = nil
 	if on {
-		m.sync = errors.New("input/output error")
+		m.syncErr = errors.New("input/output error")
 	}
 }
 
-// RotRow flips one bit of a row in the machine's store. It reports false if there is no row.
-func (m *Machine) RotRow(r *rand.Rand) bool {
+// CorruptRow flips one bit of a row in the machine's store. It reports false if there is no row.
+func (m *Machine) CorruptRow(r *rand.Rand) bool {
 	return m.kv.FlipBitFrom([]byte{rowkey.First}, r.Uint64)
 }
 
-// RotRowKey flips one bit in the key of a row in the machine's store. It reports false if there is no row.
-func (m *Machine) RotRowKey(r *rand.Rand) bool {
+// CorruptRowKey flips one bit in the key of a row in the machine's store. It reports false if there is no row.
+func (m *Machine) CorruptRowKey(r *rand.Rand) bool {
 	return m.kv.FlipKeyBitFrom([]byte{rowkey.First}, r.Uint64)
 }
 
-// storeFailed ends a node whose store has failed. As in production, its supervisor restarts it only after a
-// damaged key, which the start corrects.
-func (w *World) storeFailed(m *Machine, env *sched.Env, err error) {
+// onStoreFailure stops a node whose metadata store has failed. As in production, the supervisor restarts the
+// node only after a corrupt key, which startup repairs.
+func (w *World) onStoreFailure(m *Machine, env *sched.Env, err error) {
 	if errors.Is(err, keysum.ErrDamaged) {
-		w.again(m, env)
+		w.superviseRestart(m, env)
 	} else {
 		w.Kill(m)
 	}
 }
 
-// LoseBlocks empties the machine's disk. Its node must be down, or stopping.
+// LoseBlocks deletes all blocks from the machine's disk. The node must be down or stopping.
 func (w *World) LoseBlocks(m *Machine) {
-	if m.halt != nil {
-		m.halt()
+	if m.pendingStop != nil {
+		m.pendingStop()
 	}
 	timing, sync := m.Disk.Timing, m.Disk.NoSync
 	*m.Disk = *disk.NewImage()
 	m.Disk.Timing, m.Disk.NoSync = timing, sync
 }
 
-// LoseStore turns the machine into a new one with the same key: without data, and in no cluster. Its node
-// must be down, or stopping.
+// LoseStore wipes the machine's metadata and blocks, leaving it with its node key but no cluster membership.
+// The node must be down or stopping.
 func (w *World) LoseStore(m *Machine) {
 	w.LoseBlocks(m)
 	m.kv = memkv.NewImage()
 }
 
-// Backup is a copy of a machine's store and disk, like the image of a virtual machine.
+// Backup is a snapshot of a machine's metadata store and disk, like a virtual machine image.
 type Backup struct {
 	kv   *memkv.Image
 	disk *disk.Image
 }
 
-// Backup returns a copy of the data that are durable now. It does not affect the node.
+// Backup returns a snapshot of the machine's durable data. It does not affect the node.
 func (m *Machine) Backup() Backup { return Backup{m.kv.Copy(), m.Disk.Copy()} }
 
-// SetBack replaces all data of a machine by those of the backup. Its node must be down, or stopping.
-func (w *World) SetBack(m *Machine, b Backup) {
-	if m.halt != nil {
-		m.halt()
+// RollBack restores a machine's metadata store and disk from b. The node must be down or stopping.
+func (w *World) RollBack(m *Machine, b Backup) {
+	if m.pendingStop != nil {
+		m.pendingStop()
 	}
 	m.kv = b.kv.Copy()
 	m.Disk.Restore(b.disk)
 }
 
-// HeardSince reports whether every other machine has stored that it heard of a later state of m's store than
-// the backup. Then every node that m may ask detects a rollback to this backup, also after restarts. It is
-// false for a backup that lacks nothing yet, and for one from before m joined the cluster.
+// RollbackDetectable reports whether every other machine has persisted a heartbeat of m's store that is newer
+// than b. If so, any peer that m asks will detect a rollback to b, even after a restart. It returns false if
+// b is still current or predates m's joining the cluster.
 //
-// Errors: those of the stores.
-func (w *World) HeardSince(m *Machine, b Backup) (bool, error) {
+// Errors: read errors of the metadata stores.
+func (w *World) RollbackDetectable(m *Machine, b Backup) (bool, error) {
 	image := b.kv.Reader()
-	was, err := node.StoreOf(image)
+	was, err := node.ReadIncarnation(image)
 	if err != nil {
 		return false, err
 	}
-	life, named, err := membership.Heard(image, m.ID)
+	life, named, err := membership.ReadLastHeard(image, m.ID)
 	if err != nil {
 		return false, err
 	}
@@ -171,7 +173,7 @@ func (w *World) HeardSince(m *Machine, b Backup) (bool, error) {
 		if other == m {
 			continue
 		}
-		now, heard, err := membership.Heard(other.kv.Reader(), m.ID)
+		now, heard, err := membership.ReadLastHeard(other.kv.Reader(), m.ID)
 		if err != nil {
 			return false, err
 		}
@@ -183,32 +185,33 @@ func (w *World) HeardSince(m *Machine, b Backup) (bool, error) {
 	return true, nil
 }
 
-// again stops a node that asks for it, and starts it again, as a supervisor would.
-func (w *World) again(m *Machine, env *sched.Env) {
-	if env.Dead() || m.halt != nil {
+// superviseRestart stops a node that has requested a restart and boots it again a second later, as a process
+// supervisor would.
+func (w *World) superviseRestart(m *Machine, env *sched.Env) {
+	if env.Dead() || m.pendingStop != nil {
 		return
 	}
-	w.kill(m)
-	m.again = true
+	w.killNode(m)
+	m.restartPending = true
 	w.Sched.After(time.Second, func() {
-		if m.Env == env && m.again {
+		if m.Env == env && m.restartPending {
 			w.Start(m)
 		}
 	})
 }
 
-// Rejoin makes a machine that lost its store a member again, through any other machine, as soon as both are
-// up and connected. It tries until ctx ends.
+// Rejoin joins a machine that lost its store to the cluster again, through any other running machine. It
+// retries until it succeeds or ctx is done.
 func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 	for {
 		if err := w.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		via := w.other(m)
+		via := w.anyOtherRunning(m)
 		if m.Down() || via == nil {
 			continue
 		}
-		err := w.join(ctx, m, via, w.role(m))
+		err := w.joinVia(ctx, m, via, w.initialRole(m))
 		if err == nil || errors.Is(err, membership.ErrInCluster) {
 			return nil
 		}
@@ -218,7 +221,7 @@ func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 	}
 }
 
-func (w *World) other(m *Machine) *Machine {
+func (w *World) anyOtherRunning(m *Machine) *Machine {
 	for _, o := range w.Machines {
 		if o != m && !o.Down() {
 			return o
@@ -230,21 +233,22 @@ func (w *World) other(m *Machine) *Machine {
 // Down reports whether the machine has no running node.
 func (m *Machine) Down() bool { return m.Node == nil }
 
-// Trusted reports whether the machine's node is up and has verified that its store was not rolled back. Only
-// then does it answer requests for its data.
-func (m *Machine) Trusted() bool { return !m.Down() && m.Node.Cluster().Heartbeat().Boot > 0 }
+// RollbackChecked reports whether the machine's node is up and has verified that its store was not rolled
+// back. The node serves its data only after that check.
+func (m *Machine) RollbackChecked() bool { return !m.Down() && m.Node.Cluster().Heartbeat().Boot > 0 }
 
-// Whole reports whether the machine's node is up, in the cluster, and in sync with the newest layout.
-func (m *Machine) Whole() bool {
+// InSync reports whether the machine's node is up, is a cluster member and is in sync with the newest layout.
+func (m *Machine) InSync() bool {
 	if m.Down() || m.Node.Cluster().LayoutNumber() == 0 {
 		return false
 	}
-	_, far := m.Node.Cluster().PendingMigration()
-	return !far
+	_, pending := m.Node.Cluster().PendingMigration()
+	return !pending
 }
 
-// SetWall sets how far the machine's wall clock is off, now and after restarts.
-func (m *Machine) SetWall(d time.Duration) {
-	m.wall = d
+// SetWallOffset sets the offset of the machine's wall clock from true time. The offset persists across
+// restarts.
+func (m *Machine) SetWallOffset(d time.Duration) {
+	m.wallOffset = d
 	m.Env.SetWallOffset(d)
 }

@@ -26,7 +26,7 @@ func formed(t *testing.T, o Options, mutants ...string) (*World, error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Close)
-	return w, w.Form()
+	return w, w.FormCluster()
 }
 
 // withBucket returns a formed world with a bucket, photos, and a client of the first machine.

@@ -68,8 +68,8 @@ func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
 	first, params := w.Machines[0], layout.DefaultParams()
 	params.Replicas = 1
 	w.within(t, func(ctx context.Context) error {
-		return w.Operate(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
-			return c.Found(ctx, params, w.role(first))
+		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
+			return c.Bootstrap(ctx, params, w.initialRole(first))
 		})
 	})
 	w.mustRun(t, 5*time.Second)
@@ -78,19 +78,19 @@ func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
 		if w.mustRun(t, 5*time.Second); !warns(t, w, i, want) {
 			t.Errorf("the status does not ask for %s", want)
 		}
-		role := w.role(w.Machines[i+1])
+		role := w.initialRole(w.Machines[i+1])
 		if i == 1 {
 			role.Capacity = capacity
 		}
 		via := w.Machines[i*int(seed%2)]
-		w.within(t, func(ctx context.Context) error { return w.join(ctx, w.Machines[i+1], via, role) })
+		w.within(t, func(ctx context.Context) error { return w.joinVia(ctx, w.Machines[i+1], via, role) })
 	}
 	return w, m
 }
 
-// A store of one node makes three copies when two more have joined, while a client works, and also if a node
-// crashes. Once the status does not warn any more, the first node may be lost.
-func TestOneNodeGrows(t *testing.T) {
+// A single-node cluster grows to three replicas after two more nodes join, under client load and despite a
+// node crash. Once the status stops warning, the first node can be lost.
+func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 	for seed := range uint64(6) {
 		w, m := grown(t, seed, 1<<40)
 		if seed >= 3 {
@@ -107,7 +107,7 @@ func TestOneNodeGrows(t *testing.T) {
 			m.put(n%4, n+1)
 			m.get(n % filledObjects)
 			if w.mustRun(t, 50*time.Millisecond); n > 1000 {
-				t.Fatalf("seed %d: still one copy: %s", seed, w.Progress())
+				t.Fatalf("seed %d: still one copy: %s", seed, w.MigrationProgress())
 			}
 		}
 		w.Crash(w.Machines[0])
@@ -118,8 +118,8 @@ func TestOneNodeGrows(t *testing.T) {
 	}
 }
 
-// Encrypted data goes to nodes that do not encrypt only when an operator confirms it.
-func TestNoGrowthOutOfEncryption(t *testing.T) {
+// Encrypted data moves to nodes without encryption only after an operator confirms it.
+func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 	w := unformed(t, 1, 3, membership.Program{})
 	first, params := w.Machines[0], layout.DefaultParams()
 	first.Encrypted, params.Replicas = true, 1
@@ -127,16 +127,16 @@ func TestNoGrowthOutOfEncryption(t *testing.T) {
 	w.Start(first)
 	w.mustRun(t, time.Second)
 	w.within(t, func(ctx context.Context) error {
-		return w.Operate(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
-			return c.Found(ctx, params, w.role(first))
+		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
+			return c.Bootstrap(ctx, params, w.initialRole(first))
 		})
 	})
 	for _, m := range w.Machines[1:] {
 		w.mustRun(t, 5*time.Second)
-		w.within(t, func(ctx context.Context) error { return w.join(ctx, m, first, w.role(m)) })
+		w.within(t, func(ctx context.Context) error { return w.joinVia(ctx, m, first, w.initialRole(m)) })
 	}
 	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "has no key") {
-		t.Errorf("the data has moved, or the status does not say what to do: %s", w.Progress())
+		t.Errorf("the data has moved, or the status does not say what to do: %s", w.MigrationProgress())
 	}
 	var s admin.Status
 	if operator(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
@@ -153,10 +153,10 @@ func TestNoGrowthOutOfEncryption(t *testing.T) {
 	}
 }
 
-func TestNoGrowthWithoutRoom(t *testing.T) {
+func TestNoGrowthWithoutCapacity(t *testing.T) {
 	w, m := grown(t, 1, padding)
 	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have room") {
-		t.Errorf("a node got more than its capacity: %s", w.Progress())
+		t.Errorf("a node got more than its capacity: %s", w.MigrationProgress())
 	}
 	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))
 	w.mustSettle(t, 1)

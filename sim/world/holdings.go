@@ -13,20 +13,21 @@ import (
 	"granary/sim/inventory"
 )
 
-// Holdings returns the objects and blocks of every node that is up, for check.Leaks.
+// Inventories returns the objects, block references and blocks of every running node, as input to
+// check.Leaks.
 //
-// Errors: those of the stores.
-func (w *World) Holdings() ([]check.Holding, error) {
-	var all []check.Holding
+// Errors: read errors of the metadata stores.
+func (w *World) Inventories() ([]check.Inventory, error) {
+	var all []check.Inventory
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
 		}
-		h, err := m.holding(m.Node)
+		h, err := m.takeInventory(m.Node)
 		if w.opts.GC.WriteMax > 0 && err == nil {
-			err = inventory.Each(m.Node.Tables().Store, func(s inventory.Row) {
+			err = inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
 				if s.Tombstone {
-					h.Loose = append(h.Loose, fmt.Sprintf("tombstone %.80x", s.Key))
+					h.Orphans = append(h.Orphans, fmt.Sprintf("tombstone %.80x", s.Key))
 				}
 			})
 		}
@@ -38,37 +39,37 @@ func (w *World) Holdings() ([]check.Holding, error) {
 	return all, nil
 }
 
-func (m *Machine) holding(n *node.Node) (check.Holding, error) {
+func (m *Machine) takeInventory(n *node.Node) (check.Inventory, error) {
 	mine, err := n.Objects().Holdings()
-	h := check.Holding{Node: m.Name, Needs: mine.Needs, Loose: mine.Loose, Refs: map[check.Claim]bool{},
-		Mine: func(h block.Hash) bool {
+	h := check.Inventory{Node: m.Name, Needs: mine.Needs, Orphans: mine.Orphans, Refs: map[check.BlockRef]bool{},
+		IsReplica: func(h block.Hash) bool {
 			v, err := n.Cluster().View(layout.PrefixOf(h[:]))
 			return err == nil && slices.Contains(v.Targets(), m.ID)
 		}}
 	if err == nil {
-		h.Miscounted, err = miscounted(n, mine.Usage)
+		h.Miscounted, err = usageMismatches(n, mine.Usage)
 	}
 	for from, more := []byte(nil), true; more && err == nil; more = from != nil {
 		var page []block.Reference
 		page, from, err = n.Blocks().References(from, 1000)
 		for _, r := range page {
-			h.Refs[check.Claim{Hash: r.Hash, Owner: r.Owner}] = true
+			h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 		}
 	}
 	if err == nil {
-		h.Blocks, err = m.blocks(n)
+		h.Blocks, err = m.storedBlocks(n)
 	}
 	return h, err
 }
 
-// miscounted compares the usage of the buckets that a node has with a recount.
-func miscounted(n *node.Node, recount map[bucket.BucketID]object.Usage) (wrong []string, err error) {
+// usageMismatches describes the buckets whose usage counters on n differ from a recount.
+func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wrong []string, err error) {
 	all, err := n.Buckets().All()
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range all {
-		u, here, err := n.Objects().UsageHere(b.ID)
+		u, here, err := n.Objects().LocalUsage(b.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -80,11 +81,11 @@ func miscounted(n *node.Node, recount map[bucket.BucketID]object.Usage) (wrong [
 	return wrong, nil
 }
 
-// blocks returns the blocks that the node has a record of, and whose files exist.
-func (m *Machine) blocks(n *node.Node) (map[block.Hash]bool, error) {
+// storedBlocks returns the blocks recorded in the node's metadata, each mapped to whether its file exists.
+func (m *Machine) storedBlocks(n *node.Node) (map[block.Hash]bool, error) {
 	here := map[block.Hash]bool{}
 	for after := (block.Hash{}); ; {
-		page, err := n.Blocks().Here(after, 1000)
+		page, err := n.Blocks().ListPresent(after, 1000)
 		if err != nil || len(page) == 0 {
 			return here, err
 		}

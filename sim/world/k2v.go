@@ -9,11 +9,11 @@ import (
 	"granary/sim/sched"
 )
 
-// K2VDoer returns a doer that sends K2V requests to machine i like an http.Client, but without network delay.
-// It is for tests and measurements.
+// K2VDoer returns an HTTP client that sends K2V requests to machine i without network delay, for tests and
+// measurements.
 func (w *World) K2VDoer(i int) *Doer { return &Doer{w, i} }
 
-// ServeK2V is Serve for the K2V endpoint.
+// ServeK2V is like ServeS3, for the K2V endpoint.
 func (w *World) ServeK2V(i int) (*sched.Env, http.Handler, bool) {
 	m := w.Machines[i]
 	if m.Down() {
@@ -22,7 +22,8 @@ func (w *World) ServeK2V(i int) (*sched.Env, http.Handler, bool) {
 	return m.Env, m.Node.K2V(), true
 }
 
-// Doer is a client.Doer. It must be used from tasks outside the cluster.
+// Doer is a client.Doer that calls one machine's K2V handler directly. It must be used from tasks outside the
+// cluster.
 type Doer struct {
 	w *World
 	i int

@@ -44,7 +44,7 @@ func TestK2VStory(t *testing.T) {
 		t.Fatal(err)
 	}
 	buckets := func(ctx context.Context, f func(ctx context.Context, b *bucket.Store) error) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			return f(ctx, n.Buckets())
 		})
 	}
@@ -52,7 +52,7 @@ func TestK2VStory(t *testing.T) {
 	err = w.Do(time.Hour, func(ctx context.Context) error {
 		var reader, writer bucket.Key
 		err := buckets(ctx, func(ctx context.Context, b *bucket.Store) (err error) {
-			reader, writer, err = k2vtest.Keys(ctx, b)
+			reader, writer, err = k2vtest.CreateKeys(ctx, b)
 			return err
 		})
 		if err != nil {
@@ -65,13 +65,13 @@ func TestK2VStory(t *testing.T) {
 				w.Env.Go("beside", func() { f(); done.Set(struct{}{}, nil) })
 				return func() { done.Get(w.Env.Background()) }
 			},
-			Settle: func() { w.Env.Sleep(w.Env.Background(), 5*time.Second) },
+			FlushIndex: func() { w.Env.Sleep(w.Env.Background(), 5*time.Second) },
 			SetCORS: func(rules cors.Rules) error {
 				return buckets(ctx, func(ctx context.Context, b *bucket.Store) error {
 					return k2vtest.SetCORS(ctx, b, rules)
 				})
 			},
-			CutOff: func() {
+			IsolateNode: func() {
 				if err := w.Net.Model().Isolate(w.Machines[0].Name); err != nil {
 					t.Error(err)
 				}
@@ -90,8 +90,8 @@ func TestK2VStory(t *testing.T) {
 	}
 }
 
-// TestK2VRounds compares the round trips of K2V operations with their budgets.
-func TestK2VRounds(t *testing.T) {
+// TestK2VRoundTripBudgets compares the round trips of K2V operations with their budgets.
+func TestK2VRoundTripBudgets(t *testing.T) {
 	w, _ := flatWorld(t, 8)
 	key, err := w.MakeBucket("bucket")
 	if err != nil {
@@ -158,10 +158,10 @@ func TestK2VRounds(t *testing.T) {
 	}
 }
 
-// TestK2VClockSurvives: a node crashes, restarts with its clock set back, and writes again. The later write
-// must get a later time, so that a poll with a marker after the first write returns the second one. Without
-// the durable clock the poll misses it.
-func TestK2VClockSurvives(t *testing.T) {
+// TestK2VClockSurvivesRestart crashes a node, restarts it with its clock set back and writes again. The
+// second write must get a later timestamp, so that a poll with a marker after the first write returns it.
+// Without the durable clock the poll misses it.
+func TestK2VClockSurvivesRestart(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: clock not restored") {
 		topology, err := netsim.Preset("3dc-100ms-flat")
 		if err != nil {
@@ -176,7 +176,7 @@ func TestK2VClockSurvives(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer w.Close()
-		if err := w.Form(); err != nil {
+		if err := w.FormCluster(); err != nil {
 			t.Fatal(err)
 		}
 		key, err := w.MakeBucket("bucket")
@@ -187,7 +187,7 @@ func TestK2VClockSurvives(t *testing.T) {
 		told := 0
 		err = w.Do(time.Hour, func(context.Context) error {
 			ctx := w.Env.Background()
-			m.SetWall(30 * time.Second)
+			m.SetWallOffset(30 * time.Second)
 			if _, err := c.Insert(ctx, "pk", "before", "", k2v.Value("1")); err != nil {
 				return err
 			}
@@ -196,7 +196,7 @@ func TestK2VClockSurvives(t *testing.T) {
 				return err
 			}
 			w.Crash(m)
-			m.SetWall(0)
+			m.SetWallOffset(0)
 			w.Env.Sleep(ctx, time.Second)
 			w.Boot(m)
 			w.Env.Sleep(ctx, 10*time.Second)
@@ -225,7 +225,7 @@ func TestK2VAntiEntropyWakesPolls(t *testing.T) {
 		writer.Bucket, poller.Bucket = "photos", "photos"
 		late := w.Machines[2]
 		has := func() (found bool) {
-			if err := inventory.Each(late.Node.Tables().Store, func(s inventory.Row) {
+			if err := inventory.ForEachRow(late.Node.Tables().Store, func(s inventory.Row) {
 				found = found || strings.Contains(s.Key, "late news")
 			}); err != nil {
 				t.Error(err)
@@ -277,9 +277,9 @@ func TestK2VAntiEntropyWakesPolls(t *testing.T) {
 	}
 }
 
-// TestK2VDeleteBatchSpares: a batch deletes an item, and between its read and its write another value is
-// written. That value stays, and the values that the batch had read are gone.
-func TestK2VDeleteBatchSpares(t *testing.T) {
+// TestK2VDeleteBatchKeepsConcurrentWrite writes a value between the read and the write of a DeleteBatch. That
+// value survives, while the values that the batch read are deleted.
+func TestK2VDeleteBatchKeepsConcurrentWrite(t *testing.T) {
 	w, _ := flatWorld(t, 10)
 	key, err := w.MakeBucket("bucket")
 	if err != nil {
@@ -319,8 +319,8 @@ func TestK2VDeleteBatchSpares(t *testing.T) {
 	}
 }
 
-// TestK2VPollDefault: a poll without a time-out waits for 300 s.
-func TestK2VPollDefault(t *testing.T) {
+// TestK2VPollDefaultTimeout: a poll without a time-out waits for 300 s.
+func TestK2VPollDefaultTimeout(t *testing.T) {
 	w, c := newBucket(t, 3)
 	poller := k2vClient(w, 0, c.key)
 	poller.Bucket = "photos"
@@ -345,9 +345,9 @@ func TestK2VPollDefault(t *testing.T) {
 	}
 }
 
-// TestK2VIndexPassesOver: the index of one bucket has lost its quorum. It has more pending counts than one
-// pass sends. They must not block the index of another bucket.
-func TestK2VIndexPassesOver(t *testing.T) {
+// TestK2VIndexSkipsUnavailableBucket makes one bucket's index lose its quorum with more pending counts than
+// one pass sends. The backlog must not block another bucket's index.
+func TestK2VIndexSkipsUnavailableBucket(t *testing.T) {
 	w, _ := flatWorld(t, 11)
 	key, err := w.MakeBucket("bucket")
 	if err != nil {
@@ -394,7 +394,7 @@ func twoBuckets(ctx context.Context, w *World, owner bucket.KeyID, down []*Machi
 	err error) {
 	var first bucket.BucketID
 	for i := 0; stuck == "" || free == ""; i++ {
-		err := w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+		err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().Create(ctx, fmt.Sprint("bucket-", i), owner)
 			if err != nil {
 				return err
@@ -421,10 +421,10 @@ func twoBuckets(ctx context.Context, w *World, owner bucket.KeyID, down []*Machi
 	return stuck, free, nil
 }
 
-// TestK2VRefusedAfterSilence: one replica does not answer, and the next one refuses the write. The first one
-// may have written it, so the client gets an unknown outcome. If the first one answers, the client learns
-// that nothing was written.
-func TestK2VRefusedAfterSilence(t *testing.T) {
+// TestK2VRejectionAfterTimeoutIsUnknown has one replica time out and the next reject the write. Because the
+// first may have applied it, the client gets an unknown outcome. If the first replica does respond, the
+// client gets a definite failure.
+func TestK2VRejectionAfterTimeoutIsUnknown(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		w, c := spareWorld(t, 1)
 		k := k2vClient(w, 3, c.key) // of a gateway, whose nearest replica is the first machine
@@ -446,7 +446,8 @@ func TestK2VRefusedAfterSilence(t *testing.T) {
 	}
 }
 
-// TestK2VForgedTokens: tokens do not move a node's clock step by step, nor add many nodes to an item.
+// TestK2VForgedTokens checks that forged causality tokens can neither advance a node's clock step by step nor
+// add many writer IDs to an item.
 func TestK2VForgedTokens(t *testing.T) {
 	w, c := spareWorld(t, 1)
 	k := k2vClient(w, 0, c.key)
@@ -482,8 +483,8 @@ func TestK2VForgedTokens(t *testing.T) {
 	}
 }
 
-// TestK2VClockFarAhead: a replica whose writes have put its clock weeks ahead writes no more, and leaves that
-// to the next one. If all are that far, the client is told why.
+// TestK2VClockFarAhead checks that a replica whose clock has been pushed weeks ahead passes writes on to the
+// next replica. If all replicas are that far ahead, the error explains why.
 func TestK2VClockFarAhead(t *testing.T) {
 	w, _ := spareWorld(t, 1)
 	b := w.bucketOf(t, "photos")
@@ -491,8 +492,8 @@ func TestK2VClockFarAhead(t *testing.T) {
 	for i, m := range w.Machines[:3] {
 		var wrote error
 		w.within(t, func(ctx context.Context) error {
-			return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
-				err := n.Tables().Change(ctx, func(rows func([]byte) *replica.Tx) error {
+			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
+				err := n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 					rows(replica.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
 						binary.BigEndian.AppendUint64(nil, ahead))
 					return nil
@@ -508,17 +509,17 @@ func TestK2VClockFarAhead(t *testing.T) {
 	}
 }
 
-// TestK2VSearchHoldsMemory: a search tells how many bytes it has found, and ends if they are too many. A
-// deletion does not.
-func TestK2VSearchHoldsMemory(t *testing.T) {
+// TestK2VSearchReservesMemory checks that a search reports the bytes it has collected and fails when they
+// exceed the limit, while a deletion does not.
+func TestK2VSearchReservesMemory(t *testing.T) {
 	w, _ := spareWorld(t, 1)
 	b := w.bucketOf(t, "photos")
 	var held int
 	var searched error
 	w.within(t, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			err := insertPlain(ctx, n, b.ID)
-			ctx = items.WithHold(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
+			ctx = items.WithMemoryReservation(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
 			_, searched = n.Items().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
 			_, deleted := n.Items().DeleteBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
 			return errors.Join(err, deleted)

@@ -28,7 +28,7 @@ func newCollecting(t *testing.T, mutant string) *collecting {
 	topology := preset(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes) // each has everything
 	o := Default(51, topology)
-	o.GC = table.GC{WriteMax: time.Minute, Every: 40 * time.Second}
+	o.GC = table.GC{WriteMax: time.Minute, Interval: 40 * time.Second}
 	w, err := formed(t, o, mutant)
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func (f *collecting) bring(pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, m := range f.Machines {
 		f.do("late copy", func(ctx context.Context) error {
-			err := m.Node.Tables().Change(ctx, func(of func([]byte) *replica.Tx) error {
+			err := m.Node.Tables().UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 				return of(pk).ApplyRows(rows)
 			})
 			if errors.Is(err, quorum.ErrTooOld) {
@@ -137,7 +137,7 @@ func (f *collecting) bring(pk []byte, rows []replica.Row) {
 
 // An item is written, read and deleted, and its tombstone is collected. Old copies that arrive later are
 // ignored, whether the item was written again meanwhile or not.
-func TestStoryCollectedItemStaysAway(t *testing.T) {
+func TestK2VCollectedItemStaysDeleted(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a collected item begins again") {
 		f := newCollecting(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("old"))
@@ -184,14 +184,13 @@ func (f *collecting) follow(c *k2v.Client, sk string) (stop func() (values []k2v
 	}
 }
 
-// A client has read an item, and polls again only after the item was deleted and its tombstone collected. It
-// learns that its marker has expired. A client that polls all the time gets the deletion, and its marker
-// never expires.
-func TestStoryPollsAfterCollection(t *testing.T) {
+// A client that polls again only after an item was deleted and its tombstone collected learns that its marker
+// has expired. A client that polls continuously receives the deletion, and its marker never expires.
+func TestK2VPollMarkerExpiresAfterGC(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: collected deletions are not reported") {
 		f := newCollecting(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("x"))
-		var seen k2v.News
+		var seen k2v.RangeChanges
 		f.do("first look", func(ctx context.Context) (err error) {
 			seen, err = f.clients[1].PollRange(ctx, k2v.Search{PK: "pk"}, "", time.Second)
 			return err
@@ -218,16 +217,16 @@ func TestStoryPollsAfterCollection(t *testing.T) {
 
 // All clocks were ahead when tombstones were collected. After the clocks are corrected, new items appear in
 // the index as usual.
-func TestStoryIndexAfterClocksWereAhead(t *testing.T) {
+func TestK2VIndexAfterClockCorrection(t *testing.T) {
 	f := newCollecting(t, "")
 	for _, m := range f.Machines {
-		m.SetWall(10 * time.Minute)
+		m.SetWallOffset(10 * time.Minute)
 	}
 	token := f.insert(0, "sk", "", k2v.Value("x"))
 	f.insert(1, "sk", token, nil)
 	f.collected()
 	for _, m := range f.Machines {
-		m.SetWall(0)
+		m.SetWallOffset(0)
 	}
 	f.insert(0, "sk", "", k2v.Value("y"))
 	f.mustRun(t, 10*time.Second)
@@ -240,9 +239,9 @@ func TestStoryIndexAfterClocksWereAhead(t *testing.T) {
 	})
 }
 
-// One replica has an older GC watermark than the others, since it was away when that rose, and nothing has
-// been deleted since. A client that begins again gets a marker that is good for the next poll.
-func TestStoryReplicaWithAnOlderWatermark(t *testing.T) {
+// One replica has an older GC watermark because it was offline when the watermark advanced, and there have
+// been no deletions since. A client that starts over must get a marker that is valid for its next poll.
+func TestK2VMarkerValidWithLaggingWatermark(t *testing.T) {
 	f := newCollecting(t, "")
 	f.insert(1, "sk", f.insert(0, "sk", "", k2v.Value("x")), nil)
 	f.insert(0, "stays", "", k2v.Value("y"))

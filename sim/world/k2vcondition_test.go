@@ -67,8 +67,8 @@ func (f *conditions) values(at int, sk string) (shown string) {
 	return shown
 }
 
-// TestK2VConditions: of two clients with one token one succeeds, and the other one gets the present token. A
-// plain write that a conditional one has not seen stays.
+// TestK2VConditions checks that of two conditional writes with the same token one succeeds and the other
+// receives the current token. An unconditional write that a conditional write has not seen survives.
 func TestK2VConditions(t *testing.T) {
 	f := newConditions(t, 1)
 	_, err := f.insert(0, "a", k2v.Condition{Token: "AAAAAAAAAAMAAAAAAAAAAQAAAAAAAAAC"}, k2v.Value("x"))
@@ -102,8 +102,8 @@ func TestK2VConditions(t *testing.T) {
 	}
 }
 
-// TestK2VConditionRepeated: the answer to a conditional write was lost, and the client sends it again.
-func TestK2VConditionRepeated(t *testing.T) {
+// TestK2VConditionalRetry loses the response to a conditional write and has the client resend it.
+func TestK2VConditionalRetry(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a repeated conditional write is refused") {
 		f := newConditions(t, 2, mutant)
 		c := k2v.Condition{Absent: true, Request: "one"}
@@ -126,9 +126,9 @@ func TestK2VConditionRepeated(t *testing.T) {
 	}
 }
 
-// TestK2VConditionStored: replicas have accepted a conditional write, and hear late that it was decided. The
-// client is answered only when reads through other nodes show the value.
-func TestK2VConditionStored(t *testing.T) {
+// TestK2VConditionalWriteVisibleWhenAcked delays the commit notification to replicas that have accepted a
+// conditional write. The client is acknowledged only once reads through other nodes return the value.
+func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a decided item is not stored") {
 		f := newConditions(t, 4, mutant)
 		f.mustRun(t, 10*time.Second)
@@ -144,9 +144,9 @@ func TestK2VConditionStored(t *testing.T) {
 	}
 }
 
-// TestK2VConditionOpenInBucket: two nodes have accepted a conditional write, and its coordinator is cut off.
-// The write may have happened, so its bucket is not empty.
-func TestK2VConditionOpenInBucket(t *testing.T) {
+// TestK2VUndecidedWriteKeepsBucketNonEmpty partitions the coordinator after two nodes have accepted a
+// conditional write. The write may have taken effect, so the bucket must not count as empty.
+func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: open items do not count") {
 		f := newConditions(t, 5, mutant)
 		f.mustRun(t, 10*time.Second)
@@ -158,7 +158,7 @@ func TestK2VConditionOpenInBucket(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := f.Do(time.Minute, func(ctx context.Context) error {
-			return f.On(ctx, f.Machines[1], func(ctx context.Context, n *node.Node) error {
+			return f.RunOn(ctx, f.Machines[1], func(ctx context.Context, n *node.Node) error {
 				b, err := n.Buckets().ByName(ctx, "photos")
 				if err != nil {
 					return err
@@ -177,14 +177,14 @@ func TestK2VConditionOpenInBucket(t *testing.T) {
 
 // delay lets messages from one node to another take two seconds more.
 func (w *World) delay(from, to string) {
-	if err := w.Net.Model().Degrade(from, to, netsim.Extra{Delay: 2 * time.Second}); err != nil {
+	if err := w.Net.Model().Degrade(from, to, netsim.Degradation{Delay: 2 * time.Second}); err != nil {
 		w.Sched.Fail(err)
 	}
 }
 
-// TestK2VConditionAfterCollection: an item was written under conditions, deleted, and written again. A node
-// has not collected the tombstone yet, and knows the last conditional write. The next must not look older:
-// else that node takes it for replaced, and lets a second client succeed.
+// TestK2VConditionAfterCollection writes an item conditionally, deletes it and writes it again, while one
+// node still has the tombstone and the last conditional write. The new write must not appear older, or that
+// node would treat it as superseded and let a second client succeed.
 func TestK2VConditionAfterCollection(t *testing.T) {
 	for _, mutant := range sched.Variants("conditional: creations follow nothing") {
 		f := newCollecting(t, mutant)
@@ -231,8 +231,8 @@ func TestK2VConditionAfterCollection(t *testing.T) {
 	}
 }
 
-// TestK2VConditionRounds compares the round trips of conditional writes with their budgets.
-func TestK2VConditionRounds(t *testing.T) {
+// TestK2VConditionalRoundTripBudgets compares the round trips of conditional writes with their budgets.
+func TestK2VConditionalRoundTripBudgets(t *testing.T) {
 	f := newConditions(t, 3)
 	if _, err := f.insert(0, "a", k2v.Condition{Absent: true}, k2v.Value("1")); err != nil {
 		t.Fatal(err)
@@ -351,10 +351,11 @@ func faults(all []*addition, left []string) (wrong []string) {
 	return wrong
 }
 
-// TestK2VConditionsFight: clients add to one item, some under conditions, while nodes crash and are cut off.
-// Conditional writes have seen each other, and all plain writes from before. No name is lost. A write whose
-// outcome was unknown is sent again, and succeeds if it had happened.
-func TestK2VConditionsFight(t *testing.T) {
+// TestK2VConditionalContentionUnderFaults has clients append to one item, some conditionally, under crashes
+// and partitions. Each conditional write must have seen the other conditional writes and all earlier
+// unconditional ones, and no entry may be lost. A write with an unknown outcome is retried, and the retry
+// succeeds if the original took effect.
+func TestK2VConditionalContentionUnderFaults(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: the nearest replica judges",
 		"conditional: what is open is not finished") {
 		written, refused, unknown, wrong := 0, 0, 0, []string(nil)

@@ -9,8 +9,8 @@ import (
 	k2v "granary/core/api/k2v/client"
 )
 
-// TestK2VPollPages: a range whose keys are more than a marker can name is polled page by page. Then a poll
-// that does not wait returns what was written since, and nothing the next time.
+// TestK2VPollPages polls, page by page, a range with more keys than a marker can hold. A non-blocking poll
+// then returns the writes made since, and the following poll returns no items.
 func TestK2VPollPages(t *testing.T) {
 	w, _ := flatWorld(t, 7)
 	key, err := w.MakeBucket("bucket")
@@ -19,7 +19,7 @@ func TestK2VPollPages(t *testing.T) {
 	}
 	c, seen, marker := k2vClient(w, 0, key), map[string]bool{}, ""
 	poll := func(ctx context.Context) (n int, err error) {
-		for news := (k2v.News{More: true}); news.More && err == nil; marker = news.Marker {
+		for news := (k2v.RangeChanges{More: true}); news.More && err == nil; marker = news.Marker {
 			news, err = c.PollRange(ctx, k2v.Search{PK: "p"}, marker, 0)
 			for _, item := range news.Items {
 				seen[item.SortKey], n = true, n+1

@@ -42,7 +42,7 @@ func TestLayoutByAdmin(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(w.Close)
-		if err := w.Form(); err != nil {
+		if err := w.FormCluster(); err != nil {
 			t.Fatal(err)
 		}
 		must := func(at int, method, path, body string, out any) {
@@ -65,7 +65,7 @@ func TestLayoutByAdmin(t *testing.T) {
 		if !before.Unchanged || after.Unchanged || after.Number != before.Number {
 			t.Errorf("seed %d: planned version %d, then %d", seed, before.Number, after.Number)
 		}
-		var applied admin.Applied
+		var applied admin.ApplyResult
 		body := fmt.Sprintf(`{"version":%d,"yes":true}`, after.Number)
 		must(1, "POST", "/v1/layout/apply", body, &applied)
 		if applied.Version != after.Number || applied.Unchanged {
@@ -75,7 +75,7 @@ func TestLayoutByAdmin(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := range w.Machines {
-			var past []admin.Past
+			var past []admin.LayoutHistoryEntry
 			must(at, "GET", "/v1/layout/history", "", &past)
 			last := past[len(past)-1]
 			if last.Version != applied.Version || !last.Live || len(last.Changes) != 1 ||

@@ -20,7 +20,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 	thief := &client{t: t, w: w}
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) (err error) {
 		if thief.key, err = s.CreateKey(ctx, "thief", false); err == nil {
-			_, err = s.Change(ctx, "photos", thief.key.ID, func(g *bucket.Grant) { g.Read = true })
+			_, err = s.ChangeGrant(ctx, "photos", thief.key.ID, func(g *bucket.Grant) { g.Read = true })
 		}
 		return err
 	}))
@@ -34,15 +34,15 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 		t.Errorf("where it was deleted: %d, want 403", got)
 	}
 	soon = thief.from(0).do("GET", "/", nil).Code
-	w.mustRun(t, deleted+table.LeaseFor-w.Sched.Now())
+	w.mustRun(t, deleted+table.LeaseDuration-w.Sched.Now())
 	later = thief.from(0).do("GET", "/", nil).Code
 	c.ok(w.Net.Model().Rejoin(a.Name))
 	w.mustRun(t, 30*time.Second)
 	return soon, later, thief.from(0).do("GET", "/", nil).Code
 }
 
-// A revoked key is valid nowhere for longer than a lease. After that, a node that is cut off refuses requests
-// for keys and buckets until it is connected again.
+// A revoked key remains valid for at most one lease period on any node. After that, a partitioned node denies
+// requests for keys and buckets until it reconnects.
 func TestRevocationReachesCutOffNode(t *testing.T) {
 	for _, mutant := range sched.Variants("global lease: endless") {
 		soon, later, back := revokedWhileCutOff(t, mutant)

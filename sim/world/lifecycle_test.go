@@ -10,8 +10,8 @@ import (
 	"granary/core/store/object"
 )
 
-// TestLifecycle: a cluster deletes what a rule names within the hour, although the node is down whose turn it
-// is. What no rule names stays.
+// TestLifecycle checks that objects matching a lifecycle rule expire within an hour, even though the
+// responsible node is down, and that other objects remain.
 func TestLifecycle(t *testing.T) {
 	w, c := newBucket(t, 9)
 	for _, key := range []string{"log/a", "log/b", "a"} {
@@ -33,7 +33,7 @@ func TestLifecycle(t *testing.T) {
 	if err != nil || len(buckets) != 1 {
 		t.Fatal(buckets, err)
 	}
-	first, ok := n.Cluster().First(object.PrefixOf(buckets[0].ID))
+	first, ok := n.Cluster().FirstInSyncReplica(object.PrefixOf(buckets[0].ID))
 	down := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID == first })
 	if !ok || down < 0 {
 		t.Fatal(first, ok)

@@ -6,8 +6,8 @@ import (
 	"granary/core/lib/golden"
 )
 
-// TestLockOfS3 compares the answers about object lock with testdata/lock.txt.
-func TestLockOfS3(t *testing.T) {
+// TestObjectLockResponses compares the S3 responses for object lock with testdata/lock.txt.
+func TestObjectLockResponses(t *testing.T) {
 	_, c := newBucket(t, 9)
 	v := &versionsTranscript{client: c}
 	const k, lock = "/vault/backup", "/vault?object-lock"

@@ -35,10 +35,13 @@ func (h tokenHolder) request(status int, text, method, path, body string) {
 	h.t.Helper()
 	rec, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Authorization", "Bearer "+h.secret)
-	config := admin.Config{Facts: func(context.Context) admin.Facts { return admin.Facts{Uptime: time.Hour} }}
+	config := admin.Config{ProcessInfo: func(
+		context.Context) admin.ProcessInfo {
+		return admin.ProcessInfo{Uptime: time.Hour}
+	}}
 	config.ObjectLockDelay = lockDelay
 	h.ok(h.w.Do(time.Minute, func(ctx context.Context) error {
-		return h.w.On(ctx, h.w.Machines[h.at], func(ctx context.Context, n *node.Node) error {
+		return h.w.RunOn(ctx, h.w.Machines[h.at], func(ctx context.Context, n *node.Node) error {
 			n.Admin(config).Guarded().ServeHTTP(rec, r.WithContext(ctx))
 			return nil
 		})
@@ -92,7 +95,7 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 		t.Fatalf("status warns about the requests %v, want one", ids)
 	}
 	w.mustRun(t, lockDelay)
-	answerOf[admin.Done](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
+	answerOf[admin.Empty](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
 	if ids := c.warnedRequests(); len(ids) != 0 {
 		t.Errorf("after the cancellation, status warns about %v", ids)
 	}
@@ -116,8 +119,8 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 	thief.mustWait("POST", "/v1/nodes", "")
 }
 
-// Requests that arrive at the same time, at any nodes, use one waiting period only once.
-func TestWaitIsUsedOnce(t *testing.T) {
+// Concurrent requests, on any nodes, can consume a waiting period only once.
+func TestWaitingPeriodIsUsedOnce(t *testing.T) {
 	w, c := withLockedBucket(t)
 	thief := c.newTokenHolder("thief")
 	thief.mustWait("POST", "/v1/nodes", "")
@@ -126,10 +129,13 @@ func TestWaitIsUsedOnce(t *testing.T) {
 	codes := map[int]int{}
 	c.ok(w.Do(5*time.Minute, func(ctx context.Context) error {
 		return rt.Each(ctx, w.Env, "invite", requests, requests, func(ctx context.Context, i int) error {
-			return w.On(ctx, w.Machines[i%3], func(ctx context.Context, n *node.Node) error {
+			return w.RunOn(ctx, w.Machines[i%3], func(ctx context.Context, n *node.Node) error {
 				rec, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/v1/nodes", nil)
 				r.Header.Set("Authorization", "Bearer "+thief.secret)
-				n.Admin(admin.Config{Facts: func(context.Context) admin.Facts { return admin.Facts{} },
+				n.Admin(admin.Config{ProcessInfo: func(
+					context.Context) admin.ProcessInfo {
+					return admin.ProcessInfo{}
+				},
 					ObjectLockDelay: lockDelay}).Guarded().ServeHTTP(rec, r)
 				codes[rec.Code]++
 				return nil
@@ -141,7 +147,8 @@ func TestWaitIsUsedOnce(t *testing.T) {
 	}
 }
 
-// Every operation that can reduce copies waits, and a wait for one layout does not cover another.
+// Every operation that can reduce the number of replicas has a waiting period, and the period for one layout
+// does not cover another.
 func TestReducingCopiesWaitsWithObjectLock(t *testing.T) {
 	w, c := withLockedBucket(t)
 	thief, victim := c.newTokenHolder("thief"), w.Machines[1].Name
@@ -164,7 +171,8 @@ func TestReducingCopiesWaitsWithObjectLock(t *testing.T) {
 	thief.request(200, "", "POST", "/v1/layout/apply", `{"yes":true}`)
 }
 
-// Changing a capacity does not wait. Changing a zone does, since it can put all copies into one place.
+// Changing a node's capacity has no waiting period. Changing its zone does, because that can put all replicas
+// into one zone.
 func TestResizingDoesNotWaitWithObjectLock(t *testing.T) {
 	w, c := withLockedBucket(t)
 	h, m := c.newTokenHolder("operator"), w.Machines[1]
@@ -197,8 +205,9 @@ func (c *client) expectCode(what, code string, a *answer) {
 	}
 }
 
-// Enabling object lock needs a right of the key. Changing the default retention afterwards does not.
-func TestEnablingObjectLockNeedsRight(t *testing.T) {
+// Enabling object lock requires a permission on the access key. Changing the default retention afterwards
+// does not.
+func TestEnablingObjectLockNeedsPermission(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	withKey := func(request string) *client {
 		k := answerOf[admin.Key](c, "POST", "/v1/keys", request)

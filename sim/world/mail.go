@@ -18,21 +18,22 @@ import (
 	"granary/sim/sched"
 )
 
-// The user that NewMail adds.
+// Credentials of the mail user that NewMail creates.
 const (
 	MailAddress  = "alice@example.org"
 	MailPassword = "correct horse"
 )
 
-// Mail is a world with mail servers, for tests. The servers run in World.Env, beside the cluster: so the
-// tasks of World.Do may call them, and they outlive the nodes.
+// Mail is a World with mail servers, for tests. The servers run in World.Env rather than on the nodes, so
+// tasks of World.Do can call them and they survive node crashes.
 type Mail struct {
 	*World
-	Key    bucket.Key    // of all servers
-	Stores []*mail.Store // one for each machine, running
+	Key    bucket.Key    // access key shared by all servers
+	Stores []*mail.Store // one running server per machine
 }
 
-// NewMail returns a formed world with a mail server for each machine, and the user MailAddress. Close it.
+// NewMail returns a formed cluster with one mail server per machine and the user MailAddress. The caller must
+// close it.
 func NewMail(o Options) (m *Mail, err error) {
 	w, err := New(o)
 	if err != nil {
@@ -43,11 +44,11 @@ func NewMail(o Options) (m *Mail, err error) {
 			w.Close()
 		}
 	}()
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		return nil, err
 	}
 	m = &Mail{World: w}
-	if m.Key, err = w.MakeKey(); err != nil {
+	if m.Key, err = w.MakeMailKey(); err != nil {
 		return nil, err
 	}
 	for i := range w.Machines {
@@ -59,17 +60,18 @@ func NewMail(o Options) (m *Mail, err error) {
 	})
 }
 
-// Sites returns the options of a world with three sites of one machine each, and a round trip between them.
-func Sites(seed uint64, roundTrip time.Duration) Options {
+// ThreeZones returns the options for three zones of one machine each, with the given round-trip time between
+// zones.
+func ThreeZones(seed uint64, roundTrip time.Duration) Options {
 	o := Default(seed, netsim.Regular("sites", 3, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{}))
-	o.Net.TCP.Initial, o.Net.TCP.KeepWindow = 1<<16, true // rounds of the protocols, not of TCP's slow start
+	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
 	return o
 }
 
-// MakeKey creates the access key of mail, which may create buckets.
-func (w *World) MakeKey() (key bucket.Key, err error) {
+// MakeMailKey creates the access key used by mail servers, with permission to create buckets.
+func (w *World) MakeMailKey() (key bucket.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			key, err = n.Buckets().PutKey(ctx, bucket.Key{ID: bucket.MailKey, Name: "of the world",
 				Secret: "secret of the mail key", CreateBuckets: true})
 			return err
@@ -78,17 +80,17 @@ func (w *World) MakeKey() (key bucket.Key, err error) {
 	return key, err
 }
 
-// MailConfig returns the configuration of a mail server that runs in env, and sends its requests to machine
-// i. With the machine's own Env the server is a part of the node: it shares its clock, and ends with it.
+// MailConfig returns the configuration of a mail server that runs in env and sends its requests to machine i.
+// If env is that machine's Env, the server is part of the node: it shares the node's clock and dies with it.
 func (w *World) MailConfig(env *sched.Env, i int, key bucket.Key) mail.Config {
 	return mail.Config{Vault: Vault{},
-		K2V: k2v.Client{HTTP: endpoint{env, i, w.ServeK2V}, Endpoint: "http://sim", Region: Region,
+		K2V: k2v.Client{HTTP: directClient{env, i, w.ServeK2V}, Endpoint: "http://sim", Region: Region,
 			Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: env.Wall},
-		S3: s3client.Bucket{Env: env, HTTP: endpoint{env, i, w.Serve}, Endpoint: "http://sim", Region: Region,
+		S3: s3client.Bucket{Env: env, HTTP: directClient{env, i, w.ServeS3}, Endpoint: "http://sim", Region: Region,
 			Key: string(key.ID), Secret: string(key.Secret)}}
 }
 
-// RunMail returns a mail server whose background work runs as long as env.
+// RunMail creates a mail server and runs its background work until env dies.
 func (w *World) RunMail(env *sched.Env, c mail.Config) *mail.Store {
 	s := mail.New(env, c)
 	env.Go("mail", func() {
@@ -99,16 +101,16 @@ func (w *World) RunMail(env *sched.Env, c mail.Config) *mail.Store {
 	return s
 }
 
-// endpoint carries the requests of an Env to a machine, without delay.
-type endpoint struct {
+// directClient delivers HTTP requests from an Env to a machine's handler without network delay.
+type directClient struct {
 	from    *sched.Env
 	machine int
 	serve   func(int) (*sched.Env, http.Handler, bool)
 }
 
-// Do implements client.Doer and outbound.Client. The handler's context ends with that of the request. A
-// request fails if the node ends before it has answered.
-func (e endpoint) Do(r *http.Request) (*http.Response, error) {
+// Do implements client.Doer and outbound.Client. Cancelling the request cancels the handler's context. The
+// request fails if the node dies before responding.
+func (e directClient) Do(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
 	}

@@ -30,11 +30,11 @@ func TestVault(t *testing.T) {
 
 // TestMailConfig: requests reach both endpoints of a machine. They end with their context, and with the node.
 func TestMailConfig(t *testing.T) {
-	w, err := formed(t, Sites(1, 100*time.Millisecond))
+	w, err := formed(t, ThreeZones(1, 100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
-	key, err := w.MakeKey()
+	key, err := w.MakeMailKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestMailConfig(t *testing.T) {
 		if _, err := c.S3.Put(ctx, "object", nil, strings.NewReader("text"), 4); err != nil {
 			return err
 		}
-		if m := w.Machines[1]; !m.Holds("text") || m.Holds("other text") {
+		if m := w.Machines[1]; !m.ContainsText("text") || m.ContainsText("other text") {
 			t.Error("the machine does not hold exactly what was stored")
 		}
 		short, cancel := w.Env.WithTimeout(ctx, time.Second)

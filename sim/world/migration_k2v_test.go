@@ -28,7 +28,7 @@ import (
 func slowly(t *testing.T, w *World, m *Machine, late time.Duration, to ...*Machine) {
 	t.Helper()
 	for _, o := range to {
-		if err := w.Net.Model().Degrade(m.Name, o.Name, netsim.Extra{Delay: late}); err != nil {
+		if err := w.Net.Model().Degrade(m.Name, o.Name, netsim.Degradation{Delay: late}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -42,7 +42,7 @@ func (w *World) lacking(t *testing.T, m *Machine, key string) (lacking map[layou
 	all := map[layout.Prefix]bool{}
 	for _, o := range w.Machines {
 		has[o.ID] = map[layout.Prefix]bool{}
-		if err := inventory.Each(o.Node.Tables().Store, func(s inventory.Row) {
+		if err := inventory.ForEachRow(o.Node.Tables().Store, func(s inventory.Row) {
 			if strings.Contains(s.Key, key) {
 				has[o.ID][s.Prefix], all[s.Prefix] = true, true
 			}
@@ -69,10 +69,10 @@ func (w *World) lacking(t *testing.T, m *Machine, key string) (lacking map[layou
 	return lacking
 }
 
-// TestK2VBatchAcrossAChange: a node writes a batch locally. Before its messages reach the other replicas, a
+// TestK2VBatchAcrossLayoutChange: a node writes a batch locally. Before its messages reach the other replicas, a
 // new layout refuses them and splits the batch over several replica sets. Each item is acknowledged only
 // after its new replicas have it. The first item keeps its replicas, which must not count for the others.
-func TestK2VBatchAcrossAChange(t *testing.T) {
+func TestK2VBatchAcrossLayoutChange(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a batch goes to one replica set") {
 		for seed := range uint64(4) {
 			if short := batchAcrossAChange(t, seed, mutant); (short > 0) != (mutant != "") {
@@ -95,7 +95,7 @@ func stayingFirst(t *testing.T, w *World, b bucket.BucketID, batch []k2v.Inserti
 	old := st.Layout.StorageNodes()
 	i := slices.IndexFunc(batch, func(item k2v.Insertion) bool {
 		hash := blake3.Sum256([]byte(item.PK))
-		set := next.Set(layout.PrefixOf(slices.Concat(b[:], hash[:])))
+		set := next.QuorumSet(layout.PrefixOf(slices.Concat(b[:], hash[:])))
 		return !slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool { return !slices.Contains(old, id) })
 	})
 	if i < 0 {
@@ -178,7 +178,7 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 			}
 			before = m.Node.Cluster().LayoutNumber()
 			w.Env.Go("apply", func() {
-				if err := w.Operate(w.Env.Background(), operator, func(ctx context.Context,
+				if err := w.WithCluster(w.Env.Background(), operator, func(ctx context.Context,
 					c *membership.Cluster) error {
 					_, err := c.Apply(ctx)
 					return err
@@ -210,8 +210,8 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 	}
 }
 
-// TestEmptyNeedsSyncedReplicas: an item is on a machine that is down and on one that has lost its store. The
-// remaining nodes must not report the bucket as empty.
+// TestEmptyNeedsSyncedReplicas stores an item only on a machine that is down and on a machine that then loses
+// its store. The remaining nodes must not report the bucket as empty.
 func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: a syncing store votes") {
 		w, c := spareWorld(t, 1, mutant)
@@ -228,7 +228,7 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 		}
 		empty := func() (empty bool, err error) {
 			err = w.Do(time.Minute, func(ctx context.Context) error {
-				return w.On(ctx, w.Machines[3], func(ctx context.Context, n *node.Node) error {
+				return w.RunOn(ctx, w.Machines[3], func(ctx context.Context, n *node.Node) error {
 					b, err := n.Buckets().ByName(ctx, "photos")
 					if err == nil {
 						empty, err = n.Items().Empty(ctx, b.ID)
@@ -252,9 +252,9 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 	}
 }
 
-// TestK2VSyncingDoesNotCount: a store that replaces a lost one stores the writes that it gets. But it does
-// not know the write locks and fences of the lost one. So its answer must not count for an acknowledgement.
-func TestK2VSyncingDoesNotCount(t *testing.T) {
+// TestK2VSyncingStoreDoesNotCountForQuorum checks that a replacement store accepts writes but does not count
+// towards their quorum, because it lacks the write locks and fences of the lost store.
+func TestK2VSyncingStoreDoesNotCountForQuorum(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a syncing store counts") {
 		w, c := spareWorld(t, 1, mutant)
 		k := k2vClient(w, 0, c.key)

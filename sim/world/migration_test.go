@@ -49,7 +49,7 @@ func makeSpare(t *testing.T, seed uint64, mutants ...string) (*World, *client, e
 
 // operate changes the layout through a machine, as an operator would.
 func (w *World) operate(m *Machine, f func(context.Context, *membership.Cluster) error) error {
-	return w.Do(time.Minute, func(ctx context.Context) error { return w.Operate(ctx, m, f) })
+	return w.Do(time.Minute, func(ctx context.Context) error { return w.WithCluster(ctx, m, f) })
 }
 
 // stage stages the capacity of a machine for the next layout; a negative one removes its role.
@@ -89,7 +89,7 @@ func (w *World) settled(number uint64) bool {
 func (w *World) mustSettle(t *testing.T, number uint64) {
 	t.Helper()
 	if err := w.Sched.RunUntil(5*time.Minute, func() bool { return w.settled(number) }); err != nil {
-		t.Fatalf("not settled: %s", w.Progress())
+		t.Fatalf("not settled: %s", w.MigrationProgress())
 	}
 }
 
@@ -149,7 +149,7 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 		m.get(n % 40)
 		m.get((n * 7) % 40)
 		if n > 1000 {
-			return []string{"not settled: " + w.Progress()}
+			return []string{"not settled: " + w.MigrationProgress()}
 		}
 	}
 	w.Crash(drained)
@@ -202,7 +202,7 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	w.mustSettle(t, before)
 	whole := func() bool { return synced(lags) && synced(added) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
-		t.Fatal(w.Progress())
+		t.Fatal(w.MigrationProgress())
 	}
 	w.Crash(replaced)
 	w.Crash(knows)
@@ -214,8 +214,8 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	return m.wrong
 }
 
-// Data on two of three old replicas are on two of the new ones when the change is complete.
-func TestReplaceBehind(t *testing.T) {
+// Data held by two of the three old replicas is held by two of the new replicas once the migration completes.
+func TestReplacingNodePreservesQuorum(t *testing.T) {
 	for seed := range uint64(3) {
 		for _, wrong := range replaceBehind(t, seed, "") {
 			t.Errorf("seed %d: %s", seed, wrong)
@@ -223,8 +223,8 @@ func TestReplaceBehind(t *testing.T) {
 	}
 }
 
-// A node is in sync only after it has the blocks to which its rows refer.
-func TestBlocksComeBeforeSync(t *testing.T) {
+// A node counts as in sync only once it has the blocks that its rows reference.
+func TestInSyncRequiresBlocks(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: in sync without blocks") {
 		w, c := spareWorld(t, 1, mutant)
 		m := &moving{client: c, text: map[int]string{}}
@@ -245,14 +245,14 @@ func TestBlocksComeBeforeSync(t *testing.T) {
 		fetching.Resume()
 		w.mustRun(t, time.Minute)
 		if !synced(added) {
-			t.Errorf("mutant %q: not in sync: %s", mutant, w.Progress())
+			t.Errorf("mutant %q: not in sync: %s", mutant, w.MigrationProgress())
 		}
 	}
 }
 
-// While a node copies the data of another one, a third node can fail: the old node answers until the new one
-// is in sync.
-func TestChangeKeepsItsCopies(t *testing.T) {
+// A third node can fail while one node copies another's data, because the old node keeps serving until the
+// new node is in sync.
+func TestMigrationToleratesNodeFailure(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: no wait for stragglers") {
 		w, c := spareWorld(t, 1, mutant)
 		m := &moving{client: c, text: map[int]string{}}
@@ -277,7 +277,7 @@ func TestChangeKeepsItsCopies(t *testing.T) {
 		}
 		if (len(m.wrong) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %d requests failed: %.200s\n%s", mutant, len(m.wrong), fmt.Sprint(m.wrong),
-				w.Progress())
+				w.MigrationProgress())
 		}
 		added.Node.Jobs().Find(block.ResyncJob).Resume()
 		w.Boot(fails)
@@ -285,10 +285,10 @@ func TestChangeKeepsItsCopies(t *testing.T) {
 	}
 }
 
-// A layout change proceeds partition by partition. In the middle of it, some partitions are read from their
-// new nodes and have left the old one, and others have not. Each partition can lose a node, and all reads
-// return the last write.
-func TestChangeInParts(t *testing.T) {
+// A layout migration proceeds partition by partition. Midway, some partitions are read from their new nodes
+// and have left the old node, while others have not. Each partition tolerates the loss of a node, and all
+// reads return the last write.
+func TestMigrationProceedsByPartition(t *testing.T) {
 	w, c := spareWorld(t, 2)
 	m := &moving{client: c, text: map[int]string{}}
 	c.at = 1
@@ -312,14 +312,14 @@ func TestChangeInParts(t *testing.T) {
 		return p != nil && p.Retired > p.Parts/4 && dropped > p.Parts/4
 	}
 	if err := w.Sched.RunUntil(5*time.Minute, amidst); err != nil {
-		t.Fatalf("never in its midst: %s", w.Progress())
+		t.Fatalf("never in its midst: %s", w.MigrationProgress())
 	}
 	had, _ := drained.rows(t)
 	w.mustRun(t, 2*time.Second)
 	has, stray := drained.rows(t)
 	p := operator.Node.Cluster().Status().Change
 	if p == nil || p.Retired == p.Parts {
-		t.Fatalf("the change is over too early to see anything: %s", w.Progress())
+		t.Fatalf("the change is over too early to see anything: %s", w.MigrationProgress())
 	}
 	t.Logf("%d of %d parts retired; the old node had %d rows of blocks, and has %d, %d of what it gave up",
 		p.Retired, p.Parts, had, has, stray)
@@ -346,7 +346,7 @@ func TestChangeInParts(t *testing.T) {
 func (m *Machine) rows(t *testing.T) (all, stray int) {
 	t.Helper()
 	_, surplus, _ := m.Node.Cluster().Surplus()
-	err := inventory.Each(m.Node.Tables().Store, func(s inventory.Row) {
+	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
 		if s.Global {
 			return
 		}
@@ -364,7 +364,7 @@ func (m *Machine) rows(t *testing.T) (all, stray int) {
 }
 
 // A layout change completes without a new node that has failed.
-func TestChangeWithoutNewNode(t *testing.T) {
+func TestMigrationCompletesWithoutFailedNewNode(t *testing.T) {
 	w, _ := spareWorld(t, 1)
 	operator, added := w.Machines[1], w.Machines[3]
 	before := operator.Node.Cluster().LayoutNumber()
@@ -378,7 +378,7 @@ func TestChangeWithoutNewNode(t *testing.T) {
 
 // When an operator pauses a migration, it stops and releases its transfer slots. After it is resumed it
 // copies only the rest.
-func TestPausedTransition(t *testing.T) {
+func TestPausedMigrationResumes(t *testing.T) {
 	w, c := spareWorld(t, 1)
 	m := &moving{client: c, text: map[int]string{}}
 	for i := range 32 {
@@ -434,7 +434,7 @@ func TestBlockMarkedLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.mustSettle(t, before)
-	lost, err := added.Node.Blocks().Lost(block.Hash{})
+	lost, err := added.Node.Blocks().ListLost(block.Hash{})
 	if err != nil || len(lost) != 1 || lost[0].Hash != h {
 		t.Fatalf("lost are %+v, %v", lost, err)
 	}
@@ -483,10 +483,10 @@ func synced(m *Machine) bool {
 	return !m.Down() && !far
 }
 
-// A node that lost its store does not vote on reads with its empty store. Otherwise, together with a node
-// that was down, it would deny objects that only the lost store and a third node had acknowledged. In the end
-// it has all objects again.
-func TestLostStore(t *testing.T) {
+// A node that lost its store does not count in read quorums while it is empty. Otherwise it could, together
+// with a node that was down, deny objects that only the lost store and a third node had acknowledged.
+// Eventually it holds all objects again.
+func TestLostStoreDoesNotVote(t *testing.T) {
 	for seed := range uint64(3) {
 		for _, mutant := range sched.Variants("migration: a syncing store votes") {
 			w, c := spareWorld(t, seed, mutant)
@@ -517,7 +517,7 @@ func TestLostStore(t *testing.T) {
 			w.Boot(a)
 			w.mustRun(t, time.Second)
 			if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) }); err != nil {
-				t.Fatalf("seed %d: %s", seed, w.Progress())
+				t.Fatalf("seed %d: %s", seed, w.MigrationProgress())
 			}
 			w.Crash(a)
 			w.mustRun(t, 10*time.Second)
@@ -528,8 +528,8 @@ func TestLostStore(t *testing.T) {
 	}
 }
 
-// Rows and blocks that moved to other nodes are deleted from the old one, and nothing else is.
-func TestSurplusIsDropped(t *testing.T) {
+// The old node deletes exactly the rows and blocks that have moved to other nodes.
+func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 	w, c := spareWorld(t, 1)
 	m := &moving{client: c, text: map[int]string{}}
 	for i := range 40 {
@@ -544,7 +544,7 @@ func TestSurplusIsDropped(t *testing.T) {
 	w.mustSettle(t, before)
 	w.mustRun(t, 30*time.Minute)
 	rows := 0
-	err := inventory.Each(drained.Node.Tables().Store, func(s inventory.Row) {
+	err := inventory.ForEachRow(drained.Node.Tables().Store, func(s inventory.Row) {
 		if !s.Global {
 			rows++
 		}
@@ -572,7 +572,7 @@ func TestSurplusIsDropped(t *testing.T) {
 // An upload leaves references to blocks that no replica has: its coordinator stopped early, and the only
 // copies were lost. The references are freed only after a layout change, so the change must not wait for
 // these blocks.
-func TestLostBlocksDelayNoChange(t *testing.T) {
+func TestLostBlocksDoNotBlockMigration(t *testing.T) {
 	w, c := spareWorld(t, 1)
 	m := &moving{client: c, text: map[int]string{}}
 	for i := range 16 {

@@ -15,7 +15,8 @@ import (
 	"granary/core/store/table/repair"
 )
 
-// TestMigrationMutants: a migration that leaves out a step loses data that clients miss.
+// TestMigrationMutants checks that omitting any step of a layout migration causes data loss that clients
+// observe.
 func TestMigrationMutants(t *testing.T) {
 	goesWrong(t, "migration: retired before readable", addAndDrain)
 	goesWrong(t, "migration: in sync without a copy", replaceBehind)
@@ -32,9 +33,10 @@ func goesWrong(t *testing.T, mutant string, story func(*testing.T, uint64, strin
 	t.Error("nothing went wrong")
 }
 
-// TestNoWriteLock: without the write lock, some writes into a bucket that is being deleted are acknowledged
+// TestWritesAreLostWithoutWriteLock: without the write lock, some writes into a bucket that is being deleted
+// are acknowledged
 // and lost.
-func TestNoWriteLock(t *testing.T) {
+func TestWritesAreLostWithoutWriteLock(t *testing.T) {
 	w := threeZones(t, "bucket: no write lock")
 	for what, write := range bucketWrites {
 		both, _, _ := deletionRaces(t, w, what, write)
@@ -46,11 +48,10 @@ func TestNoWriteLock(t *testing.T) {
 	}
 }
 
-// TestInSyncFromThenOn: a node loses its store while the layout changes, and skips the version that is read.
-// It catches up with the new version only. So it must not answer for partitions that it has in the old
-// version and not in the new one. Otherwise it would deny writes that only the lost store and a cut-off node
-// had acknowledged.
-func TestInSyncFromThenOn(t *testing.T) {
+// TestSkippedLayoutVersionIsNotServed has a node lose its store during a migration and catch up with the new
+// layout version only. It must not serve partitions that it owns only in the old version, or it would deny
+// writes acknowledged by just the lost store and a partitioned node.
+func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 	for _, mutant := range []string{"", "migration: in sync with earlier versions"} {
 		w, _ := spareWorld(t, 1, "migration: the newest version first", mutant)
 		knows, lost, late := w.Machines[0], w.Machines[1], w.Machines[2]
@@ -59,7 +60,7 @@ func TestInSyncFromThenOn(t *testing.T) {
 		item := func(i int) k2v.Key { return k2v.Key{PK: fmt.Sprint("pk", i), SK: "known to two"} }
 		for i := range 20 {
 			if err := w.Do(time.Minute, func(ctx context.Context) error {
-				return w.On(ctx, knows, func(ctx context.Context, n *node.Node) error {
+				return w.RunOn(ctx, knows, func(ctx context.Context, n *node.Node) error {
 					_, err := n.Items().Insert(ctx, k2v.Write{Key: item(i)})
 					return err
 				})
@@ -92,14 +93,14 @@ func TestInSyncFromThenOn(t *testing.T) {
 			goal, _ := lost.Node.Cluster().PendingMigration()
 			return goal.Version > before && !goal.Sync
 		}); err != nil {
-			t.Fatal(w.Progress())
+			t.Fatal(w.MigrationProgress())
 		}
 		w.Crash(knows)
 		w.mustRun(t, 5*time.Second)
 		denied := 0
 		for i := range 20 {
 			if err := w.Do(time.Minute, func(ctx context.Context) error {
-				return w.On(ctx, late, func(ctx context.Context, n *node.Node) error {
+				return w.RunOn(ctx, late, func(ctx context.Context, n *node.Node) error {
 					_, err := n.Items().Read(ctx, item(i))
 					return err
 				})
@@ -108,7 +109,7 @@ func TestInSyncFromThenOn(t *testing.T) {
 			}
 		}
 		if (denied > 0) != (mutant != "") {
-			t.Errorf("mutant %q: %d of 20 acknowledged items were denied: %s", mutant, denied, w.Progress())
+			t.Errorf("mutant %q: %d of 20 acknowledged items were denied: %s", mutant, denied, w.MigrationProgress())
 		}
 	}
 }

@@ -65,9 +65,9 @@ func (h *told) history(key string) (states []string) {
 	return states
 }
 
-// TestNotifications: nodes crash, and a webhook fails now and then. It is told at least once of each
-// acknowledged write, and by their sequencers the events of a key have the order of the writes. So the last
-// one is the present state.
+// TestNotifications crashes nodes while a webhook fails intermittently. Every acknowledged write is delivered
+// at least once, and the sequencers order a key's events like its writes, so that the last event reflects the
+// current state.
 func TestNotifications(t *testing.T) {
 	for _, versioning := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned} {
 		t.Run(versioning.String(), func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestNotifications(t *testing.T) {
 			}
 			hook := &told{states: map[string]map[string]string{}}
 			w.Outside["hook"] = hook
-			c.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+			c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 				_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
 					return &bucket.Notification{URL: "http://hook/"}
 				})

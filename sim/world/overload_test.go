@@ -70,13 +70,13 @@ func (s overloaded) Update(ctx context.Context, f func(kv.Writer) error) error {
 	return err
 }
 
-// TestStoryFenceBeforeDocument: a replica refuses old plans from the commit of its fence on. On an overloaded
-// machine the new document is in use much later. A coordinator that is refused in between gets the new
-// document all the same, so no request fails during a migration.
-func TestStoryFenceBeforeDocument(t *testing.T) {
+// TestFencedCoordinatorLearnsNewLayout covers the window in which a replica has committed its fence but,
+// being overloaded, does not yet use the new cluster document. A coordinator rejected in that window still
+// receives the new document, so no request fails during a migration.
+func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 	o := Default(1, netsim.Regular("near", 3, 2, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{}))
 	o.Gateways = []string{"a2", "b2", "c2"}
-	o.wrap = func(env *sched.Env, s kv.Store) kv.Store { return overloaded{s, env} }
+	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store { return overloaded{s, env} }
 	w, c := withBucket(t, o)
 	w.mustRun(t, 10*time.Second)
 	first := w.Machines[0]
@@ -89,7 +89,7 @@ func TestStoryFenceBeforeDocument(t *testing.T) {
 		return err
 	}
 	w.Env.Go("operator", func() {
-		if err := w.Operate(w.Env.Background(), first, apply); err != nil {
+		if err := w.WithCluster(w.Env.Background(), first, apply); err != nil {
 			t.Error(err)
 		}
 	})

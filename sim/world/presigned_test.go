@@ -11,11 +11,11 @@ import (
 	"granary/core/s3/auth"
 )
 
-// A node keeps the correction of its clock when one of the two others stops, until its clock is set.
-func TestCorrectionOutlastsStop(t *testing.T) {
+// A node keeps its clock correction when one of its two peers stops, until its own clock is set.
+func TestClockCorrectionSurvivesPeerStop(t *testing.T) {
 	w, _ := newBucket(t, 3)
 	wrong := w.Machines[1]
-	wrong.SetWall(-2 * time.Hour)
+	wrong.SetWallOffset(-2 * time.Hour)
 	w.mustRun(t, 10*time.Second)
 	w.Crash(w.Machines[2])
 	for _, when := range []string{"wrong", "set again"} {
@@ -23,17 +23,16 @@ func TestCorrectionOutlastsStop(t *testing.T) {
 		if off := wrong.Node.Env().Wall().Sub(w.Env.Wall()); off.Abs() > time.Second {
 			t.Errorf("with a clock that is %s, the node is off by %v", when, off)
 		}
-		wrong.SetWall(0)
+		wrong.SetWallOffset(0)
 	}
 }
 
-// A presigned URL is valid for its time by the median clock of the cluster, also at a node whose clock is
-// wrong.
-func TestPresignedURLEndsByMedianClock(t *testing.T) {
+// A presigned URL expires according to the cluster's median clock, even on a node whose clock is wrong.
+func TestPresignedURLExpiresByMedianClock(t *testing.T) {
 	w, c := newBucket(t, 3)
 	c.must(200, 1, "PUT", "/photos/cat", []byte("meow"))
-	w.Machines[1].SetWall(-2 * time.Hour)
-	w.Machines[2].SetWall(2 * time.Hour)
+	w.Machines[1].SetWallOffset(-2 * time.Hour)
+	w.Machines[2].SetWallOffset(2 * time.Hour)
 	w.mustRun(t, 10*time.Second) // the clocks are compared
 	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: "sim",
 		Service: "s3"}
@@ -52,7 +51,7 @@ func TestPresignedURLEndsByMedianClock(t *testing.T) {
 			rec, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/photos/cat?"+query, http.NoBody)
 			r.Host = "sim"
 			c.ok(w.Do(time.Minute, func(ctx context.Context) error {
-				return w.On(ctx, m, func(_ context.Context, n *node.Node) error {
+				return w.RunOn(ctx, m, func(_ context.Context, n *node.Node) error {
 					n.S3().ServeHTTP(rec, r)
 					return nil
 				})

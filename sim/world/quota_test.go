@@ -9,13 +9,13 @@ import (
 	"granary/core/store/bucket"
 )
 
-// A full bucket refuses what would make it larger, and says why. Replacing and deleting go on, through any
-// node, and make room.
-func TestFullBucket(t *testing.T) {
+// A bucket at its quota rejects writes that would grow it, and explains why. Overwrites and deletions still
+// work through any node, and free space.
+func TestQuotaRejectsGrowthOfFullBucket(t *testing.T) {
 	w, c := newBucket(t, 5)
 	set := func(q bucket.Quota) {
 		t.Helper()
-		c.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			_, err := s.SetQuota(ctx, b, func(now *bucket.Quota) { *now = q })
 			return err
 		}))

@@ -26,7 +26,7 @@ func importing(t *testing.T) (here, there *client, e *elsewhere) {
 	here.ok(err)
 	e = &elsewhere{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["old.example.org"] = e
-	here.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	here.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetSource(ctx, b, &bucket.Source{Endpoint: "http://old.example.org", Bucket: "there",
 			Region: Region, Key: string(key.ID), Secret: key.Secret})
 	}))
@@ -82,7 +82,7 @@ func TestReadThrough(t *testing.T) {
 }
 
 // A listing with read-through equals that of a bucket which has all objects, whatever the size of its pages.
-func TestListThrough(t *testing.T) {
+func TestReadThroughListing(t *testing.T) {
 	here, there, _ := importing(t)
 	here.expect(200, "PUT", "/all", nil)
 	random := here.w.Sched.Rand("keys")
@@ -131,18 +131,19 @@ func (c *client) listAll(target string) (all []string) {
 	}
 }
 
-// Only an owner writes with read-through off. Another run of the import does not move its beginning.
+// Only a bucket owner may write with read-through disabled. Running the import again does not change its
+// start time.
 func TestReadThroughOff(t *testing.T) {
 	here, there, _ := importing(t)
 	there.expect(200, "PUT", "/there/a", nil)
 	here.w.mustRun(t, time.Minute)
-	here.ok(here.w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	here.ok(here.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		again := *b.Source
 		again.Since = 0
 		if err := s.SetSource(ctx, b, &again); err != nil || again != *b.Source || again.Since == 0 {
 			t.Errorf("since %d, then %d: %v", b.Source.Since, again.Since, err)
 		}
-		_, err := s.Change(ctx, "photos", there.key.ID, func(g *bucket.Grant) { g.Write = true })
+		_, err := s.ChangeGrant(ctx, "photos", there.key.ID, func(g *bucket.Grant) { g.Write = true })
 		return err
 	}))
 	there.expect(200, "PUT", "/photos/b", nil)
@@ -154,7 +155,8 @@ func TestReadThroughOff(t *testing.T) {
 	}
 }
 
-// Slow downloads leave connections free, and those of one client leave 6 of 24 places to others.
+// Slow downloads leave connections available, and a single client's downloads leave 6 of 24 slots to other
+// clients.
 func TestReadThroughDownloads(t *testing.T) {
 	here, there, e := importing(t)
 	there.expect(200, "PUT", "/there/a", []byte("a"))

@@ -11,17 +11,17 @@ import (
 	"granary/sim/inventory"
 )
 
-// Replicas returns, for every node that is up, the rows of each of its partitions and of the global tables,
-// for check.Converged.
+// Replicas returns every running node's rows, grouped by partition plus one group for the global tables, as
+// input to check.Converged.
 //
-// Errors: those of the stores; a node whose digests do not match its rows.
+// Errors: read errors of the metadata stores, or a node whose digests do not match its rows.
 func (w *World) Replicas() ([]check.Replica, error) {
 	var all []check.Replica
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
 		}
-		mine, err := m.replicas()
+		mine, err := m.snapshotReplicas()
 		if err != nil {
 			return nil, fmt.Errorf("machine %s: %w", m.Name, err)
 		}
@@ -30,13 +30,13 @@ func (w *World) Replicas() ([]check.Replica, error) {
 	return all, nil
 }
 
-func (m *Machine) replicas() ([]check.Replica, error) {
+func (m *Machine) snapshotReplicas() ([]check.Replica, error) {
 	if err := m.Node.Tables().CheckDigests(); err != nil {
 		return nil, err
 	}
 	full := check.Replica{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}
 	rows := map[layout.Prefix]map[string]uint64{}
-	err := inventory.Each(m.Node.Tables().Store, func(s inventory.Row) {
+	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
 		if s.Global {
 			full.Rows[s.Key] = s.Sum
 			return

@@ -29,7 +29,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 	w.mustRun(t, 3*time.Second)
 	w.Crash(b)
 	w.mustRun(t, 100*time.Millisecond)
-	w.SetBack(b, before)
+	w.RollBack(b, before)
 	w.Boot(b)
 	w.mustRun(t, time.Second)
 	w.Boot(late)
@@ -44,7 +44,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 	w.Boot(a)
 	w.mustRun(t, time.Second)
 	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) && synced(late) }); err != nil {
-		t.Fatalf("seed %d: %s", seed, w.Progress())
+		t.Fatalf("seed %d: %s", seed, w.MigrationProgress())
 	}
 	w.mustRun(t, 30*time.Second)
 	w.Crash(a)
@@ -60,7 +60,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 // A virtual machine is restored from an old image, with its old store id. Its peers know a later state of
 // that store, and so detect the rollback. The machine gets a new store id, and answers no reads until it has
 // all acknowledged data again.
-func TestRolledBackStore(t *testing.T) {
+func TestRolledBackStoreIsDetected(t *testing.T) {
 	for _, mutant := range sched.Variants("membership: a rolled-back store serves") {
 		for seed := range uint64(3) {
 			denied, there := rollBack(t, seed, mutant)
@@ -72,9 +72,9 @@ func TestRolledBackStore(t *testing.T) {
 	}
 }
 
-// A store that has just started may have been rolled back. Until that is excluded it gives no timestamps to
-// values of items, since it may have given them before.
-func TestStartedStoreGivesNoTimes(t *testing.T) {
+// A store that has just started may have been rolled back. Until that is ruled out it assigns no timestamps
+// to K2V values, because it may have used them before.
+func TestNoTimestampsBeforeRollbackCheck(t *testing.T) {
 	w, c := newBucket(t, 1)
 	b := w.Machines[1]
 	items := w.makeBucket(t, "items")
@@ -84,7 +84,7 @@ func TestStartedStoreGivesNoTimes(t *testing.T) {
 	w.Boot(b)
 	w.mustRun(t, time.Second)
 	err := w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, b, func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, b, func(ctx context.Context, n *node.Node) error {
 			return insertPlain(ctx, n, items.ID)
 		})
 	})
@@ -93,8 +93,8 @@ func TestStartedStoreGivesNoTimes(t *testing.T) {
 	}
 }
 
-// Peers detect a rollback also if they have restarted since they heard of the later state.
-func TestRollbackIsRemembered(t *testing.T) {
+// Peers detect a rollback even if they have restarted since they observed the later state.
+func TestRollbackDetectedAfterPeerRestart(t *testing.T) {
 	w, c := newBucket(t, 1)
 	b := w.Machines[1]
 	before := b.Backup()
@@ -106,7 +106,7 @@ func TestRollbackIsRemembered(t *testing.T) {
 		w.Crash(m)
 	}
 	w.mustRun(t, time.Second)
-	w.SetBack(b, before)
+	w.RollBack(b, before)
 	for _, m := range w.Machines {
 		w.Boot(m)
 	}
@@ -117,12 +117,12 @@ func TestRollbackIsRemembered(t *testing.T) {
 		}
 	}
 	if err := w.Sched.RunUntil(time.Minute, func() bool { return synced(b) }); err != nil {
-		t.Error(w.Progress())
+		t.Error(w.MigrationProgress())
 	}
 }
 
-// A node that ended because of a rollback is restarted, unless it was stopped on purpose meanwhile.
-func TestStoppedIsNotRestarted(t *testing.T) {
+// A node that exited because of a rollback is restarted, unless it was deliberately stopped in the meantime.
+func TestStoppedNodeIsNotRestarted(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
 		w, c := newBucket(t, 1)
 		b := w.Machines[1]
@@ -130,7 +130,7 @@ func TestStoppedIsNotRestarted(t *testing.T) {
 		c.expect(200, "PUT", "/photos/1", []byte("meow"))
 		w.mustRun(t, 2*time.Second)
 		w.Kill(b)
-		w.SetBack(b, before)
+		w.RollBack(b, before)
 		w.Start(b)
 		ended := func() bool { return b.Env.Dead() }
 		if err := w.Sched.RunUntil(10*time.Second, ended); err != nil {

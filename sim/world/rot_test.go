@@ -41,7 +41,7 @@ func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.Partition, er
 
 // Two items are corrupted on a replica that is cut off while more values are written into one of them. Their
 // old counts are then unknown. After the repair the replica counts them again, and updates the index.
-func TestStoryRottenItemsAreCounted(t *testing.T) {
+func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: a repaired item is not counted again") {
 		o := Default(31, preset(t, "3dc-100ms-flat"))
 		w, err := formed(t, o, mutant)

@@ -69,7 +69,7 @@ func (c *client) do(method, target string, body []byte, header ...string) *answe
 // ask sends one request, from a task outside the cluster.
 func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL, body []byte,
 	header []string) error {
-	env, handler, ok := c.w.Serve(c.at)
+	env, handler, ok := c.w.ServeS3(c.at)
 	if !ok {
 		return fmt.Errorf("node %d is down", c.at)
 	}
@@ -122,14 +122,14 @@ func (c *client) must(status int, rounds float64, method, target string, body []
 func flatWorld(t *testing.T, seed uint64) (*World, *client) {
 	t.Helper()
 	o := Default(seed, preset(t, "3dc-100ms-flat"))
-	o.Net.TCP.Initial, o.Net.TCP.KeepWindow = 1<<16, true // rounds of the protocols, not of TCP's slow start
+	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
 	w, err := formed(t, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &client{t: t, w: w}
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			c.key, err = n.Buckets().PutKey(ctx, keyWithAllRights("test"))
 			return err
 		})
@@ -153,8 +153,8 @@ func content(n int) []byte {
 	return b
 }
 
-// TestRounds compares the round trips of every operation with its budget.
-func TestRounds(t *testing.T) {
+// TestRoundTripBudgets compares the round trips of every operation with its budget.
+func TestRoundTripBudgets(t *testing.T) {
 	w, c := flatWorld(t, 1)
 	c.must(200, 2, "PUT", "/bucket", nil)
 	w.Sched.Run(5 * time.Second)
@@ -189,8 +189,8 @@ func TestRounds(t *testing.T) {
 	c.must(404, 1, "GET", "/bucket/small", nil)
 }
 
-// TestConditionalRounds compares the round trips of conditional writes with their budget.
-func TestConditionalRounds(t *testing.T) {
+// TestConditionalRoundTripBudgets compares the round trips of conditional writes with their budget.
+func TestConditionalRoundTripBudgets(t *testing.T) {
 	w, c := flatWorld(t, 3)
 	c.must(200, 2, "PUT", "/bucket", nil)
 	w.Sched.Run(5 * time.Second)
@@ -210,8 +210,8 @@ func TestConditionalRounds(t *testing.T) {
 	c.must(204, 1, "DELETE", "/bucket/lock", nil, "If-Match", etag)
 }
 
-// TestConditionalRetries: the answer to a conditional request is lost, and the SDK sends the request again.
-// It is answered as the first one was. A Complete needs no id for that.
+// TestConditionalRetries loses the response to a conditional request and has the SDK resend it. The retry
+// gets the same response as the original. CompleteMultipartUpload needs no request ID for this.
 func TestConditionalRetries(t *testing.T) {
 	_, c := flatWorld(t, 4)
 	c.must(200, 2, "PUT", "/bucket", nil)

@@ -47,10 +47,10 @@ func lossOf(t *testing.T, seed uint64, noSync bool) (lost int) {
 	return lost
 }
 
-// TestRule01: an acknowledged write is durable on a write quorum. After a power cut of all machines nothing
-// is lost, even without one machine. On disks that do not sync, as with fsync = false, the same test finds
-// losses.
-func TestRule01(t *testing.T) {
+// TestAcknowledgedWritesSurvivePowerCut checks that an acknowledged write is durable on a write quorum: after
+// a power cut of all machines no object is lost, even with one machine missing. On disks that do not sync, as
+// with fsync = false, the same scenario loses objects.
+func TestAcknowledgedWritesSurvivePowerCut(t *testing.T) {
 	for seed := range uint64(3) {
 		if lost := lossOf(t, seed, false); lost > 0 {
 			t.Errorf("seed %d: %d acknowledged objects lost", seed, lost)

@@ -16,8 +16,8 @@ func oldOutlives(t *testing.T) bool {
 	topology := preset(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := Default(5, topology)
-	o.Resting = true // otherwise anti-entropy copies it soon
-	o.GC = table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Every: 15 * time.Second}
+	o.PauseAntiEntropy = true // otherwise anti-entropy copies it soon
+	o.GC = table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
 	w, c := withBucket(t, o)
 	old := bytes.Repeat([]byte("meow"), 50_000) // in blocks
 	c.expect(200, "PUT", "/photos/x", old)
@@ -38,7 +38,7 @@ func oldOutlives(t *testing.T) bool {
 
 // A replaced version is freed only when all replicas have its successor, never because one replica has it. A
 // failed overwrite leaves the old object intact, or replaces it everywhere.
-func TestRule03OldOutlivesFailedOverwrite(t *testing.T) {
+func TestOldVersionSurvivesFailedOverwrite(t *testing.T) {
 	if !oldOutlives(t) {
 		t.Error("neither version is there")
 	}

@@ -44,7 +44,7 @@ func (c *client) ok(err error) {
 }
 
 // extraDelay is the additional delay of slow paths in the scenarios.
-var extraDelay = netsim.Extra{Delay: 500 * time.Millisecond}
+var extraDelay = netsim.Degradation{Delay: 500 * time.Millisecond}
 
 // The scenarios, each with the mutant that breaks it. The client is in the zone of machine A; B and C are in
 // other zones.
@@ -53,7 +53,7 @@ var (
 	// retried with a higher timestamp after that.
 	commitOutlivesClient = promise{"table: a write ends with its client", func(w *World, c *client) bool {
 		model, a := w.Net.Model(), w.Machines[0]
-		w.Machines[1].SetWall(40 * time.Second)
+		w.Machines[1].SetWallOffset(40 * time.Second)
 		c.ok(model.Isolate(a.Name))
 		c.from(1).expect(200, "PUT", "/photos/x", []byte("old"))
 		c.ok(model.Rejoin(a.Name))
@@ -118,7 +118,7 @@ var (
 	// If a replica's clock is ahead, a write costs one more round, once: later timestamps exceed all that
 	// were seen.
 	heardStampsAreExceeded = promise{"hlc: stamps of the wall clock", func(w *World, c *client) bool {
-		w.Machines[1].SetWall(30 * time.Second)
+		w.Machines[1].SetWallOffset(30 * time.Second)
 		c.from(1).expect(200, "PUT", "/photos/x", []byte("old"))
 		w.mustRun(c.t, 5*time.Second)
 		return c.from(0).expect(200, "PUT", "/photos/x", []byte("new")).took < 150*time.Millisecond
@@ -133,11 +133,11 @@ var (
 	}}
 )
 
-func TestRule02CommitOutlivesItsClient(t *testing.T)      { commitOutlivesClient.holds(t) }
-func TestRule04NothingIsFilteredBeforeIt(t *testing.T)    { deletedStaysDeleted.holds(t) }
-func TestRule05BlocksAreVerified(t *testing.T)            { rotIsNoticed.holds(t) }
-func TestRule06NoSuccessBeforeTheFirstBlock(t *testing.T) { noEarly200.holds(t) }
-func TestRule08EffectIsRefused(t *testing.T)              { effectIsRefused.holds(t) }
-func TestRule11MemoryIsBounded(t *testing.T)              { memoryIsBounded.holds(t) }
-func TestHeardStampsAreExceeded(t *testing.T)             { heardStampsAreExceeded.holds(t) }
-func TestNewBucketIsThere(t *testing.T)                   { newBucketIsThere.holds(t) }
+func TestCommitContinuesAfterDisconnect(t *testing.T) { commitOutlivesClient.holds(t) }
+func TestTombstonesReachCoordinator(t *testing.T)     { deletedStaysDeleted.holds(t) }
+func TestBlocksAreVerifiedOnRead(t *testing.T)        { rotIsNoticed.holds(t) }
+func TestNoStatus200BeforeFirstBlock(t *testing.T)    { noEarly200.holds(t) }
+func TestUnsupportedHeadersAreRejected(t *testing.T)  { effectIsRefused.holds(t) }
+func TestUploadMemoryIsBounded(t *testing.T)          { memoryIsBounded.holds(t) }
+func TestTimestampsExceedObservedOnes(t *testing.T)   { heardStampsAreExceeded.holds(t) }
+func TestNewBucketIsVisibleOnAllNodes(t *testing.T)   { newBucketIsThere.holds(t) }

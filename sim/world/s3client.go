@@ -14,6 +14,6 @@ func (w *World) S3Client(key bucket.Key, timeout time.Duration) wire.S3Client {
 	return wire.S3Client{
 		Client: wire.Client{Sched: w.Sched, Env: w.Env},
 		Signer: auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Region: Region, Service: "s3"},
-		Serve:  w.Serve, Host: "sim", Timeout: timeout,
+		Serve:  w.ServeS3, Host: "sim", Timeout: timeout,
 	}
 }

@@ -50,7 +50,7 @@ func TestSequencersWithDelayedWrite(t *testing.T) {
 	log := &eventLog{}
 	w.Outside["hook"] = log
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
-	c.ok(w.OnBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
 			return &bucket.Notification{URL: "http://hook/"}
 		})

@@ -50,7 +50,7 @@ func TestSkewedClocks(t *testing.T) {
 		t.Run(skew.String(), func(t *testing.T) {
 			w, c := flatWorld(t, 3)
 			c.expect(200, "PUT", "/bucket", nil)
-			w.Machines[3].SetWall(skew)
+			w.Machines[3].SetWallOffset(skew)
 			wrong, right := c.from(3), c.from(0)
 			for i := range 3 {
 				key := fmt.Sprintf("/bucket/key%d", i)
@@ -71,12 +71,12 @@ func TestSkewedClocks(t *testing.T) {
 	}
 }
 
-// TestClockBeyondTheCap: writes of a node whose clock is ten minutes ahead are refused, and those of other
-// nodes are not affected.
-func TestClockBeyondTheCap(t *testing.T) {
+// TestWritesBeyondMaxSkewAreRejected checks that writes from a node whose clock is ten minutes ahead are
+// rejected, without affecting other nodes' writes.
+func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 	w, c := flatWorld(t, 4)
 	c.expect(200, "PUT", "/bucket", nil)
-	w.Machines[3].SetWall(10 * time.Minute)
+	w.Machines[3].SetWallOffset(10 * time.Minute)
 	wrong, right := c.from(3), c.from(0)
 	right.expect(200, "PUT", "/bucket/before", []byte("one"))
 	if a := wrong.do("PUT", "/bucket/ahead", []byte("x")); a.Code != http.StatusServiceUnavailable ||
@@ -102,15 +102,15 @@ func TestClockBeyondTheCap(t *testing.T) {
 	}
 }
 
-// TestBootWithAWrongClock: a node starts with a clock beyond the cap, ahead or behind. It corrects the clock
-// by those of its peers, and then serves normally.
+// TestBootWithAWrongClock starts a node whose clock is beyond the maximum skew, ahead or behind. The node
+// corrects its clock from its peers and then serves normally.
 func TestBootWithAWrongClock(t *testing.T) {
 	for _, skew := range []time.Duration{-10 * time.Minute, 10 * time.Minute} {
 		w, c := flatWorld(t, 7)
 		c.expect(200, "PUT", "/bucket", nil)
 		w.Crash(w.Machines[3])
 		w.Sched.Run(time.Second)
-		w.Machines[3].SetWall(skew)
+		w.Machines[3].SetWallOffset(skew)
 		w.Boot(w.Machines[3])
 		if err := w.Sched.Run(30 * time.Second); err != nil {
 			t.Fatal(err)
@@ -133,12 +133,12 @@ func TestBootWithAWrongClock(t *testing.T) {
 func TestClocksCorrected(t *testing.T) {
 	w, c := flatWorld(t, 5)
 	for _, m := range w.Machines {
-		m.SetWall(10 * time.Minute)
+		m.SetWallOffset(10 * time.Minute)
 	}
 	c.expect(200, "PUT", "/bucket", nil)
 	c.expect(200, "PUT", "/bucket/key", []byte("later"))
 	for _, m := range w.Machines {
-		m.SetWall(0)
+		m.SetWallOffset(0)
 	}
 	for i := range w.Machines {
 		body := []byte{byte(i)}
@@ -158,16 +158,16 @@ func TestClocksCorrected(t *testing.T) {
 	c.sees("/bucket/key", []byte("after"))
 }
 
-// TestClockOfTwo: of two nodes, neither can say whose clock is wrong. So each goes by its own, and signatures
-// stay valid at the one that is right.
-func TestClockOfTwo(t *testing.T) {
+// TestTwoNodesKeepOwnClocks checks that in a two-node cluster, where no majority can identify the wrong
+// clock, each node uses its own, so that signatures stay valid on the correct node.
+func TestTwoNodesKeepOwnClocks(t *testing.T) {
 	o := Default(8, netsim.Regular("two", 2, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{}))
 	o.Replicas = 2
 	w, err := formed(t, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Machines[1].SetWall(-time.Hour)
+	w.Machines[1].SetWallOffset(-time.Hour)
 	if err := w.Sched.Run(30 * time.Second); err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func stallCoordinator(t *testing.T) (*World, *client) {
 
 // A K2V write goes to the nearest replica, which is the coordinator itself. If its commit hangs, the
 // coordinator must still move on to the next replica.
-func TestK2VWriteLeavesAStalledCoordinator(t *testing.T) {
+func TestK2VWriteBypassesStalledLocalCommit(t *testing.T) {
 	w, c := stallCoordinator(t)
 	items, began := k2vClient(w, 0, c.key), w.Sched.Now()
 	items.Bucket = "photos"

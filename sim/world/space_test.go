@@ -11,13 +11,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-func (c *client) fullness() admin.Fullness {
+func (c *client) fullness() admin.UsageReport {
 	c.t.Helper()
 	c.w.mustRun(c.t, 5*time.Second)
-	return answerOf[admin.Fullness](c, "GET", "/v1/usage", "")
+	return answerOf[admin.UsageReport](c, "GET", "/v1/usage", "")
 }
 
-// The room that is promised can be used, and no more. A warning comes first, and a larger capacity helps.
+// A node uses its full advertised capacity and no more. It warns before it is full, and raising the capacity
+// restores writes.
 func TestCapacityIsALimit(t *testing.T) {
 	const size = 500_000
 	o := threeSites(1)
@@ -26,8 +27,8 @@ func TestCapacityIsALimit(t *testing.T) {
 	for i := range int64(20) {
 		f := c.fullness()
 		left := (20 - i) * size
-		if f.Room > left || f.Room < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
-			t.Fatalf("with %d objects: room for %d, warnings %q", i, f.Room, f.Warnings)
+		if f.Free > left || f.Free < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
+			t.Fatalf("with %d objects: room for %d, warnings %q", i, f.Free, f.Warnings)
 		}
 		c.store(fmt.Sprint(i), size)
 	}
@@ -40,9 +41,9 @@ func TestCapacityIsALimit(t *testing.T) {
 	c.expect(507, "PUT", "/photos/small", []byte("small"))
 	c.expect(200, "GET", "/photos/0", nil)
 	c.expect(204, "DELETE", "/photos/0", nil)
-	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Space.Room != 0 ||
-		!strings.Contains(s.Survival.Text, "stopped now: writes") {
-		t.Errorf("room for %d; survives %s", s.Space.Room, s.Survival.Text)
+	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Space.Free != 0 ||
+		!strings.Contains(s.FaultTolerance.Text, "stopped now: writes") {
+		t.Errorf("room for %d; survives %s", s.Space.Free, s.FaultTolerance.Text)
 	}
 
 	number := w.Machines[0].Node.Cluster().LayoutNumber()
@@ -54,7 +55,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	for _, m := range w.Machines {
 		c.ok(w.stage(w.Machines[0], m, 40*size))
 	}
-	answerOf[admin.Applied](c, "POST", "/v1/layout/apply", "")
+	answerOf[admin.ApplyResult](c, "POST", "/v1/layout/apply", "")
 	w.mustSettle(t, number)
 	if f := c.fullness(); f.Nodes[0].Percent != 50 {
 		t.Errorf("with twice the capacity: %+v", f.Nodes)
@@ -72,7 +73,8 @@ func (c *client) shrink(m *Machine) {
 	}
 }
 
-// A full node repairs its damaged blocks and rows, however many new blocks wait for room.
+// A full node repairs its corrupt blocks and rows, regardless of how many new blocks are waiting for free
+// space.
 func TestRepairAtCapacity(t *testing.T) {
 	w, c := withBucket(t, threeSites(2))
 	small := w.Machines[2]
@@ -101,8 +103,8 @@ func TestRepairAtCapacity(t *testing.T) {
 	c.finds(c.verify(`{"full":true}`), "intact, 103 with 3 in 3")
 }
 
-// A small node takes no more than its capacity by repairs either. The partitions that it lacks are counted.
-func TestSmallNodeStaysBehind(t *testing.T) {
+// Repairs do not fill a small node beyond its capacity, and the partitions that it lacks are counted.
+func TestRepairRespectsCapacity(t *testing.T) {
 	w, c := withBucket(t, threeSites(2))
 	small := w.Machines[2]
 	c.shrink(small)
@@ -112,15 +114,15 @@ func TestSmallNodeStaysBehind(t *testing.T) {
 	}
 	w.mustRun(t, 3*time.Minute)
 	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
-		len(small.Disk.Files()) != 2 || c.fullness().Limit != small.Name {
+		len(small.Disk.Files()) != 2 || c.fullness().LimitedBy != small.Name {
 		t.Errorf("%d blocks on the small node; %s", len(small.Disk.Files()), i.Text)
 	}
 }
 
-// The space of a deleted object comes free although the nodes restart more often than it has to wait.
+// A deleted object's space is freed even if nodes restart more often than the deletion delay.
 func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
 	o := threeSites(3)
-	o.GC = table.GCAfter(6 * time.Minute)
+	o.GC = table.GCForRequestMax(6 * time.Minute)
 	w, c := withBucket(t, o)
 	c.store("k", 1_000_000)
 	before := c.fullness()
@@ -130,13 +132,13 @@ func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
 		w.Start(w.Machines[i%3])
 		w.mustRun(t, time.Minute)
 	}
-	if after := c.fullness(); after.Room < before.Room+990_000 {
+	if after := c.fullness(); after.Free < before.Free+990_000 {
 		t.Errorf("before %+v, after %+v", before.Nodes, after.Nodes)
 	}
 }
 
-// A megabyte in an hour fills 240 MB in ten days. A restart does not forget that.
-func TestForecast(t *testing.T) {
+// At 1 MB per hour, 240 MB are forecast to fill in ten days. The forecast survives a restart.
+func TestCapacityForecast(t *testing.T) {
 	o := threeSites(4)
 	o.Topology.Nodes, o.Replicas, o.Capacity = o.Topology.Nodes[:1], 1, 240_000_000
 	w, c := withBucket(t, o)
@@ -146,8 +148,8 @@ func TestForecast(t *testing.T) {
 	}
 	w.Crash(w.Machines[0])
 	w.Start(w.Machines[0])
-	if f := c.fullness(); f.Days != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
-		t.Errorf("%+v, warnings %q", f.Space, f.Warnings)
+	if f := c.fullness(); f.DaysLeft != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
+		t.Errorf("%+v, warnings %q", f.ClusterSpace, f.Warnings)
 	}
 }
 

@@ -51,7 +51,7 @@ func (c *client) createItem(ctx context.Context, at int, name string) (won bool,
 
 // createBucket is a creator of buckets, whose names are Paxos registers.
 func (c *client) createBucket(ctx context.Context, at int, name string) (won bool, err error) {
-	err = c.w.On(ctx, c.w.Machines[at], func(ctx context.Context, n *node.Node) error {
+	err = c.w.RunOn(ctx, c.w.Machines[at], func(ctx context.Context, n *node.Node) error {
 		_, err := n.Buckets().Create(ctx, name, c.key.ID)
 		return err
 	})
@@ -92,7 +92,7 @@ func (w *World) raceToCreate(create creator, name string, spread time.Duration,
 func zoneOptions(seed uint64, rtt time.Duration) Options {
 	o := Default(seed, netsim.Regular("three", 3, 1, netsim.Path{Delay: rtt / 2, Jitter: rtt / 20},
 		netsim.Path{}))
-	o.Commit = time.Millisecond
+	o.CommitLatency = time.Millisecond
 	return o
 }
 
@@ -143,12 +143,12 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 	}
 }
 
-// TestLosersAfterCollection races for new keys in a bucket whose replicas have different purge marks, as they
-// do for a while after every collection of tombstones. Every loser must still learn that it lost.
-func TestLosersAfterCollection(t *testing.T) {
+// TestConditionalLosersAfterGC races conditional creates in a bucket whose replicas have different GC
+// watermarks, as they briefly do after every GC round. Every loser must still learn that it lost.
+func TestConditionalLosersAfterGC(t *testing.T) {
 	const rtt = time.Millisecond
 	o := zoneOptions(2, rtt)
-	o.GC = table.GC{WriteMax: time.Minute, Every: 10 * time.Second}
+	o.GC = table.GC{WriteMax: time.Minute, Interval: 10 * time.Second}
 	w, c := withBucket(t, o)
 	c.do("PUT", "/photos/old", nil)
 	c.do("DELETE", "/photos/old", nil)

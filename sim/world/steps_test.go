@@ -21,7 +21,7 @@ import (
 func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 	t.Helper()
 	votes = map[string]bool{}
-	err := m.Node.Tables().Local(nil, func(r *replica.Reader) error {
+	err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
 		g, ok := migration.ReadGuard(r.Records())
 		voter = ok && !g.Replacement && !g.Unverified
 		r.Records().Ascend([]byte("\x01register/"), []byte("\x01register0"), func(k, _ []byte) bool {
@@ -39,7 +39,7 @@ func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 // A layout change has completed the global tables, but not the partitions. Then a machine loses its store.
 // The replacement store gets in sync with the old version first, whose voters are retired. Before it votes it
 // must copy the registers, so that it knows the votes of the lost store.
-func TestReplacementStoreVotes(t *testing.T) {
+func TestReplacementStoreCopiesVotes(t *testing.T) {
 	w, c := spareWorld(t, 1)
 	m := &moving{client: c, text: map[int]string{}}
 	for i := range 32 {
@@ -54,7 +54,7 @@ func TestReplacementStoreVotes(t *testing.T) {
 	w.mustRun(t, 30*time.Second)
 	full, err := operator.Node.Cluster().GlobalView()
 	if p := operator.Node.Cluster().Status().Change; err != nil || len(full.Live) != 1 || p == nil {
-		t.Fatalf("the global tables are not through, or all is: %+v %s", full, w.Progress())
+		t.Fatalf("the global tables are not through, or all is: %+v %s", full, w.MigrationProgress())
 	}
 	w.lose(t, lost, operator)
 	if _, voter := lost.votes(t); voter {
@@ -62,14 +62,14 @@ func TestReplacementStoreVotes(t *testing.T) {
 	}
 	votes := func() bool { _, voter := lost.votes(t); return voter }
 	if err := w.Sched.RunUntil(3*time.Minute, votes); err != nil {
-		t.Fatalf("never a voter again: %s", w.Progress())
+		t.Fatalf("never a voter again: %s", w.MigrationProgress())
 	}
 	has, _ := lost.votes(t)
 	want, _ := operator.votes(t)
 	for key := range want {
 		if !has[key] {
 			t.Errorf("the replacement store votes without register %.40q; it has %d of %d; %s", key,
-				len(has), len(want), w.Progress())
+				len(has), len(want), w.MigrationProgress())
 		}
 	}
 	if len(want) == 0 {
@@ -77,9 +77,9 @@ func TestReplacementStoreVotes(t *testing.T) {
 	}
 }
 
-// A node copies each partition only once, although it is read as soon as it is complete. So partitions
-// complete one after another while rows are still being copied.
-func TestStepsWhileRowsCome(t *testing.T) {
+// A node copies each partition only once, and a partition serves reads as soon as it is complete. Partitions
+// therefore complete one by one while rows are still being copied.
+func TestPartitionsCompleteIncrementally(t *testing.T) {
 	w, c := spareWorld(t, 2)
 	m := &moving{client: c, text: map[int]string{}}
 	for i := range 200 {
@@ -102,7 +102,7 @@ func TestStepsWhileRowsCome(t *testing.T) {
 		return s.Total > 0 && s.Done == s.Total
 	}
 	if err := w.Sched.RunUntil(10*time.Minute, came); err != nil {
-		t.Fatalf("%+v: %s", moves.State(), w.Progress())
+		t.Fatalf("%+v: %s", moves.State(), w.MigrationProgress())
 	}
 	t.Logf("%d of %d parts are retired when the last rows come, after %v", p.Retired, p.Parts, w.Env.Now())
 	if p.Retired < p.Parts/4 {
@@ -129,7 +129,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 		}
 		w.mustRun(t, 3*time.Minute)
 		if !synced(added) || synced(lags) {
-			t.Fatal(w.Progress())
+			t.Fatal(w.MigrationProgress())
 		}
 		w.Crash(w.Machines[0])
 		w.Crash(w.Machines[2])
@@ -140,14 +140,14 @@ func TestReadsSkipStragglers(t *testing.T) {
 		}
 		if (len(m.wrong) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %d of 40 reads failed: %.200s\n%s", mutant, len(m.wrong),
-				fmt.Sprint(m.wrong), w.Progress())
+				fmt.Sprint(m.wrong), w.MigrationProgress())
 		}
 	}
 }
 
-// The node of an operator stops after the voters have chosen its layout, and before it tells any node. The
-// others find the layout by themselves.
-func TestLayoutOfStoppedProposer(t *testing.T) {
+// The proposer crashes after the voters have chosen its layout but before it notifies any node. The other
+// nodes discover the layout on their own.
+func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	w, _ := spareWorld(t, 1)
 	operator, added, others := w.Machines[1], w.Machines[3], []*Machine{w.Machines[0], w.Machines[2]}
 	if err := w.stage(operator, added, 1<<40); err != nil {
@@ -155,7 +155,7 @@ func TestLayoutOfStoppedProposer(t *testing.T) {
 	}
 	next := others[0].Node.Cluster().LayoutNumber() + 1
 	accepted := func(m *Machine) (all bool) {
-		err := m.Node.Tables().Local(nil, func(r *replica.Reader) error {
+		err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
 			vote := r.Records().Get(fmt.Appendf(nil, "\x01register/layout/%d", next))
 			all = len(vote) > layout.DefaultParams().Partitions // an accepted value, not only a promise
 			return nil
@@ -163,7 +163,7 @@ func TestLayoutOfStoppedProposer(t *testing.T) {
 		return err == nil && all
 	}
 	w.Env.Go("apply", func() {
-		_ = w.Operate(w.Env.Background(), operator, func(ctx context.Context, c *membership.Cluster) error {
+		_ = w.WithCluster(w.Env.Background(), operator, func(ctx context.Context, c *membership.Cluster) error {
 			_, err := c.Apply(ctx)
 			return err
 		})

@@ -22,7 +22,7 @@ func (w *World) within(t *testing.T, f func(ctx context.Context) error) {
 
 // A write that leaves another client's value in place returns no token. Such a token would cover a value that
 // the client never read, and its next write would delete that value.
-func TestStoryTokenOverSiblings(t *testing.T) {
+func TestK2VTokenNeverCoversUnreadSibling(t *testing.T) {
 	for _, mutant := range sched.Variants("k2v: token covers siblings") {
 		w, c := newBucket(t, 1, mutant)
 		ctx, values := w.Env.Background(), []k2v.Value(nil)
@@ -54,7 +54,7 @@ func TestStoryTokenOverSiblings(t *testing.T) {
 
 // A node that lost its store writes under another writer id. Its clock is set back, so it would otherwise
 // reuse old numbers, and two values would count as one.
-func TestStoryNewStoreIsAnotherWriter(t *testing.T) {
+func TestK2VNewStoreUsesNewWriterID(t *testing.T) {
 	w, c := spareWorld(t, 2)
 	lost := w.Machines[0]
 	write := func(value string) (writers []uint64) {
@@ -74,13 +74,13 @@ func TestStoryNewStoreIsAnotherWriter(t *testing.T) {
 		})
 		return writers
 	}
-	lost.SetWall(30 * time.Second)
+	lost.SetWallOffset(30 * time.Second)
 	before := write("before")
 	w.Crash(lost)
-	lost.SetWall(0)
+	lost.SetWallOffset(0)
 	w.lose(t, lost, w.Machines[1])
 	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(lost) }); err != nil {
-		t.Fatal(w.Progress())
+		t.Fatal(w.MigrationProgress())
 	}
 	after := write("after")
 	if len(before) != 1 || len(after) != 1 || before[0] == after[0] {
@@ -90,7 +90,7 @@ func TestStoryNewStoreIsAnotherWriter(t *testing.T) {
 
 // A token with a timestamp in the far future is refused. Otherwise the node would adopt the time into its
 // clock, which would then overflow.
-func TestStoryForgedToken(t *testing.T) {
+func TestK2VFutureTokenIsRejected(t *testing.T) {
 	w, c := newBucket(t, 1)
 	ctx := w.Env.Background()
 	w.within(t, func(context.Context) error {

@@ -8,18 +8,19 @@ import (
 	"granary/core/store/table"
 )
 
-// TestSurvivalIsTrue: what a node says of losses is what clients see when they happen, and when the nodes are
-// back. It is ready as long as it serves.
-func TestSurvivalIsTrue(t *testing.T) {
+// TestReportedFaultToleranceIsAccurate checks that the failures a node reports as survivable match the
+// clients' experience, both during those failures and after recovery. A node is ready as long as it serves
+// requests.
+func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 	w, c := newBucket(t, 1)
 	c.expect(200, "PUT", "/photos/a", []byte("a"))
 	asked := w.Machines[0]
 	is := func(want outage.Survives, everything bool) {
 		t.Helper()
 		s := asked.Node.Cluster().Status().Needs.Survey()
-		all := s.Now.Reads == s.Parts && s.Now.Writes == s.Parts
+		all := s.Now.Reads == s.Partitions && s.Now.Writes == s.Partitions
 		if s.Survives() != want || all != everything {
-			t.Errorf("survives the loss of %s; stopped now: %s; want %s", s.Survives(), s.Now.Text(s.Parts),
+			t.Errorf("survives the loss of %s; stopped now: %s; want %s", s.Survives(), s.Now.Text(s.Partitions),
 				want)
 		}
 		status := 200
@@ -32,15 +33,15 @@ func TestSurvivalIsTrue(t *testing.T) {
 			t.Errorf("ready: %v", err)
 		}
 	}
-	is(outage.AnySite, false)
+	is(outage.AnyZone, false)
 	w.Crash(w.Machines[1])
-	w.mustRun(t, 2*table.LeaseFor)
+	w.mustRun(t, 2*table.LeaseDuration)
 	is(outage.Nothing, false)
 	w.Crash(w.Machines[2])
-	w.mustRun(t, 2*table.LeaseFor)
+	w.mustRun(t, 2*table.LeaseDuration)
 	is(outage.Nothing, true)
 	w.Start(w.Machines[1])
 	w.Start(w.Machines[2])
 	w.mustRun(t, 30*time.Second)
-	is(outage.AnySite, false)
+	is(outage.AnyZone, false)
 }

@@ -15,10 +15,10 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// TestTakeOverKeepsOldItemValues: a node copies a replica that has missed the newest value of a K2V item. An
+// TestMigrationKeepsOldK2VSiblings: a node copies a replica that has missed the newest value of a K2V item. An
 // older sibling, which is below the GC watermark and live on both, must survive. That holds for a node that
 // took part in the last GC round, and for one whose watermark is behind that of the source.
-func TestTakeOverKeepsOldItemValues(t *testing.T) {
+func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 	for _, watermarkBehind := range []bool{false, true} {
 		f := newCollecting(t, "")
 		f.insert(0, "sk", "", k2v.Value("old"))
@@ -27,7 +27,7 @@ func TestTakeOverKeepsOldItemValues(t *testing.T) {
 		target, source := f.Machines[0], f.Machines[2]
 		f.Crash(source)
 		f.insert(0, "sk", "", k2v.Value("new"))
-		f.opts.Resting = true
+		f.opts.PauseAntiEntropy = true
 		for _, m := range f.Machines[:2] { // drops the hints, which would bring the new value to the source
 			f.Crash(m)
 		}
@@ -37,11 +37,11 @@ func TestTakeOverKeepsOldItemValues(t *testing.T) {
 		f.mustRun(t, 10*time.Second)
 		pk, _ := f.copies(target)
 		f.do("take over", func(ctx context.Context) error {
-			return f.On(ctx, target, func(ctx context.Context, n *node.Node) error {
+			return f.RunOn(ctx, target, func(ctx context.Context, n *node.Node) error {
 				err := n.Tables().ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
 					func(s *replica.GCState) error {
 						if watermarkBehind {
-							s.Watermark, s.Purged, s.Waiting = 0, 0, 0
+							s.Watermark, s.Purged, s.PendingPurge = 0, 0, 0
 						}
 						return nil
 					})
@@ -49,7 +49,7 @@ func TestTakeOverKeepsOldItemValues(t *testing.T) {
 					return err
 				}
 				done, err := n.Tables().TakeOver(ctx, source.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
-					migration.Source{}, func(context.Context, int) error { return nil })
+					migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 				if err == nil && done.Sent == 0 {
 					err = fmt.Errorf("the replicas did not differ: %+v", done)
 				}

@@ -57,18 +57,18 @@ func (s *theft) repaired() {
 		})
 	})
 	if err != nil {
-		s.t.Fatalf("the copies of the thief are not replaced: %s", s.Progress())
+		s.t.Fatalf("the copies of the thief are not replaced: %s", s.MigrationProgress())
 	}
 }
 
-// A stolen node that goes on running is shut out everywhere within seconds. It neither reads what is written
-// then, nor writes; the others go on, and replace its copies.
-func TestStolenNodeIsShutOut(t *testing.T) {
+// A stolen node that keeps running is excluded everywhere within seconds. It can neither write nor read later
+// writes, while the other nodes keep serving and replace its replicas.
+func TestStolenNodeIsExcluded(t *testing.T) {
 	for seed := range uint64(3) {
 		s := stolen(t, seed)
 		began := s.Sched.Now()
 		r, err := s.removeNow(s.honest[1])
-		if err != nil || len(r.Unheard) != 0 || r.Delay != nil || r.Layout < 2 {
+		if err != nil || len(r.Unnotified) != 0 || r.Delay != nil || r.Layout < 2 {
 			t.Fatalf("seed %d: %+v, %v", seed, r, err)
 		}
 		for _, m := range s.honest {
@@ -80,7 +80,7 @@ func TestStolenNodeIsShutOut(t *testing.T) {
 		var key bucket.Key
 		s.ok(s.manage(s.honest[0], func(ctx context.Context, b *bucket.Store) (err error) {
 			if key, err = b.CreateKey(ctx, "new", false); err == nil {
-				_, err = b.Change(ctx, "photos", key.ID, func(g *bucket.Grant) { g.Read = true })
+				_, err = b.ChangeGrant(ctx, "photos", key.ID, func(g *bucket.Grant) { g.Read = true })
 			}
 			return err
 		}))
@@ -108,14 +108,14 @@ func TestStolenNodeIsShutOut(t *testing.T) {
 	}
 }
 
-// The removal does not wait for a migration. The next layout, which the cluster makes itself, replaces the
-// copies of the removed node.
-func TestTheftDuringMigration(t *testing.T) {
+// Removing a stolen node does not wait for a migration in progress. The next layout, which the cluster
+// creates automatically, replaces the removed node's replicas.
+func TestStolenNodeRemovalDuringMigration(t *testing.T) {
 	s := stolen(t, 5)
 	s.ok(s.stage(s.honest[0], s.honest[0], 1<<41))
 	s.ok(s.apply(s.honest[0]))
 	r, err := s.removeNow(s.honest[2])
-	if err != nil || !errors.Is(r.Delay, membership.ErrUnsettled) {
+	if err != nil || !errors.Is(r.Delay, membership.ErrMigrating) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	for _, m := range s.honest {
@@ -130,9 +130,9 @@ func TestTheftDuringMigration(t *testing.T) {
 	}
 }
 
-// Without a majority of the others nothing changes. A member that is away learns of the removal when it is
-// back.
-func TestTheftNeedsMajority(t *testing.T) {
+// Removing a stolen node has no effect without a majority of the other nodes. An offline member learns of the
+// removal when it returns.
+func TestStolenNodeRemovalNeedsMajority(t *testing.T) {
 	s := stolen(t, 6)
 	a, b, c := s.honest[0], s.honest[1], s.honest[2]
 	s.Crash(b)
@@ -144,7 +144,7 @@ func TestTheftNeedsMajority(t *testing.T) {
 	s.Boot(b)
 	s.mustRun(t, 10*time.Second)
 	r, err := s.removeNow(a)
-	if err != nil || !slices.Equal(r.Unheard, []rt.NodeID{c.ID}) || !s.refused(a) || !s.refused(b) {
+	if err != nil || !slices.Equal(r.Unnotified, []rt.NodeID{c.ID}) || !s.refused(a) || !s.refused(b) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	s.Boot(c)

@@ -29,12 +29,13 @@ func (m *moving) install(i int, p membership.Program) {
 	m.getAll()
 }
 
-// Nodes are upgraded in a random order, and one goes back for a while. No request fails. The feature level
-// rises only when all run the new program and answer. After that the old one neither starts nor joins.
-func TestUpgrade(t *testing.T) {
+// Nodes are upgraded in random order, and one is temporarily downgraded, without any request failing. The
+// feature level rises only once all nodes run the new version and respond. After that the old version can
+// neither start nor join.
+func TestRollingUpgrade(t *testing.T) {
 	for seed := range uint64(3) {
 		w := unformed(t, seed, 4, oldProgram)
-		if err := w.Form(); err != nil {
+		if err := w.FormCluster(); err != nil {
 			t.Fatal(err)
 		}
 		m, order := filled(t, w), w.Sched.Rand("upgrade").Perm(len(w.Machines))
@@ -74,7 +75,7 @@ func TestUpgrade(t *testing.T) {
 		w.LoseStore(last)
 		m.install(order[3], oldProgram)
 		if err := w.Do(time.Minute, func(ctx context.Context) error {
-			return w.join(ctx, last, w.Machines[first], w.role(last))
+			return w.joinVia(ctx, last, w.Machines[first], w.initialRole(last))
 		}); !errors.Is(err, membership.ErrOldProgram) {
 			t.Errorf("seed %d: the old program joins: %v", seed, err)
 		}

@@ -11,15 +11,15 @@ import (
 	"granary/core/rt"
 )
 
-// Vault is a mail.Vault that is fast and draws no random numbers. It hides the text, and fails on a wrong key
-// or wrong associated data. It is not secure: the public key is enough to unwrap.
+// Vault is a fast, deterministic mail.Vault for simulations. It encrypts data and rejects a wrong key or
+// wrong associated data, but it is not secure: the public key suffices to unwrap.
 type Vault struct{}
 
-// nonceSize is that of AES-GCM.
+// nonceSize is the AES-GCM nonce size in bytes.
 const nonceSize = 12
 
-// digest hashes a list of values.
-func digest(values ...[]byte) []byte {
+// hashValues returns the SHA-256 of the length-prefixed values.
+func hashValues(values ...[]byte) []byte {
 	h := sha256.New()
 	for _, v := range values {
 		fmt.Fprintf(h, "%d:%s", len(v), v)
@@ -28,12 +28,12 @@ func digest(values ...[]byte) []byte {
 }
 
 // PublicKey implements mail.Vault.
-func (Vault) PublicKey(root []byte) ([]byte, error) { return digest([]byte("public"), root), nil }
+func (Vault) PublicKey(root []byte) ([]byte, error) { return hashValues([]byte("public"), root), nil }
 
 // Wrap implements mail.Vault.
 func (v Vault) Wrap(public, info, key []byte) ([]byte, error) {
-	nonce := digest(info, key)[:nonceSize:nonceSize]
-	return v.Cipher(digest(public)).Seal(nonce, nonce, key, info), nil
+	nonce := hashValues(info, key)[:nonceSize:nonceSize]
+	return v.Cipher(hashValues(public)).Seal(nonce, nonce, key, info), nil
 }
 
 // Unwrap implements mail.Vault.
@@ -42,12 +42,12 @@ func (v Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
 		return nil, errors.New("the wrapped key is too short")
 	}
 	public, _ := v.PublicKey(root)
-	return v.Cipher(digest(public)).Open(nil, wrapped[:nonceSize], wrapped[nonceSize:], info)
+	return v.Cipher(hashValues(public)).Open(nil, wrapped[:nonceSize], wrapped[nonceSize:], info)
 }
 
-// Stretch implements mail.Vault.
-func (Vault) Stretch(_ context.Context, password string, salt []byte) ([]byte, error) {
-	return digest([]byte(password), salt), nil
+// DeriveKey implements mail.Vault.
+func (Vault) DeriveKey(_ context.Context, password string, salt []byte) ([]byte, error) {
+	return hashValues([]byte(password), salt), nil
 }
 
 // Cipher implements mail.Vault: AES-256-GCM.

@@ -66,7 +66,7 @@ func (c *client) verify(request string) *verify.Report {
 func (c *client) verified() *verify.Report {
 	c.t.Helper()
 	c.ok(c.w.Sched.RunUntil(time.Hour, func() bool {
-		spot, full := c.w.Machines[c.at].Node.Verifier().Here()
+		spot, full := c.w.Machines[c.at].Node.Verifier().LocalReports()
 		return !spot.Running() && !full.Running()
 	}))
 	return answerOf[admin.Integrity](c, "GET", "/v1/verify", "").Last
@@ -77,7 +77,7 @@ func (c *client) finds(r *verify.Report, want ...string) {
 	c.t.Helper()
 	got := []string{string(r.Verdict)}
 	for _, class := range r.Classes {
-		got[0] += fmt.Sprintf(", %d with %d in %d", class.Objects, class.Copies, class.Sites)
+		got[0] += fmt.Sprintf(", %d with %d in %d", class.Objects, class.Copies, class.Zones)
 	}
 	for _, n := range r.Nodes {
 		got = append(got, fmt.Sprintf("%.2s: %d damaged, %d missing, %d unanswered", n.Node, n.Damaged,
@@ -91,7 +91,8 @@ func (c *client) finds(r *verify.Report, want ...string) {
 	}
 }
 
-// Damage of which no node knows is found, with its object and its node, and repaired if a copy is left.
+// Verification finds corruption that no node has noticed, reports the object and the node, and repairs it if
+// an intact copy remains.
 func TestVerifyFindsDamage(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	m := w.Machines
@@ -131,10 +132,11 @@ func TestVerifyFindsDamage(t *testing.T) {
 	c.finds(c.verify(""), "intact, 4 with 3 in 3")
 }
 
-// A node that missed writes has no trace of them, so no scrub finds that. An older version is no copy either.
+// Verification finds missed writes, which leave no local trace for a scrub to detect. An older version does
+// not count as a copy.
 func TestVerifyFindsMissedWrites(t *testing.T) {
 	o := threeSites(2)
-	o.Resting = true
+	o.PauseAntiEntropy = true
 	w, c := withBucket(t, o)
 	c.store("replaced", 10)
 	w.mustRun(t, time.Second)
@@ -152,12 +154,12 @@ func TestVerifyFindsMissedWrites(t *testing.T) {
 	w.Start(w.Machines[2])
 	w.mustRun(t, 20*time.Second)
 	lacks("3 missing, 0 unanswered")
-	w.Wake()
+	w.ResumeAntiEntropy()
 	w.mustRun(t, 3*time.Minute)
 	c.finds(c.verify(""), "intact, 2 with 3 in 3")
 }
 
-// Former versions are read, and every part of an object.
+// Verification reads noncurrent versions and every part of an object.
 func TestVerifyVersionsAndParts(t *testing.T) {
 	w, c := withBucket(t, threeSites(3))
 	null := c.store("k", padding)
@@ -197,7 +199,8 @@ func manyObjects(t *testing.T) (*World, *client) {
 	return w, c
 }
 
-// A spot check ends in time, and says if it is a sample. It can begin at any object.
+// A spot check respects its time limit, reports whether it covered only a sample, and can start at any
+// object.
 func TestSpotCheck(t *testing.T) {
 	w, c := manyObjects(t)
 	r := c.verify("")
@@ -208,7 +211,7 @@ func TestSpotCheck(t *testing.T) {
 		t.Errorf("a sample counts as complete: %s", i.Verified)
 	}
 	c.finds(c.from(1).verify(""), "intact, 600 with 3 in 3")
-	c.ok(w.OnBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
+	c.ok(w.WithBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		for _, rank := range []uint64{0, 1, 99, 100, 377, 599, 607} {
 			key, err := w.Machines[0].Node.Objects().KeyAt(b.ID, rank)
 			if err != nil || string(key) != fmt.Sprintf("folder/%03d", rank%600) {
@@ -219,7 +222,8 @@ func TestSpotCheck(t *testing.T) {
 	}))
 }
 
-// A full verification counts each object once, whatever happens meanwhile. It says so if it could not list.
+// A full verification counts each object exactly once despite concurrent changes, and reports if it could not
+// list the bucket.
 func TestFullVerification(t *testing.T) {
 	w, c := manyObjects(t)
 	begin := func() {
@@ -246,13 +250,13 @@ func TestFullVerification(t *testing.T) {
 	}
 
 	begin()
-	answerOf[admin.Done](c, "DELETE", "/v1/verify", "")
+	answerOf[admin.Empty](c, "DELETE", "/v1/verify", "")
 	begin()
 	w.mustRun(t, 30*time.Second)
 	w.Crash(w.Machines[0])
 	w.Start(w.Machines[0])
 	w.mustRun(t, time.Second)
-	if _, r := w.Machines[0].Node.Verifier().Here(); !r.Running() || r.Objects == 0 {
+	if _, r := w.Machines[0].Node.Verifier().LocalReports(); !r.Running() || r.Objects == 0 {
 		t.Fatalf("after a crash: %+v", r)
 	}
 	if unsound, err := w.Check(); err != nil || len(unsound) > 0 {
@@ -264,7 +268,7 @@ func TestFullVerification(t *testing.T) {
 	}
 }
 
-// A new replica that has not copied its data is no fault while the former one has it.
+// A new replica that has not yet copied its data is not reported while the previous replica still has it.
 func TestVerifyDuringMigration(t *testing.T) {
 	w, c := spareWorld(t, 5)
 	c.store("k", padding)
@@ -296,7 +300,7 @@ func TestReportIsSigned(t *testing.T) {
 	}
 }
 
-// A write that failed, and is on one replica, does not exempt the object.
+// A failed write that reached one replica does not exempt the object from verification.
 func TestVerifyAfterFailedWrite(t *testing.T) {
 	o := threeSites(7)
 	far := netsim.Path{Delay: 50 * time.Millisecond} // so that quorum reads do not see that write
@@ -312,7 +316,7 @@ func TestVerifyAfterFailedWrite(t *testing.T) {
 		"c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
 }
 
-// The row of the latest version is no copy without that of the object.
+// A replica that has the row of the latest version but not the object's row does not count as a copy.
 func TestVerifyNeedsObjectRow(t *testing.T) {
 	w, c := withBucket(t, threeSites(8))
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
@@ -321,8 +325,8 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 	m := w.Machines[2]
 	key := m.rowsOf(replica.Object)[0]
 	w.within(t, func(ctx context.Context) error {
-		return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
-			return n.Tables().Change(ctx, func(rows func([]byte) *replica.Tx) error {
+		return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
+			return n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				rows(key).Records().Delete(key)
 				return nil
 			})
@@ -333,7 +337,7 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 }
 
 // Of the two nodes that have a block, only one gets a permit to stop, although the quorums allow both.
-func TestPermitsKeepLastCopy(t *testing.T) {
+func TestStopPermitsKeepLastCopy(t *testing.T) {
 	o := Default(9, netsim.Regular("near", 5, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Replicas = 5
 	w, c := withBucket(t, o)
@@ -346,7 +350,7 @@ func TestPermitsKeepLastCopy(t *testing.T) {
 	c.verify("")
 	w.mustRun(t, 5*time.Second)
 	for i, want := range []bool{true, false, true} {
-		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-check", ""); s.May != want {
+		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-check", ""); s.MayStop != want {
 			t.Errorf("node %d: %+v", i, s)
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestVersionRounds compares the round trips of operations in a bucket with versions with their budgets. The
-// requests follow each other without a pause.
-func TestVersionRounds(t *testing.T) {
+// TestVersioningRoundTripBudgets compares the round trips of back-to-back operations on a versioned bucket
+// with their budgets.
+func TestVersioningRoundTripBudgets(t *testing.T) {
 	w, c := flatWorld(t, 5)
 	c.do("PUT", "/bucket", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true")
 	w.Sched.Run(5 * time.Second)

@@ -64,8 +64,8 @@ func (v *versionsTranscript) ask(method, target, body string, header ...string) 
 	v.w.mustRun(v.t, time.Second)
 }
 
-// TestVersionsOfS3 compares the answers about versions with testdata/versions.txt.
-func TestVersionsOfS3(t *testing.T) {
+// TestVersioningResponses compares the S3 responses for versioning with testdata/versions.txt.
+func TestVersioningResponses(t *testing.T) {
 	_, c := newBucket(t, 8)
 	v := &versionsTranscript{client: c}
 	const k, versioning = "/photos/cat", "/photos?versioning"

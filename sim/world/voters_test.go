@@ -31,7 +31,7 @@ func unevenWorld(t *testing.T, mutants ...string) (*World, *client) {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Close)
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
 	key, err := w.MakeBucket("photos")
@@ -44,7 +44,7 @@ func unevenWorld(t *testing.T, mutants ...string) (*World, *client) {
 // manage runs f with the bucket store of a machine.
 func (w *World) manage(m *Machine, f func(context.Context, *bucket.Store) error) error {
 	return w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Buckets()) })
+		return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Buckets()) })
 	})
 }
 
@@ -58,7 +58,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) (err error) {
 		revoked, err = s.CreateKey(ctx, "thief", false)
 		if err == nil {
-			_, err = s.Change(ctx, "photos", revoked.ID, func(g *bucket.Grant) { g.Read = true })
+			_, err = s.ChangeGrant(ctx, "photos", revoked.ID, func(g *bucket.Grant) { g.Read = true })
 		}
 		return err
 	}))
@@ -84,7 +84,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	w.mustSettle(t, before)
 	whole := func() bool { return synced(b) && synced(w.Machines[3]) && synced(d) && synced(w.Machines[5]) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
-		t.Fatal(w.Progress())
+		t.Fatal(w.MigrationProgress())
 	}
 	w.Crash(b)
 	w.mustRun(t, 10*time.Second)

@@ -1,5 +1,6 @@
-// Package world builds simulated clusters: real nodes of core on a simulated network, with simulated stores
-// and disks. The nodes can be crashed, restarted and cut off, and everything follows from one seed.
+// Package world builds simulated clusters: production nodes from core, running on a simulated network with
+// simulated metadata stores and disks. Nodes can be crashed, restarted and partitioned, and the whole run is
+// determined by one seed.
 package world
 
 import (
@@ -31,30 +32,30 @@ import (
 
 // Options configure a world. Start from Default.
 type Options struct {
-	Sched    sched.Options
-	Net      net.Options
-	Topology netsim.Topology // a machine for every node
-	Replicas int
-	Capacity uint64        // capacity of every node that is not a gateway, in bytes
-	Gateways []string      // nodes of the topology that store nothing
-	Commit   time.Duration // how long a commit of a node's store takes
-	Disk     disk.Timing
-	NoSync   bool // syncs of the disks have no effect
-	Compress bool
-	// Resting: nodes start without anti-entropy, until Wake.
-	Resting bool
-	// EncodeSelf makes nodes encode and decode even their messages to themselves.
+	Sched         sched.Options
+	Net           net.Options
+	Topology      netsim.Topology // one machine is created per node
+	Replicas      int
+	Capacity      uint64        // capacity of every node that is not a gateway, in bytes
+	Gateways      []string      // names of the nodes that store no data
+	CommitLatency time.Duration // latency of a metadata store commit
+	Disk          disk.Timing
+	NoSync        bool // disk syncs have no effect
+	Compress      bool
+	// PauseAntiEntropy starts nodes with anti-entropy paused until World.ResumeAntiEntropy is called.
+	PauseAntiEntropy bool
+	// EncodeSelf makes nodes serialize even the RPCs that they send to themselves.
 	EncodeSelf bool
-	// PingEvery is the time between pings on a connection; 0: that of rpc.DefaultConfig.
-	PingEvery time.Duration
-	// GC says when garbage is collected; zero: never.
+	// PingInterval is the interval between pings on a connection; 0 uses the value of rpc.DefaultConfig.
+	PingInterval time.Duration
+	// GC configures tombstone garbage collection; the zero value disables it.
 	GC table.GC
-	// StartTimeMax bounds the random time from the start of a process until it opens its node.
+	// StartTimeMax bounds the random delay between process start and opening the node.
 	StartTimeMax time.Duration
-	// LifecycleDay is the day that lifecycle rules count in; zero: a calendar day.
+	// LifecycleDay is the length of a day for lifecycle rules; zero means a calendar day.
 	LifecycleDay lifecycle.Day
 
-	wrap func(*sched.Env, kv.Store) kv.Store // lets a test stand between a node and its store
+	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
 
 // Default returns the options of a world with the topology's nodes, three replicas and fast disks.
@@ -64,28 +65,28 @@ func Default(seed uint64, t netsim.Topology) Options {
 		Disk:     disk.Timing{}}
 }
 
-// Machine is the host of a node: the state that survives a crash of the node.
+// Machine is a simulated host. It holds the state that survives a crash of its node.
 type Machine struct {
-	Name string
-	Zone string
-	ID   rt.NodeID
-	seed rpc.Identity
-	kv   *memkv.Image
-	Disk *disk.Image
-	Env  *sched.Env // environment of the current or last incarnation
-	Node *node.Node // nil while the machine is down
-	// Program is what the machine runs from its next start on.
+	Name     string
+	Zone     string
+	ID       rt.NodeID
+	identity rpc.Identity
+	kv       *memkv.Image
+	Disk     *disk.Image
+	Env      *sched.Env // environment of the current or last incarnation
+	Node     *node.Node // nil while the machine is down
+	// Program is the software version that the machine runs from its next boot.
 	Program membership.Program
-	// Encrypted is what it tells others of its disks from its next start on.
+	// Encrypted is whether the machine advertises encrypted disks from its next boot.
 	Encrypted bool
-	// SyncDelay is added to every commit of its store.
-	SyncDelay time.Duration
-	boots     int
-	wall      time.Duration
-	sync      error  // if not nil, the error of the next sync of the store
-	dark      bool   // the power is cut
-	again     bool   // the node has ended by itself, and its supervisor will restart it
-	halt      func() // ends the node, if it is stopping
+	// SyncDelay is extra latency added to every commit of the machine's metadata store.
+	SyncDelay      time.Duration
+	boots          int
+	wallOffset     time.Duration
+	syncErr        error  // if not nil, returned by syncs of the metadata store
+	poweredOff     bool   // the machine has lost power
+	restartPending bool   // the node exited on its own and the supervisor will restart it
+	pendingStop    func() // completes a scheduled stop; nil if none is pending
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -98,12 +99,12 @@ type World struct {
 	Machines []*Machine
 	// Env is the environment of tasks outside the cluster: clients, operators, faults.
 	Env *sched.Env
-	// Outside has the servers outside of the cluster that nodes reach.
+	// Outside holds the external HTTP servers that nodes can reach.
 	Outside outside.Servers
 	opts    Options
 }
 
-// New creates the machines and starts their nodes, which are not in a cluster yet. Close the world.
+// New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
 func New(o Options) (*World, error) {
 	s := sched.New(o.Sched)
 	model, err := netsim.NewModel(o.Topology)
@@ -118,9 +119,9 @@ func New(o Options) (*World, error) {
 		Outside: outside.Servers{}}
 	for i, n := range o.Topology.Nodes {
 		m := &Machine{Name: n.Name, Zone: n.Zone, kv: memkv.NewImage(), Disk: disk.NewImage()}
-		binary.BigEndian.PutUint64(m.seed.Seed[:], o.Sched.Seed)
-		m.seed.Seed[31] = byte(i + 1)
-		m.ID = net.PeerOf(m.seed)
+		binary.BigEndian.PutUint64(m.identity.Seed[:], o.Sched.Seed)
+		m.identity.Seed[31] = byte(i + 1)
+		m.ID = net.PeerOf(m.identity)
 		m.Program.Level = membership.LevelMax
 		m.Disk.Timing, m.Disk.NoSync = o.Disk, o.NoSync
 		w.Machines = append(w.Machines, m)
@@ -134,17 +135,17 @@ func New(o Options) (*World, error) {
 // Close ends the run and frees its resources.
 func (w *World) Close() { w.Sched.Stop() }
 
-// Boot starts a machine's node, as a task of the new incarnation.
+// Boot creates a new incarnation of the machine and starts its node in a task.
 func (w *World) Boot(m *Machine) {
 	m.boots++
-	m.dark, m.again, m.Disk.Interrupt = false, false, nil
+	m.poweredOff, m.restartPending, m.Disk.Interrupt = false, false, nil
 	m.Env = w.Sched.NewEnv(m.ID, m.Name)
-	m.Env.SetWallOffset(m.wall)
+	m.Env.SetWallOffset(m.wallOffset)
 	env := m.Env
 	env.Go("boot", func() {
-		n, err := w.open(m, env)
+		n, err := w.openNode(m, env)
 		switch {
-		case err != nil && (m.Disk.Dead || m.sync != nil || errors.Is(err, membership.ErrOldProgram)):
+		case err != nil && (m.Disk.Dead || m.syncErr != nil || errors.Is(err, membership.ErrOldProgram)):
 			env.Warn("the node does not start", "error", err)
 			w.Kill(m)
 			return
@@ -152,7 +153,7 @@ func (w *World) Boot(m *Machine) {
 			w.Sched.Fail(fmt.Errorf("start of %s: %w", m.Name, err))
 			return
 		}
-		if w.opts.Resting {
+		if w.opts.PauseAntiEntropy {
 			n.Jobs().Find(repair.AntiEntropyJob).Pause()
 		}
 		n.Start()
@@ -160,14 +161,14 @@ func (w *World) Boot(m *Machine) {
 	})
 }
 
-func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
-	if most := w.opts.StartTimeMax; most > 0 {
-		delay := time.Duration(env.Rand("start").Int64N(int64(most)))
+func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
+	if limit := w.opts.StartTimeMax; limit > 0 {
+		delay := time.Duration(env.Rand("start").Int64N(int64(limit)))
 		if err := env.Sleep(env.Background(), delay); err != nil {
 			return nil, err
 		}
 	}
-	transport, err := w.Net.NewTransport(env, m.Name, m.seed)
+	transport, err := w.Net.NewTransport(env, m.Name, m.identity)
 	if err != nil {
 		return nil, err
 	}
@@ -176,45 +177,45 @@ func (w *World) open(m *Machine, env *sched.Env) (*node.Node, error) {
 		return nil, err
 	}
 	var store kv.Store = memkv.Open(env, m.kv, memkv.Options{
-		Latency: func(int, int64) time.Duration { return w.opts.Commit + m.SyncDelay },
-		Sync:    func() error { return m.sync },
-		Failed:  func(err error) { w.storeFailed(m, env, err) },
+		Latency:   func(int, int64) time.Duration { return w.opts.CommitLatency + m.SyncDelay },
+		Sync:      func() error { return m.syncErr },
+		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
-	if w.opts.wrap != nil {
-		store = w.opts.wrap(env, store)
+	if w.opts.wrapStore != nil {
+		store = w.opts.wrapStore(env, store)
 	}
 	cfg := rpc.DefaultConfig()
 	cfg.EncodeSelf = w.opts.EncodeSelf
-	if w.opts.PingEvery > 0 {
-		cfg.PingEvery = w.opts.PingEvery
+	if w.opts.PingInterval > 0 {
+		cfg.PingEvery = w.opts.PingInterval
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool:    m.Disk.Spool,
-		Identity: m.seed, Program: m.Program, Encrypted: m.Encrypted,
+		Identity: m.identity, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		LifecycleDay: w.opts.LifecycleDay,
-		GC:           w.opts.GC, RemoveDelay: w.opts.GC.Every, Outbound: w.Outside.Client(env),
-		RolledBack: func(error) { w.again(m, env) }, Restart: func() { w.again(m, env) }})
+		GC:           w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
+		OnRollback: func(error) { w.superviseRestart(m, env) }, Restart: func() { w.superviseRestart(m, env) }})
 }
 
-// join makes a machine a member, with a token of another one.
-func (w *World) join(ctx context.Context, m, via *Machine, role layout.Role) error {
+// joinVia joins m to the cluster with a join token issued by via.
+func (w *World) joinVia(ctx context.Context, m, via *Machine, role layout.Role) error {
 	var token membership.Token
-	err := w.On(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
+	err := w.RunOn(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
 		token, err = n.Cluster().NewToken(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return w.On(ctx, m, func(ctx context.Context, n *node.Node) error {
+	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 		return n.Cluster().JoinWith(ctx, token, role)
 	})
 }
 
-// Wake resumes the anti-entropy of all nodes.
-func (w *World) Wake() {
-	w.opts.Resting = false
+// ResumeAntiEntropy resumes anti-entropy on all nodes.
+func (w *World) ResumeAntiEntropy() {
+	w.opts.PauseAntiEntropy = false
 	for _, m := range w.Machines {
 		if !m.Down() {
 			m.Node.Jobs().Find(repair.AntiEntropyJob).Resume()
@@ -222,8 +223,9 @@ func (w *World) Wake() {
 	}
 }
 
-// Serve returns the S3 endpoint of machine i, and the environment in which its requests run.
-func (w *World) Serve(i int) (*sched.Env, http.Handler, bool) {
+// ServeS3 returns the S3 handler of machine i and the environment in which it must run. The last result is
+// false if the machine is down.
+func (w *World) ServeS3(i int) (*sched.Env, http.Handler, bool) {
 	m := w.Machines[i]
 	if m.Down() {
 		return nil, nil, false
@@ -231,8 +233,8 @@ func (w *World) Serve(i int) (*sched.Env, http.Handler, bool) {
 	return m.Env, m.Node.S3(), true
 }
 
-// Do runs f as a task outside the cluster, and the world until f has returned, for at most limit of virtual
-// time.
+// Do runs f as a task outside the cluster and advances the simulation until f returns, for at most limit of
+// virtual time.
 func (w *World) Do(limit time.Duration, f func(ctx context.Context) error) error {
 	done := false
 	var result error
@@ -243,16 +245,16 @@ func (w *World) Do(limit time.Duration, f func(ctx context.Context) error) error
 	return errors.Join(w.Sched.RunUntil(limit, func() bool { return done }), result)
 }
 
-// onMax limits how long On waits, since a node that crashes meanwhile never answers.
-const onMax = time.Minute
+// runOnTimeout bounds RunOn, because a node that crashes during the call never responds.
+const runOnTimeout = time.Minute
 
-// On runs f as a task of machine m's node and waits for its result, for at most a minute. It must be called
-// from a task outside the cluster.
-func (w *World) On(ctx context.Context, m *Machine, f func(ctx context.Context, n *node.Node) error) error {
+// RunOn runs f as a task of m's node and waits up to a minute for its result. It must be called from a task
+// outside the cluster.
+func (w *World) RunOn(ctx context.Context, m *Machine, f func(ctx context.Context, n *node.Node) error) error {
 	if m.Down() {
 		return fmt.Errorf("machine %s is down", m.Name)
 	}
-	ctx, cancel := w.Env.WithTimeout(ctx, onMax)
+	ctx, cancel := w.Env.WithTimeout(ctx, runOnTimeout)
 	defer cancel()
 	result := rt.NewFuture[struct{}](w.Env)
 	n, env := m.Node, m.Env
@@ -261,10 +263,10 @@ func (w *World) On(ctx context.Context, m *Machine, f func(ctx context.Context, 
 	return err
 }
 
-// Operate runs f with the cluster state of machine m's node, as an operator would.
-func (w *World) Operate(ctx context.Context, m *Machine,
+// WithCluster runs f on the membership state of m's node, as an operator command would.
+func (w *World) WithCluster(ctx context.Context, m *Machine,
 	f func(context.Context, *membership.Cluster) error) error {
-	return w.On(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Cluster()) })
+	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Cluster()) })
 }
 
 // keyWithAllRights returns a new access key that may create buckets and enable object lock.
@@ -272,11 +274,11 @@ func keyWithAllRights(name string) bucket.Key {
 	return bucket.Key{Name: name, CreateBuckets: true, EnableObjectLock: true}
 }
 
-// MakeBucket creates an access key and a bucket that belongs to it, through the first machine. It runs the
-// world meanwhile.
+// MakeBucket creates an access key and a bucket owned by it, through the first machine. It runs the
+// simulation until both exist.
 func (w *World) MakeBucket(name string) (key bucket.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			if key, err = n.Buckets().PutKey(ctx, keyWithAllRights("of the world")); err != nil {
 				return err
 			}
@@ -287,12 +289,12 @@ func (w *World) MakeBucket(name string) (key bucket.Key, err error) {
 	return key, err
 }
 
-// OnBucket runs f for a bucket, through the first machine. The other nodes learn soon what it changes. It
-// runs the world meanwhile.
-func (w *World) OnBucket(name string,
+// WithBucket runs f on the named bucket at the first machine, and runs the simulation until f returns.
+// Changes reach the other nodes asynchronously.
+func (w *World) WithBucket(name string,
 	f func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error) error {
 	return w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, name)
 			if err != nil {
 				return err
@@ -302,40 +304,40 @@ func (w *World) OnBucket(name string,
 	})
 }
 
-// SetConsistency sets the level of a bucket, as OnBucket does.
+// SetConsistency sets a bucket's consistency level, using WithBucket.
 func (w *World) SetConsistency(name string, level table.Consistency) error {
-	return w.OnBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	return w.WithBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetConsistency(ctx, b, level)
 	})
 }
 
-// SetVersioning changes the versioning of a bucket, as OnBucket does.
+// SetVersioning sets a bucket's versioning state, using WithBucket.
 func (w *World) SetVersioning(name string, v bucket.Versioning) error {
-	return w.OnBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	return w.WithBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetVersioning(ctx, b, v)
 	})
 }
 
-// SetObjectLock enables the object lock of a bucket, as OnBucket does.
+// SetObjectLock enables object lock on a bucket, using WithBucket.
 func (w *World) SetObjectLock(name string) error {
-	return w.OnBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	return w.WithBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetObjectLock(ctx, b, bucket.ObjectLock{})
 	})
 }
 
-// Form makes all machines one cluster: the first one creates it, the others join with its tokens, and the
-// first layout is applied. It runs the world meanwhile.
-func (w *World) Form() error {
+// FormCluster creates a cluster on the first machine, joins the other machines to it and applies the first
+// layout. It runs the simulation until every node uses that layout.
+func (w *World) FormCluster() error {
 	if err := w.Sched.RunUntil(time.Minute, func() bool { return w.allUp() }); err != nil {
 		return err
 	}
 	err := w.Do(10*time.Minute, func(ctx context.Context) error {
 		for i, m := range w.Machines {
-			if err := w.enlist(ctx, i, m); err != nil {
+			if err := w.addMember(ctx, i, m); err != nil {
 				return fmt.Errorf("machine %s: %w", m.Name, err)
 			}
 		}
-		err := w.Operate(ctx, w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
+		err := w.WithCluster(ctx, w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
 			return c.StageParams(ctx, func(p *layout.Params) { p.Replicas = w.opts.Replicas })
 		})
 		if err != nil {
@@ -344,7 +346,7 @@ func (w *World) Form() error {
 		if err := w.Env.Sleep(ctx, 5*time.Second); err != nil { // until all nodes know each other
 			return err
 		}
-		return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			_, err := n.Cluster().Apply(ctx) // the first layout may lack nodes that joined late
 			return err
 		})
@@ -352,27 +354,28 @@ func (w *World) Form() error {
 	if err != nil {
 		return err
 	}
-	return w.Sched.RunUntil(10*time.Minute, func() bool { return w.ready() })
+	return w.Sched.RunUntil(10*time.Minute, func() bool { return w.formed() })
 }
 
-// enlist makes machine i a member. The first one founds the cluster and asks for more replicas than there are
-// machines, if that is legal. So the first layout waits until all have joined, and no data moves after it.
-func (w *World) enlist(ctx context.Context, i int, m *Machine) error {
-	role := w.role(m)
+// addMember makes machine i a cluster member. The first machine creates the cluster and, where allowed,
+// requests more replicas than there are machines. This defers the first layout until all machines have
+// joined, so that no migration follows it.
+func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
+	role := w.initialRole(m)
 	if i > 0 {
-		return w.join(ctx, m, w.Machines[0], role)
+		return w.joinVia(ctx, m, w.Machines[0], role)
 	}
 	params := layout.DefaultParams()
 	if params.Replicas = w.opts.Replicas; len(w.Machines) < layout.ReplicasMax {
 		params.Replicas = len(w.Machines) + 1
 	}
-	return w.Operate(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
-		return c.Found(ctx, params, role)
+	return w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
+		return c.Bootstrap(ctx, params, role)
 	})
 }
 
-// role returns the role of a machine in the first layout.
-func (w *World) role(m *Machine) layout.Role {
+// initialRole returns a machine's role in the first layout.
+func (w *World) initialRole(m *Machine) layout.Role {
 	role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: w.opts.Capacity}
 	if slices.Contains(w.opts.Gateways, m.Name) {
 		role.Capacity = 0
@@ -389,11 +392,11 @@ func (w *World) allUp() bool {
 	return true
 }
 
-// Settled reports whether all machines are up and in sync with one layout, which all know and which is the
-// only live one.
+// Settled reports whether all machines are up and in sync with the same layout, with no migration in
+// progress.
 func (w *World) Settled() bool {
 	for _, m := range w.Machines {
-		if !m.Whole() || m.Node.Cluster().Layouts().Migrating() ||
+		if !m.InSync() || m.Node.Cluster().Layouts().Migrating() ||
 			m.Node.Cluster().LayoutNumber() != w.Machines[0].Node.Cluster().LayoutNumber() {
 			return false
 		}
@@ -401,8 +404,9 @@ func (w *World) Settled() bool {
 	return true
 }
 
-// ready reports whether every node knows the layout that has all of them, and that it is the only live one.
-func (w *World) ready() bool {
+// formed reports whether every node uses a layout that includes all storage nodes, with no migration in
+// progress.
+func (w *World) formed() bool {
 	for _, m := range w.Machines {
 		if m.Down() {
 			return false

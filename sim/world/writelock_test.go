@@ -60,7 +60,7 @@ func (w *World) makeBucket(t *testing.T, name string) (b bucket.Bucket) {
 // bucketOf returns the bucket with a name.
 func (w *World) bucketOf(t *testing.T, name string) (b bucket.Bucket) {
 	t.Helper()
-	err := w.OnBucket(name, func(_ context.Context, _ *bucket.Store, found bucket.Bucket) error {
+	err := w.WithBucket(name, func(_ context.Context, _ *bucket.Store, found bucket.Bucket) error {
 		b = found
 		return nil
 	})
@@ -78,7 +78,7 @@ func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		g := rt.NewGroup(w.Env, ctx)
 		g.Go("delete", func(ctx context.Context) error {
-			deleted = w.On(ctx, w.Machines[1], func(ctx context.Context, n *node.Node) error {
+			deleted = w.RunOn(ctx, w.Machines[1], func(ctx context.Context, n *node.Node) error {
 				return n.Buckets().Delete(ctx, b)
 			})
 			return nil
@@ -87,7 +87,7 @@ func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
 			if err := w.Env.Sleep(ctx, later); err != nil {
 				return err
 			}
-			put = w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			put = w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 				return write(ctx, n, b.ID)
 			})
 			return nil
@@ -125,9 +125,10 @@ func deletionRaces(t *testing.T, w *World, what string, write func(context.Conte
 	return both, refused, full
 }
 
-// TestWriteLock: whenever a PUT overlaps with the deletion of its bucket, one of them fails. If the deletion
+// TestPutRacesWithBucketDeletion: whenever a PUT overlaps with the deletion of its bucket, one of them fails.
+// If the deletion
 // fails, the bucket accepts writes again. If it succeeds, the name is free.
-func TestWriteLock(t *testing.T) {
+func TestPutRacesWithBucketDeletion(t *testing.T) {
 	w := threeZones(t)
 	for what, write := range bucketWrites {
 		both, refused, full := deletionRaces(t, w, what, write)
@@ -145,7 +146,7 @@ func TestWriteLock(t *testing.T) {
 		t.Fatalf("deletion %v, put %v", deleted, put)
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
 			return putPlain(ctx, n, b.ID)
 		})
 	})
@@ -162,9 +163,9 @@ func TestWriteLock(t *testing.T) {
 	}
 }
 
-// TestDeletionEndsUploads: a bucket can be deleted if it has only unfinished uploads. The deletion ends them.
-// A new bucket of that name does not have them, and further parts are refused.
-func TestDeletionEndsUploads(t *testing.T) {
+// TestBucketDeletionAbortsUploads checks that a bucket with only incomplete multipart uploads can be deleted,
+// which aborts them. A new bucket of the same name does not inherit them, and further parts are rejected.
+func TestBucketDeletionAbortsUploads(t *testing.T) {
 	w := threeZones(t)
 	b := w.makeBucket(t, "bucket")
 	var id object.UploadID
@@ -174,7 +175,7 @@ func TestDeletionEndsUploads(t *testing.T) {
 		return err
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
-		if err := w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
+		if err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.Lock{}); err != nil {
 				return err
 			}
@@ -182,7 +183,7 @@ func TestDeletionEndsUploads(t *testing.T) {
 		}); err != nil {
 			return err
 		}
-		return w.On(ctx, w.Machines[1], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[1], func(ctx context.Context, n *node.Node) error {
 			return n.Buckets().Delete(ctx, b)
 		})
 	})
@@ -191,7 +192,7 @@ func TestDeletionEndsUploads(t *testing.T) {
 	}
 	again := w.makeBucket(t, "bucket")
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		return w.On(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
+		return w.RunOn(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
 			if err := part(ctx, n); !errors.Is(err, object.ErrNoSuchUpload) {
 				t.Errorf("a part of the old upload: %v", err)
 			}
@@ -207,9 +208,9 @@ func TestDeletionEndsUploads(t *testing.T) {
 	}
 }
 
-// TestWriteLockAfterCrash: a crash interrupts the deletion of a bucket. After some minutes the write lock is
+// TestWriteLockIsReleasedAfterCrash: a crash interrupts the deletion of a bucket. After some minutes the write lock is
 // released.
-func TestWriteLockAfterCrash(t *testing.T) {
+func TestWriteLockIsReleasedAfterCrash(t *testing.T) {
 	w := threeZones(t)
 	b := w.makeBucket(t, "bucket")
 	m := w.Machines[1]
@@ -226,7 +227,7 @@ func TestWriteLockAfterCrash(t *testing.T) {
 	}
 	try := func() error {
 		return w.Do(time.Minute, func(ctx context.Context) error {
-			return w.On(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 				return putPlain(ctx, n, b.ID)
 			})
 		})

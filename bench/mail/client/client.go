@@ -1,5 +1,6 @@
-// Package client speaks just enough IMAP and LMTP to measure and compare servers. It parses no answers, so it
-// takes little CPU from a server on the same machine, and shows the bytes that were sent.
+// Package client implements the minimal IMAP and LMTP clients needed to benchmark and compare servers. It
+// does not parse responses, so it takes little CPU time from a server on the same machine and exposes the
+// exact bytes received.
 package client
 
 import (
@@ -14,17 +15,17 @@ import (
 	"time"
 )
 
-// timeout bounds one command.
-const timeout = 2 * time.Minute
+// commandTimeout bounds one command.
+const commandTimeout = 2 * time.Minute
 
-// ErrRefused means that a server answered with a failure. The connection can go on.
+// ErrRefused means that the server responded with a failure. The connection remains usable.
 var ErrRefused = errors.New("refused")
 
-// IMAP is a session that is logged in. It belongs to one goroutine.
+// IMAP is an authenticated IMAP session. It is not safe for concurrent use.
 type IMAP struct {
 	net.Conn
 	in      *bufio.Reader
-	deflate *flate.Writer // nil: no COMPRESS
+	deflate *flate.Writer // nil unless COMPRESS is active
 }
 
 // Login reads the greeting and logs in. It closes the connection if it fails.
@@ -36,17 +37,19 @@ func Login(conn net.Conn, user, password string) (*IMAP, error) {
 	return c, nil
 }
 
-// Do sends a command and returns the untagged answers. Errors: ErrRefused, those of the connection.
+// Do sends a command and returns the untagged responses.
+//
+// Errors: ErrRefused; connection errors.
 func (c *IMAP) Do(format string, args ...any) (string, error) {
 	return c.exchange("t " + fmt.Sprintf(format, args...))
 }
 
-// exchange sends a line, and reads up to the tagged answer.
+// exchange sends a line and reads up to the tagged response.
 func (c *IMAP) exchange(command string) (string, error) {
-	if err := c.send(command); err != nil {
+	if err := c.sendLine(command); err != nil {
 		return "", err
 	}
-	answers, last, err := c.Until(func(line string) bool { return strings.HasPrefix(line, "t ") })
+	answers, last, err := c.ReadUntil(func(line string) bool { return strings.HasPrefix(line, "t ") })
 	if err == nil && !strings.HasPrefix(last, "t OK") {
 		err = fmt.Errorf("%w: %s", ErrRefused, strings.TrimSpace(last))
 	}
@@ -62,12 +65,12 @@ func (c *IMAP) Append(mailbox string, message []byte) error {
 	return err
 }
 
-// Idle sends IDLE, and waits until the server idles.
+// Idle sends IDLE and waits for the server's continuation request.
 func (c *IMAP) Idle() error {
-	if err := c.send("t IDLE"); err != nil {
+	if err := c.sendLine("t IDLE"); err != nil {
 		return err
 	}
-	_, last, err := c.Until(func(line string) bool { return line[0] != '*' })
+	_, last, err := c.ReadUntil(func(line string) bool { return line[0] != '*' })
 	if err == nil && last[0] != '+' {
 		err = fmt.Errorf("IDLE: %w: %s", ErrRefused, strings.TrimSpace(last))
 	}
@@ -90,9 +93,9 @@ func (c *IMAP) Compress() (err error) {
 	return err
 }
 
-// send writes a line.
-func (c *IMAP) send(line string) error {
-	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
+// sendLine writes a line.
+func (c *IMAP) sendLine(line string) error {
+	if err := c.SetDeadline(time.Now().Add(commandTimeout)); err != nil {
 		return err
 	}
 	if c.deflate == nil {
@@ -103,11 +106,11 @@ func (c *IMAP) send(line string) error {
 	return errors.Join(err, c.deflate.Flush())
 }
 
-// Until reads answers until one matches. It returns those before it, and that one.
-func (c *IMAP) Until(matches func(answer string) bool) (before, last string, err error) {
+// ReadUntil reads responses until one matches. It returns the preceding responses and the matching response.
+func (c *IMAP) ReadUntil(matches func(answer string) bool) (before, last string, err error) {
 	var all strings.Builder
 	for {
-		answer, err := c.answer()
+		answer, err := c.readResponse()
 		if err != nil || matches(answer) {
 			return all.String(), answer, err
 		}
@@ -115,8 +118,8 @@ func (c *IMAP) Until(matches func(answer string) bool) (before, last string, err
 	}
 }
 
-// answer reads one answer with its literals.
-func (c *IMAP) answer() (string, error) {
+// readResponse reads one response, including its literals.
+func (c *IMAP) readResponse() (string, error) {
 	line, err := c.in.ReadString('\n')
 	rest, announces := strings.CutSuffix(line, "}\r\n")
 	if err != nil || !announces {
@@ -130,6 +133,6 @@ func (c *IMAP) answer() (string, error) {
 	if _, err := io.ReadFull(c.in, literal); err != nil {
 		return line, err
 	}
-	rest, err = c.answer()
+	rest, err = c.readResponse()
 	return line + string(literal) + rest, err
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// LMTP is a connection that delivers mail. It belongs to one goroutine.
+// LMTP is a connection for delivering mail. It is not safe for concurrent use.
 type LMTP struct {
 	net.Conn
 	text *textproto.Conn
@@ -27,8 +27,8 @@ func Hello(conn net.Conn) (*LMTP, error) {
 	return c, nil
 }
 
-// Deliver sends a message with pipelining, as Postfix does. The message ends with CRLF, and no line of it
-// begins with a dot.
+// Deliver sends a message with pipelining, as Postfix does. The message must end with CRLF and must have no
+// line that starts with a dot.
 func (c *LMTP) Deliver(to string, message []byte) error {
 	err := c.exchange("MAIL FROM:<sender@example.net>\r\nRCPT TO:<"+to+">\r\nDATA\r\n", 250, 250, 354)
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *LMTP) Deliver(to string, message []byte) error {
 
 // exchange sends a text, and reads one reply for each code.
 func (c *LMTP) exchange(text string, codes ...int) error {
-	err := c.SetDeadline(time.Now().Add(timeout))
+	err := c.SetDeadline(time.Now().Add(commandTimeout))
 	if err == nil {
 		_, err = c.Write([]byte(text))
 	}

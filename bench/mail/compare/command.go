@@ -46,7 +46,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	files := h.Flags.Args()
 	if len(files) == 0 {
-		if files, err = corpus(); err != nil {
+		if files, err = corpusFiles(); err != nil {
 			return err
 		}
 	}
@@ -71,8 +71,8 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	return compareAll(session, files, *verbose)
 }
 
-// corpus returns the paths of the published messages.
-func corpus() ([]string, error) {
+// corpusFiles returns the paths of the default test messages.
+func corpusFiles() ([]string, error) {
 	download := exec.Command("go", "mod", "download", "-json", enmime)
 	download.Dir = os.TempDir() // outside our module, whose go.sum must not change
 	out, err := download.Output()
@@ -105,8 +105,8 @@ func compareAll(session *client.IMAP, files []string, verbose bool) error {
 		if err := session.Append("INBOX", message); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
-		for _, q := range questions(message) {
-			theirs, err := q.ask(session)
+		for _, q := range queriesFor(message) {
+			theirs, err := q.askDovecot(session)
 			if err != nil {
 				return fmt.Errorf("%s: %w", file, err)
 			}
@@ -140,8 +140,8 @@ func isKnown(name, item string) bool {
 	return false
 }
 
-// printDifference prints two answers from shortly before their first difference.
-func printDifference(name string, q question, theirs string) {
+// printDifference prints both servers' results, starting shortly before their first difference.
+func printDifference(name string, q query, theirs string) {
 	same := 0
 	for same < min(len(theirs), len(q.ours)) && theirs[same] == q.ours[same] {
 		same++

@@ -13,20 +13,20 @@ import (
 	"granary/core/mail/mime"
 )
 
-// question is an item of FETCH, or a key of SEARCH, with granary's answer.
-type question struct{ item, ours string }
+// query is a FETCH item or SEARCH key, together with granary's result for it.
+type query struct{ item, ours string }
 
-// found is the answer to a search that finds the message.
-const found = "found"
+// searchHit stands for the result of a SEARCH that matches the message.
+const searchHit = "found"
 
-// questions returns all that is compared for a message.
-func questions(message []byte) []question {
+// queriesFor returns all queries that are compared for a message.
+func queriesFor(message []byte) []query {
 	root := mime.Parse(message)
 	header, names := message[:root.Body], []string{"subject", "TO", "Content-Type"}
-	list := []question{
-		{"ENVELOPE", quoteAll(string(mime.AppendEnvelope(nil, header)))},
-		{"BODY", quoteAll(string(root.AppendStructure(nil, mime.Format{})))},
-		{"BODYSTRUCTURE", quoteAll(string(root.AppendStructure(nil, mime.Format{Extended: true})))},
+	list := []query{
+		{"ENVELOPE", quoteLiterals(string(mime.AppendEnvelope(nil, header)))},
+		{"BODY", quoteLiterals(string(root.AppendStructure(nil, mime.StructureOptions{})))},
+		{"BODYSTRUCTURE", quoteLiterals(string(root.AppendStructure(nil, mime.StructureOptions{Extended: true})))},
 		{"BODY.PEEK[HEADER.FIELDS (subject TO Content-Type)]",
 			string(mime.AppendFields(nil, header, names, false))},
 		{"BODY.PEEK[HEADER.FIELDS.NOT (subject TO Content-Type)]",
@@ -34,39 +34,41 @@ func questions(message []byte) []question {
 		{"PREVIEW", mime.Preview(message, root)},
 	}
 	if date, ok := mime.SentDate(header); ok {
-		list = append(list, question{"SENTON " + date.Format("2-Jan-2006"), found})
+		list = append(list, query{"SENTON " + date.Format("2-Jan-2006"), searchHit})
 	}
-	return append(list, sections(message, root, nil)...)
+	return append(list, sectionQueries(message, root, nil)...)
 }
 
-var specifiers = []string{mime.Whole: "", mime.Header: "HEADER", mime.Text: "TEXT", mime.MIME: "MIME"}
+var specifiers = []string{mime.SectionWhole: "", mime.SectionHeader: "HEADER", mime.SectionText: "TEXT",
+	mime.SectionMIME: "MIME"}
 
-// sections asks for the sections of a path and of those below it, and for the first ones that do not exist.
-func sections(message []byte, root *mime.Part, path []int) []question {
-	var list []question
+// sectionQueries returns queries for the sections of a MIME part and its descendants, and for the first
+// nonexistent child at each level.
+func sectionQueries(message []byte, root *mime.Part, path []int) []query {
+	var list []query
 	numbers := strings.ReplaceAll(strings.Trim(fmt.Sprint(path), "[]"), " ", ".")
 	for s, name := range specifiers {
 		offset, n, _ := root.Section(path, mime.Specifier(s))
 		section := message[offset : offset+n]
 		if name != "MIME" || len(path) > 0 {
 			item := "BODY.PEEK[" + strings.Trim(numbers+"."+name, ".") + "]"
-			list = append(list, question{item, string(section)})
+			list = append(list, query{item, string(section)})
 		}
 	}
 	for i, more := 1, root.Find(path) != nil; more; i++ {
 		below := append(slices.Clone(path), i)
-		list, more = append(list, sections(message, root, below)...), root.Find(below) != nil
+		list, more = append(list, sectionQueries(message, root, below)...), root.Find(below) != nil
 	}
 	return list
 }
 
-// ask returns Dovecot's answer for the last message: a list with quoted strings only, a string without its
-// quotes.
-func (q question) ask(session *client.IMAP) (string, error) {
+// askDovecot returns Dovecot's result for the last message in the mailbox, normalized so that a list contains
+// only quoted strings and a single string is unquoted.
+func (q query) askDovecot(session *client.IMAP) (string, error) {
 	if strings.HasPrefix(q.item, "SENTON") {
 		answer, err := session.Do("SEARCH * %s", q.item)
 		if strings.Contains(answer, "* SEARCH ") {
-			answer = found
+			answer = searchHit
 		}
 		return answer, err
 	}
@@ -82,7 +84,7 @@ func (q question) ask(session *client.IMAP) (string, error) {
 	case strings.HasPrefix(value, `"`):
 		value = strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(value[1 : len(value)-1])
 	case strings.HasPrefix(value, "("):
-		value = quoteAll(value)
+		value = quoteLiterals(value)
 	default:
 		_, value, _ = strings.Cut(value, "}\r\n")
 	}
@@ -91,13 +93,13 @@ func (q question) ask(session *client.IMAP) (string, error) {
 
 var literal = regexp.MustCompile(`\{(\d+)\}\r\n`)
 
-// quoteAll replaces the literals of a list by quoted strings. To a client they are the same.
-func quoteAll(list string) string {
+// quoteLiterals replaces the literals in a list with quoted strings, which are equivalent for a client.
+func quoteLiterals(list string) string {
 	at := literal.FindStringSubmatchIndex(list)
 	if at == nil {
 		return list
 	}
-	size, _ := strconv.Atoi(list[at[2]:at[3]]) // digits
+	size, _ := strconv.Atoi(list[at[2]:at[3]]) // the pattern matches only digits
 	text := strings.NewReplacer(`"`, `\"`, `\`, `\\`).Replace(list[at[1] : at[1]+size])
-	return list[:at[0]] + `"` + text + `"` + quoteAll(list[at[1]+size:])
+	return list[:at[0]] + `"` + text + `"` + quoteLiterals(list[at[1]+size:])
 }

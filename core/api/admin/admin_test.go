@@ -24,9 +24,9 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestGuard: over TCP every request needs the token, except those that check whether the node is alive, and
-// those for metrics from this machine.
-func TestGuard(t *testing.T) {
+// TestGuardedRequiresToken checks that every TCP request needs a token, except health probes and local
+// requests for metrics.
+func TestGuardedRequiresToken(t *testing.T) {
 	const near, far = "127.0.0.1:9", "192.0.2.1:9"
 	for _, c := range []struct {
 		path, from, header string
@@ -88,12 +88,12 @@ func TestReady(t *testing.T) {
 	}
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)
-	if s.Ready || s.Missing != "2 more nodes needed" {
-		t.Errorf("status: ready %v, missing %q", s.Ready, s.Missing)
+	if s.Ready || s.NotReadyReason != "2 more nodes needed" {
+		t.Errorf("status: ready %v, missing %q", s.Ready, s.NotReadyReason)
 	}
 }
 
-// TestWarnings shows what each risky choice or state is said to be.
+// TestWarnings checks the warning for each risky setting or state.
 func TestWarnings(t *testing.T) {
 	live := func(w *world) {
 		w.cluster.status.Layout = &layout.Version{Number: 1, Params: w.cluster.status.Params}
@@ -133,7 +133,7 @@ func TestWarnings(t *testing.T) {
 		"data.fsync is off":     func(w *world) { w.facts.BlocksFsync = false },
 		"without TLS":           func(w *world) { w.facts.S3Plain = true },
 		"the disk is full":      func(w *world) { w.facts.DiskFree = 100 },
-		"small objects":         func(w *world) { w.facts.Full = "why" },
+		"small objects":         func(w *world) { w.facts.MetadataFull = "why" },
 		"nearly full":           func(w *world) { w.facts.DiskFree = 1e9 },
 		"a disk of node there is full, and it refuses what needs room": func(w *world) {
 			live(w)
@@ -197,8 +197,9 @@ func silent(t *testing.T) {
 	}
 }
 
-// TestRemovedNode: what a removed node knows of the others is no reason for warnings.
-func TestRemovedNode(t *testing.T) {
+// TestRemovedNodeDoesNotWarnAboutPeers checks that a removed node's stale view of its peers causes no
+// warnings.
+func TestRemovedNodeDoesNotWarnAboutPeers(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		w := newWorld()
 		s := &w.cluster.status
@@ -211,9 +212,9 @@ func TestRemovedNode(t *testing.T) {
 	}
 }
 
-// TestWithoutLostNodes: requests are answered without a node that is marked lost, and what is staged does not
-// count yet.
-func TestWithoutLostNodes(t *testing.T) {
+// TestStatusIgnoresLostNodes checks that requests are served without a node that is marked lost, and that
+// staged changes do not count yet.
+func TestStatusIgnoresLostNodes(t *testing.T) {
 	w := newWorld()
 	s := &w.cluster.status
 	s.Layout = &layout.Version{Number: 1, Params: layout.Params{Replicas: 2, Partitions: 1},
@@ -233,7 +234,7 @@ func TestWithoutLostNodes(t *testing.T) {
 	}
 }
 
-// TestPolicy: a policy is set, explained and taken away.
+// TestPolicy sets, explains and removes a bucket policy.
 func TestPolicy(t *testing.T) {
 	w := newWorld()
 	const document = `{"Statement":[{"Sid":"lan","Effect":"Allow","Principal":"*","Action":"s3:ListBucket",` +
@@ -245,14 +246,14 @@ func TestPolicy(t *testing.T) {
 	if string(b.Policy) != document || b.Public {
 		t.Errorf("public %v, policy %s", b.Public, b.Policy)
 	}
-	for request, want := range map[string]Decision{
+	for request, want := range map[string]AccessDecision{
 		`{"action":"s3:ListBucket","from":"192.0.2.7","prefix":"web/"}`: {true,
 			"statement 1 (lan) of the policy", ""},
 		`{"action":"s3:ListBucket","from":"192.0.2.7"}`: {false,
 			"no grant and no statement of the policy allows it", ""},
 		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key GKA", ""},
 	} {
-		var got Decision
+		var got AccessDecision
 		if w.must(t, "POST", "/v1/buckets/photos/explain", request, &got); got != want {
 			t.Errorf("%s: %+v, want %+v", request, got, want)
 		}
@@ -270,7 +271,7 @@ func TestExplainWarnsOfVersions(t *testing.T) {
 	for action, warns := range map[string]bool{"s3:GetObject": true, "s3:GetObject*": false} {
 		w.must(t, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
 			`"Principal":"*","Action":"`+action+`","Resource":"arn:aws:s3:::photos/*"}}}`, nil)
-		var got Decision
+		var got AccessDecision
 		w.must(t, "POST", "/v1/buckets/photos/explain", `{"key":"GKA","action":"s3:GetObject","object":"a"}`,
 			&got)
 		if got.Allowed || strings.Contains(got.Warning, "deny s3:GetObjectVersion") != warns {
@@ -319,9 +320,9 @@ func TestBuckets(t *testing.T) {
 	}
 }
 
-// TestSecrets: a secret is in the answer that creates its key, and in the one that was asked to show it. No
-// other answer or log line has it.
-func TestSecrets(t *testing.T) {
+// TestSecretsAppearOnlyOnRequest checks that a secret appears only when its key is created or the secret is
+// explicitly requested, and in no other response or log line.
+func TestSecretsAppearOnlyOnRequest(t *testing.T) {
 	w := newWorld()
 	for _, path := range []string{"/v1/status", "/v1/keys", "/v1/keys/GKA", "/v1/keys/GKA?secret=show",
 		"/v1/tokens",
@@ -376,7 +377,7 @@ func TestMembership(t *testing.T) {
 		t.Errorf("token %+v: %v", token, err)
 	}
 	kept := 0
-	w.api.Joined = func() error { kept++; return nil }
+	w.api.OnJoin = func() error { kept++; return nil }
 	w.must(t, "POST", "/v1/init", `{"replicas":3,"min_zones":2}`, nil)
 	if p := w.cluster.params; p.Replicas != 3 || p.MinZones != 2 ||
 		p.Partitions != layout.DefaultParams().Partitions {
@@ -391,8 +392,8 @@ func TestMembership(t *testing.T) {
 	}
 }
 
-// TestRefusals shows the code of every refusal.
-func TestRefusals(t *testing.T) {
+// TestErrorCodes checks the code of every error response.
+func TestErrorCodes(t *testing.T) {
 	token := membership.Token{Addr: "a:1", Node: other, Secret: make([]byte, 32)}.String()
 	join := `{"token":"` + token + `"}`
 	dev := func(w *world) { w.facts.Dev = true }
@@ -558,8 +559,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestPanics shows that a panic ends one request, and a broken invariant is passed on.
-func TestPanics(t *testing.T) {
+// TestPanicFailsOnlyItsRequest checks that a panic fails one request, while a broken invariant propagates.
+func TestPanicFailsOnlyItsRequest(t *testing.T) {
 	w := newWorld()
 	w.api.Buckets = panicking{fakeBuckets: w.buckets, value: "boom"}
 	if code, text := w.do(t, "GET", "/v1/buckets", "", nil); code != http.StatusInternalServerError {
@@ -606,8 +607,8 @@ func FuzzBodies(f *testing.F) {
 	})
 }
 
-// TestAcceptLoss: a node is marked lost only with a confirmation. The status shows it, and the progress of
-// the migration.
+// TestAcceptLoss checks that marking a node lost requires confirmation, and that the status shows the lost
+// node and the migration progress.
 func TestAcceptLoss(t *testing.T) {
 	w := newWorld()
 	id := w.cluster.status.Nodes[1].ID
@@ -624,9 +625,9 @@ func TestAcceptLoss(t *testing.T) {
 		Syncing: []rt.NodeID{id}}
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)
-	want := &LayoutChange{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"there"},
+	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"there"},
 		Carrying: []string{}, Closing: []string{}}
-	if diff := cmp.Diff(want, s.Cluster.Change); diff != "" {
+	if diff := cmp.Diff(want, s.Cluster.Migration); diff != "" {
 		t.Errorf("change (-want +got):\n%s", diff)
 	}
 }

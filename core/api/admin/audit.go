@@ -8,27 +8,28 @@ import (
 	"granary/core/api/audit"
 )
 
-// auditEntry returns the audit entry of a request. e is nil if it succeeded.
+// auditEntry returns the audit log entry for a request. e is nil if the request succeeded.
 func auditEntry(r *http.Request, verified bool, e *Error) audit.Entry {
 	e = cmp.Or(e, &Error{Status: http.StatusOK})
 	return audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: bearerOf(r).Name,
 		Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status, Error: e.Code}
 }
 
-// note tells the audit of a request. e is nil if it succeeded.
-func (h *Handler) note(r *http.Request, verified bool, e *Error) {
+// auditRequest records a request in the audit log. e is nil if the request succeeded.
+func (h *Handler) auditRequest(r *http.Request, verified bool, e *Error) {
 	if h.Audit != nil {
 		h.Audit(auditEntry(r, verified, e))
 	}
 }
 
-// noteOperation is note for an admitted request, with the rights that its body grants or revokes. out is nil
-// if it failed. Fields are copied one by one, because bodies and responses also hold secrets.
-func (h *Handler) noteOperation(r *http.Request, in, out any, refused *Error) {
+// auditOperation records an authorized request in the audit log, including the permissions that its body
+// grants or revokes. out is nil if the request failed. Fields are copied individually because request and
+// response bodies also contain secrets.
+func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	if h.Audit == nil {
 		return
 	}
-	e := auditEntry(r, true, refused)
+	e := auditEntry(r, true, failure)
 	switch in := in.(type) {
 	case NewToken:
 		e.Name, e.Scope = in.Name, in.Scope
@@ -53,17 +54,17 @@ func (h *Handler) noteOperation(r *http.Request, in, out any, refused *Error) {
 		b, _ := out.(Bucket)
 		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
 	case Grant:
-		id, _ := h.keyID(in.Key) // an ambiguous name was refused, and is logged as given
+		id, _ := h.resolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
 		e.Grantee, e.Permissions = cmp.Or(string(id), in.Key), listPermissions(in)
 	case Policy:
-		if refused == nil {
+		if failure == nil {
 			e.Policy = string(in.Policy)
 		}
 	}
 	h.Audit(e)
 }
 
-// listPermissions returns the permissions of a grant, separated by commas.
+// listPermissions returns the permissions of a grant as a comma-separated list.
 func listPermissions(g Grant) string {
 	var names []string
 	for i, has := range [...]bool{g.Read, g.Write, g.Owner} {

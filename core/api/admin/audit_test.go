@@ -6,7 +6,7 @@ import (
 	"granary/core/api/audit"
 )
 
-// TestAuditNamesGrants: the audit log says which rights a request granted or revoked, and to whom.
+// TestAuditNamesGrants checks that the audit log records the granted or revoked permissions and the grantee.
 func TestAuditNamesGrants(t *testing.T) {
 	w := newWorld()
 	var got audit.Entry

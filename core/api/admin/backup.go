@@ -4,47 +4,48 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Backup is what a cluster needs to begin again without its objects. It has secrets.
+// Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
 type Backup struct {
 	Layout Layout `json:"layout"`
-	// Saved are all access keys, and then all buckets.
-	Saved []Saved `json:"saved"`
+	// Entries lists all access keys, followed by all buckets.
+	Entries []BackupEntry `json:"saved"`
 }
 
-// Saved is an access key or a bucket, with all its settings.
-type Saved struct {
+// BackupEntry is one access key or one bucket in a Backup, with all its settings.
+type BackupEntry struct {
 	Key    string `json:"key,omitempty"`
 	Bucket string `json:"bucket,omitempty"`
 	Row    []byte `json:"row"`
 }
 
-// Loaded answers to a Saved. The bucket is not copied to another store any more.
-type Loaded struct {
-	// CopiedTo is the other store, which may have the objects.
-	CopiedTo *CopyTo `json:"copied_to,omitempty"`
+// RestoreResult is the response to restoring a BackupEntry. A restored bucket has replication disabled.
+type RestoreResult struct {
+	// ReplicatedTo is the bucket's former replication target, which may still hold its objects.
+	ReplicatedTo *ReplicationTarget `json:"copied_to,omitempty"`
 }
 
-func (h *Handler) backup(r request, _ none) (Backup, error) {
-	l, err := h.layout(r, none{})
+func (h *Handler) createBackup(r request, _ noBody) (Backup, error) {
+	l, err := h.getLayout(r, noBody{})
 	if err != nil {
 		return Backup{}, err
 	}
-	all, err := h.Buckets.Save(r.ctx)
-	out := Backup{Layout: l, Saved: []Saved{}}
+	all, err := h.Buckets.Backup(r.ctx)
+	out := Backup{Layout: l, Entries: []BackupEntry{}}
 	for _, one := range all {
-		out.Saved = append(out.Saved, Saved{Key: string(one.Key), Bucket: one.Bucket, Row: one.Row})
+		out.Entries = append(out.Entries, BackupEntry{Key: string(one.Key), Bucket: one.Bucket, Row: one.Row})
 	}
 	return out, err
 }
 
-func (h *Handler) load(r request, in Saved) (Loaded, error) {
+func (h *Handler) restoreEntry(r request, in BackupEntry) (RestoreResult, error) {
 	if (in.Key == "") == (in.Bucket == "") {
-		return Loaded{}, badRequest("want a key or a bucket")
+		return RestoreResult{}, badRequest("want a key or a bucket")
 	}
-	was, err := h.Buckets.Load(r.ctx, bucket.Saved{Key: bucket.KeyID(in.Key), Bucket: in.Bucket, Row: in.Row})
-	if err != nil || was == nil {
-		return Loaded{}, err
+	target, err := h.Buckets.Restore(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
+		Row: in.Row})
+	if err != nil || target == nil {
+		return RestoreResult{}, err
 	}
-	to := copyOf(was)
-	return Loaded{CopiedTo: &to}, nil
+	to := replicationTargetOf(target)
+	return RestoreResult{ReplicatedTo: &to}, nil
 }

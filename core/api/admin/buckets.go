@@ -14,13 +14,14 @@ import (
 func bucketOf(b bucket.Bucket) Bucket {
 	out := Bucket{Name: b.Name, ID: b.ID.String(), Owner: string(b.Owner), Created: b.Created,
 		Grants: []Grant{}, Consistency: b.Consistency.String(), CORS: CORS{b.CORS},
-		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.Public(), Block: b.Block,
-		Lifecycle: b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
-	out.ReadThrough, out.Site = sourceOf(b.Source), siteOf(b.Site)
+		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.IsPublic(),
+		PublicAccessBlock: b.PublicAccessBlock,
+		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
+	out.ReadThrough, out.Website = sourceOf(b.Source), websiteOf(b.Website)
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
-	if b.CopyTo != nil {
-		to := copyOf(b.CopyTo)
-		out.CopyTo = &to
+	if b.Replication != nil {
+		to := replicationTargetOf(b.Replication)
+		out.Replication = &to
 	}
 	for _, g := range b.Grants {
 		out.Grants = append(out.Grants, Grant{Key: string(g.Key), Read: g.Read, Write: g.Write,
@@ -29,7 +30,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 	return out
 }
 
-func (h *Handler) listBuckets(request, none) ([]Bucket, error) {
+func (h *Handler) listBuckets(request, noBody) ([]Bucket, error) {
 	all, err := h.Buckets.All()
 	if err != nil {
 		return nil, err
@@ -45,7 +46,7 @@ func (h *Handler) createBucket(r request, in NewBucket) (Bucket, error) {
 	if err := bucket.CheckName(in.Name); err != nil {
 		return Bucket{}, err
 	}
-	owner, err := h.keyID(in.Owner)
+	owner, err := h.resolveKeyID(in.Owner)
 	if err != nil {
 		return Bucket{}, err
 	}
@@ -69,7 +70,7 @@ func (h *Handler) createBucket(r request, in NewBucket) (Bucket, error) {
 	return bucketOf(b), err
 }
 
-func (h *Handler) bucketInfo(r request, _ none) (Bucket, error) {
+func (h *Handler) bucketInfo(r request, _ noBody) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return Bucket{}, err
@@ -77,12 +78,12 @@ func (h *Handler) bucketInfo(r request, _ none) (Bucket, error) {
 	return h.withUsage(r.ctx, b), nil
 }
 
-func (h *Handler) deleteBucket(r request, _ none) (Done, error) {
+func (h *Handler) deleteBucket(r request, _ noBody) (Empty, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
-	return Done{}, h.Buckets.Delete(r.ctx, b)
+	return Empty{}, h.Buckets.Delete(r.ctx, b)
 }
 
 func (h *Handler) setCORS(r request, in CORS) (Bucket, error) {
@@ -113,31 +114,31 @@ func (h *Handler) setConsistency(r request, in Consistency) (Bucket, error) {
 	return bucketOf(b), nil
 }
 
-func (h *Handler) allow(r request, in Grant) (Bucket, error) {
-	id, err := h.keyID(in.Key)
+func (h *Handler) grantPermissions(r request, in Grant) (Bucket, error) {
+	id, err := h.resolveKeyID(in.Key)
 	if err == nil {
 		_, err = h.Buckets.Key(r.ctx, id)
 	}
 	if err != nil {
 		return Bucket{}, err
 	}
-	return h.grant(r, id, in, func(g *bucket.Grant) {
+	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		g.Read, g.Write, g.Owner = g.Read || in.Read, g.Write || in.Write, g.Owner || in.Owner
 	})
 }
 
-func (h *Handler) deny(r request, in Grant) (Bucket, error) {
-	id, err := h.keyID(in.Key)
+func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
+	id, err := h.resolveKeyID(in.Key)
 	if err != nil {
 		return Bucket{}, err
 	}
-	return h.grant(r, id, in, func(g *bucket.Grant) {
+	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		g.Read, g.Write, g.Owner = g.Read && !in.Read, g.Write && !in.Write, g.Owner && !in.Owner
 	})
 }
 
-// grant changes the grant of a key in a bucket and returns the changed bucket.
-func (h *Handler) grant(r request, id bucket.KeyID, in Grant, change func(*bucket.Grant)) (Bucket, error) {
+// updateGrant applies change to an access key's grant on a bucket and returns the updated bucket.
+func (h *Handler) updateGrant(r request, id bucket.KeyID, in Grant, change func(*bucket.Grant)) (Bucket, error) {
 	if id == "" {
 		return Bucket{}, badRequest("no access key given")
 	}
@@ -146,11 +147,11 @@ func (h *Handler) grant(r request, id bucket.KeyID, in Grant, change func(*bucke
 		e.Hint = "name at least one of read, write, owner"
 		return Bucket{}, e
 	}
-	b, err := h.Buckets.Change(r.ctx, r.http.PathValue("name"), id, change)
+	b, err := h.Buckets.ChangeGrant(r.ctx, r.http.PathValue("name"), id, change)
 	return bucketOf(b), err
 }
 
-// Bounds of imported keys and of names, in bytes.
+// Length limits for the IDs and secrets of imported access keys and for key names, in bytes.
 const (
 	keyIDMin  = 3
 	keyIDMax  = 128
@@ -159,7 +160,7 @@ const (
 	nameMax   = 128
 )
 
-// checkKey validates a new key.
+// checkKey validates the name, ID and secret of a new access key.
 func checkKey(in NewKey) error {
 	if len(in.Name) > nameMax {
 		return badRequest("the name has %d bytes, at most %d", len(in.Name), nameMax)
@@ -167,25 +168,25 @@ func checkKey(in NewKey) error {
 	if in.ID == "" && in.Secret == "" {
 		return nil
 	}
-	if len(in.ID) < keyIDMin || len(in.ID) > keyIDMax || !graphic(in.ID, "/,=&?%") {
+	if len(in.ID) < keyIDMin || len(in.ID) > keyIDMax || !isVisibleASCII(in.ID, "/,=&?%") {
 		return badRequest("key id %.40q: want %d to %d visible characters without / , = & ? %%", in.ID,
 			keyIDMin, keyIDMax)
 	}
-	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !graphic(in.Secret, "") {
+	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
 		return badRequest("the secret of key %s: want %d to %d visible characters", in.ID, secretMin,
 			secretMax)
 	}
 	return nil
 }
 
-// graphic reports whether s has only visible ASCII characters, and none of those in without.
-func graphic(s, without string) bool {
+// isVisibleASCII reports whether s consists of visible ASCII characters that are not in forbidden.
+func isVisibleASCII(s, forbidden string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] >= 0x7f {
 			return false
 		}
-		for j := range len(without) {
-			if s[i] == without[j] {
+		for j := range len(forbidden) {
+			if s[i] == forbidden[j] {
 				return false
 			}
 		}
@@ -196,20 +197,20 @@ func graphic(s, without string) bool {
 func (h *Handler) keyOf(k bucket.Key) Key {
 	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
 		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock}
-	if k.FormerUntil.After(h.Env.Wall()) {
-		out.FormerSecretUntil = k.FormerUntil
+	if k.PreviousSecretUntil.After(h.Env.Wall()) {
+		out.FormerSecretUntil = k.PreviousSecretUntil
 	}
 	return out
 }
 
-// withSecret is keyOf for answers that include the secret.
-func (h *Handler) withSecret(k bucket.Key) Key {
+// keyWithSecret describes an access key like keyOf, but includes its secret.
+func (h *Handler) keyWithSecret(k bucket.Key) Key {
 	out := h.keyOf(k)
 	out.Secret = k.Secret
 	return out
 }
 
-func (h *Handler) listKeys(request, none) ([]Key, error) {
+func (h *Handler) listKeys(request, noBody) ([]Key, error) {
 	all, err := h.Buckets.Keys()
 	if err != nil {
 		return nil, err
@@ -228,7 +229,7 @@ func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 	if err := checkKey(in); err != nil {
 		return Key{}, err
 	}
-	expires, err := h.end(in.ValidSeconds)
+	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err != nil {
 		return Key{}, err
 	}
@@ -237,7 +238,7 @@ func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	return h.withSecret(k), nil
+	return h.keyWithSecret(k), nil
 }
 
 func (h *Handler) importKey(r request, in NewKey) (Key, error) {
@@ -247,7 +248,7 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	if err := checkKey(in); err != nil {
 		return Key{}, err
 	}
-	expires, err := h.end(in.ValidSeconds)
+	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err != nil {
 		return Key{}, err
 	}
@@ -257,10 +258,10 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 			Message: "key " + in.ID + " is there already, with another secret",
 			Hint:    "delete it first: granary key delete"}
 	}
-	if err != nil && refusal(err).Code != "no_such_key" {
+	if err != nil && toError(err).Code != "no_such_key" {
 		return Key{}, err
 	}
-	k := old // an import that is repeated keeps the end, the former secret and the quota
+	k := old // a repeated import keeps the expiry, previous secret and quota
 	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
 	k.EnableObjectLock = in.EnableObjectLock
 	if !expires.IsZero() {
@@ -270,14 +271,14 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 			Message: "key " + in.ID + " is there already, and has expired",
 			Hint:    "give it a new end: --expires"}
 	}
-	if k != old { // a write would undo a concurrent rotation
+	if k != old { // a redundant write could undo a concurrent rotation
 		k, err = h.Buckets.PutKey(r.ctx, k)
 	}
 	return h.keyOf(k), err
 }
 
-// keyID returns the id of the access key that a text names: by the id, or by a name that no other key has.
-func (h *Handler) keyID(text string) (bucket.KeyID, error) {
+// resolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name.
+func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
 	if text == "" {
 		return "", nil
 	}
@@ -298,25 +299,27 @@ func (h *Handler) keyID(text string) (bucket.KeyID, error) {
 	case len(named) == 1:
 		return named[0], nil
 	}
-	return bucket.KeyID(text), err // a new one that this node does not know yet
+	return bucket.KeyID(text), err // possibly a new key that has not reached this node yet
 }
 
-// findKey finds an access key by its id, also one that has expired.
+// findKey looks up an access key by ID, even if the key has expired.
 func (h *Handler) findKey(ctx context.Context, id string) (bucket.Key, error) {
 	k, err := h.Buckets.Key(ctx, bucket.KeyID(id))
-	if errors.Is(err, bucket.ErrKeyEnded) {
+	if errors.Is(err, bucket.ErrKeyExpired) {
 		err = nil
 	}
 	return k, err
 }
 
-func (h *Handler) keyInfo(r request, _ none) (Key, error) { return h.describeKey(r, h.keyOf) }
+func (h *Handler) keyInfo(r request, _ noBody) (Key, error) { return h.describeKey(r, h.keyOf) }
 
-func (h *Handler) keySecret(r request, _ none) (Key, error) { return h.describeKey(r, h.withSecret) }
+func (h *Handler) keySecret(r request, _ noBody) (Key, error) {
+	return h.describeKey(r, h.keyWithSecret)
+}
 
-// describeKey returns the access key that the path names, with its buckets.
+// describeKey returns the access key named in the request path, with the buckets it has grants on.
 func (h *Handler) describeKey(r request, as func(bucket.Key) Key) (Key, error) {
-	id, err := h.keyID(r.http.PathValue("id"))
+	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err
 	}
@@ -334,11 +337,11 @@ func (h *Handler) describeKey(r request, as func(bucket.Key) Key) (Key, error) {
 	return out, err
 }
 
-func (h *Handler) rotateKey(r request, in Rotation) (Key, error) {
-	if in.OverlapSeconds < 0 || in.OverlapSeconds > validMax {
-		return Key{}, badRequest("overlap of %d seconds: want 0 to %d", in.OverlapSeconds, int64(validMax))
+func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
+	if in.OverlapSeconds < 0 || in.OverlapSeconds > validitySecondsMax {
+		return Key{}, badRequest("overlap of %d seconds: want 0 to %d", in.OverlapSeconds, int64(validitySecondsMax))
 	}
-	id, err := h.keyID(r.http.PathValue("id"))
+	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err
 	}
@@ -346,16 +349,16 @@ func (h *Handler) rotateKey(r request, in Rotation) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	return h.withSecret(k), nil
+	return h.keyWithSecret(k), nil
 }
 
-func (h *Handler) deleteKey(r request, _ none) (Done, error) {
-	id, err := h.keyID(r.http.PathValue("id"))
+func (h *Handler) deleteKey(r request, _ noBody) (Empty, error) {
+	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
-	if err := h.keepMailKey(id); err != nil {
-		return Done{}, err
+	if err := h.checkMailKeyUnused(id); err != nil {
+		return Empty{}, err
 	}
-	return Done{}, h.Buckets.DeleteKey(r.ctx, id)
+	return Empty{}, h.Buckets.DeleteKey(r.ctx, id)
 }

@@ -8,23 +8,24 @@ import (
 	"granary/core/layout/plan"
 )
 
-// buy returns the cheapest capacity to buy for a usable size. Nothing is staged.
-func (h *Handler) buy(r request, in Buy) (plan.Order, error) {
-	c, err := h.planned(r)
+// planPurchase returns the cheapest additional capacity that reaches a target usable size. It does not stage
+// any change.
+func (h *Handler) planPurchase(r request, in PurchaseRequest) (plan.Order, error) {
+	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return plan.Order{}, err
 	}
-	input := inputOf(h.Env.Self(), c)
+	input := plannerInput(h.Env.Self(), c)
 	if c.Layout != nil && !in.Staged {
 		input.Roles, input.Params = c.Layout.Roles, c.Layout.Params
 	}
 	return in.Order(input)
 }
 
-// Order returns what to buy for a cluster. It uses Roles, Params and Names of the input.
+// Order computes the capacity to buy for a cluster. It uses the Roles, Params and Names of the input.
 //
-// Errors: *Error if nothing reaches the target, or a number is invalid.
-func (in Buy) Order(cluster plan.Input) (plan.Order, error) {
+// Errors: *Error if the target is unreachable or a number is invalid.
+func (in PurchaseRequest) Order(cluster plan.Input) (plan.Order, error) {
 	p := plan.Purchase{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: in.Target,
 		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: in.NodeMax,
 		Unit: in.Unit}
@@ -53,6 +54,6 @@ func (in Buy) Order(cluster plan.Input) (plan.Order, error) {
 	return *order, nil
 }
 
-// newNodesMax bounds the nodes that a simulation or purchase may add, and so the time of the steps that
-// cannot be interrupted.
+// newNodesMax limits the nodes that a simulation or purchase may add. This bounds the duration of the
+// planning steps that cannot be interrupted.
 const newNodesMax = 1000

@@ -6,8 +6,9 @@ import (
 	"granary/core/layout/plan"
 )
 
-// TestBuy: the cheapest capacity is told for what is live, or staged, and nothing is staged.
-func TestBuy(t *testing.T) {
+// TestPlanPurchase checks that the cheapest capacity is computed for the live or staged layout without
+// staging changes.
+func TestPlanPurchase(t *testing.T) {
 	w := halved()
 	var o plan.Order
 	body := `{"target_bytes":198000000000,"prices":{"lyon":2,"paris":1}`
@@ -28,8 +29,8 @@ func TestBuy(t *testing.T) {
 		t.Errorf("with a new node: %+v", o)
 	}
 	for _, i := range o.Items {
-		if i.Was+i.Added > 120e9 {
-			t.Errorf("%s gets %d bytes", i.Node, i.Was+i.Added)
+		if i.CapacityBefore+i.Added > 120e9 {
+			t.Errorf("%s gets %d bytes", i.Node, i.CapacityBefore+i.Added)
 		}
 	}
 }

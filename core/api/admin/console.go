@@ -15,37 +15,38 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Console has the origins at which browsers reach a node.
+// Console holds the origins at which browsers reach a node's web console and S3 endpoint.
 type Console struct {
 	URL string `json:"url"`
 	S3  string `json:"s3_url"`
 }
 
-// pageSize is the number of buckets, or of objects, on a page.
+// pageSize is the number of buckets or objects on one page of the console.
 const pageSize = 25
 
-// BucketPage has some buckets with their usage, ordered by name.
+// BucketPage is one page of buckets with their usage, ordered by name.
 type BucketPage struct {
 	Buckets []Bucket `json:"buckets"`
-	Next    string   `json:"next,omitempty"` // the first bucket of the next page; empty: there is none
+	Next    string   `json:"next,omitempty"` // first bucket of the next page; empty on the last page
 }
 
-func (h *Handler) consoleRoutes() {
-	h.handle(ScopeNone, "POST /v1/session", h.signIn)
-	route(h, ScopeRead, "GET /v1/session", h.ownToken)
-	route(h, ScopeRead, "DELETE /v1/session", h.signOut)
-	route(h, ScopeAdmin, "POST /v1/sessions", h.createLink)
-	route(h, ScopeAdmin, "DELETE /v1/sessions", h.signOutAll)
-	route(h, ScopeRead, "GET /v1/bucket-search", h.searchBuckets)
-	route(h, ScopeKeys, "GET /v1/buckets/{name}/presign", h.presign)
-	route(h, ScopeRead, "GET /v1/traffic",
-		func(request, none) ([]audit.Minute, error) { return h.Recent.Traffic(), nil })
-	// A client that confuses id and secret claims its secret as its key.
-	route(h, ScopeKeys, "GET /v1/refusals",
-		func(request, none) ([]audit.Refusal, error) { return h.Recent.Refusals(), nil })
+func (h *Handler) addConsoleRoutes() {
+	h.addHandler(ScopeNone, "POST /v1/session", h.signIn)
+	addRoute(h, ScopeRead, "GET /v1/session", h.currentToken)
+	addRoute(h, ScopeRead, "DELETE /v1/session", h.signOut)
+	addRoute(h, ScopeAdmin, "POST /v1/sessions", h.createLink)
+	addRoute(h, ScopeAdmin, "DELETE /v1/sessions", h.signOutAll)
+	addRoute(h, ScopeRead, "GET /v1/bucket-search", h.searchBuckets)
+	addRoute(h, ScopeKeys, "GET /v1/buckets/{name}/presign", h.presignURL)
+	addRoute(h, ScopeRead, "GET /v1/traffic",
+		func(request, noBody) ([]audit.MinuteStats, error) { return h.Recent.Traffic(), nil })
+	// Denied requests need the keys scope: a client that swaps its key ID and secret sends the secret as the
+	// ID.
+	addRoute(h, ScopeKeys, "GET /v1/refusals",
+		func(request, noBody) ([]audit.DeniedRequest, error) { return h.Recent.Denied(), nil })
 }
 
-func (h *Handler) searchBuckets(r request, _ none) (page BucketPage, err error) {
+func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error) {
 	q := r.http.URL.Query()
 	found, err := h.Buckets.Search(bucket.Search{From: q.Get("from"), Text: q.Get("text"),
 		Key: bucket.KeyID(q.Get("key")), Limit: pageSize + 1})
@@ -63,11 +64,12 @@ func (h *Handler) searchBuckets(r request, _ none) (page BucketPage, err error) 
 		})
 }
 
-// presign signs one S3 request with an access key. The caller's scope may read that key's secret, so it gains
-// nothing. The arguments are in the query, so that the audit log has them.
-func (h *Handler) presign(r request, _ none) (Link, error) {
+// presignURL signs one S3 request with an access key. This grants no extra privilege, because the caller's
+// scope can already read the key's secret. The arguments are query parameters so that they appear in the
+// audit log.
+func (h *Handler) presignURL(r request, _ noBody) (Link, error) {
 	q := r.http.URL.Query()
-	signed, err := s3Request(r.http.PathValue("name"), q)
+	signed, err := buildS3Request(r.http.PathValue("name"), q)
 	if err != nil {
 		return Link{}, err
 	}
@@ -82,14 +84,15 @@ func (h *Handler) presign(r request, _ none) (Link, error) {
 		return Link{}, err
 	}
 	signer, now := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret),
-		Region: h.Facts(r.ctx).S3Region, Service: "s3"}, h.Env.Wall()
+		Region: h.ProcessInfo(r.ctx).S3Region, Service: "s3"}, h.Env.Wall()
 	_, signed.Host, _ = strings.Cut(h.Console.S3, "://")
 	query, err := signer.Presign(&signed, now, valid)
 	return Link{h.Console.S3 + signed.Path + "?" + query, now.Add(valid)}, err
 }
 
-// s3Request returns the request for an operation on objects. None is about the bucket itself or its settings.
-func s3Request(name string, q url.Values) (auth.Request, error) {
+// buildS3Request returns the S3 request to presign for an object operation or listing. It never returns a
+// request that changes the bucket or accesses its settings.
+func buildS3Request(name string, q url.Values) (auth.Request, error) {
 	op, object := q.Get("op"), q.Get("object")
 	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
 	switch op {

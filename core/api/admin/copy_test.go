@@ -14,30 +14,31 @@ import (
 // fakeCopies puts where a bucket is copied to into the fake buckets.
 type fakeCopies struct{ w *world }
 
-func (f fakeCopies) Set(_ context.Context, b bucket.Bucket, to *bucket.CopyTo) error {
+func (f fakeCopies) SetDestination(_ context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
 	for i := range f.w.buckets.buckets {
 		if f.w.buckets.buckets[i].Name == b.Name {
-			f.w.buckets.buckets[i].CopyTo = to
+			f.w.buckets.buckets[i].Replication = to
 		}
 	}
 	return nil
 }
 
-func (f fakeCopies) State(context.Context, bucket.BucketID) (replication.State, error) {
-	return replication.State{Waiting: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Lost: []string{"tags"},
-		Late: []replication.Late{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
+func (f fakeCopies) Status(context.Context, bucket.BucketID) (replication.Status, error) {
+	return replication.Status{Backlog: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Unsupported: []string{"tags"},
+		Pending: []replication.PendingKey{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
 }
 
-// TestCopy: no answer has the secret of the other store.
-func TestCopy(t *testing.T) {
+// TestReplicationHidesSecret checks that no response contains the secret of the replication target.
+func TestReplicationHidesSecret(t *testing.T) {
 	w := newWorld()
-	w.api.Copies = fakeCopies{w}
+	w.api.Replicator = fakeCopies{w}
 	const path = "/v1/buckets/photos/copy"
-	var to CopyTo
+	var to ReplicationTarget
 	text := w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, &to)
 	text += w.must(t, "GET", path, "", &to) + w.must(t, "GET", "/v1/buckets/photos", "", nil)
-	want := CopyTo{Endpoint: "https://a", Bucket: "b", Key: "GKX", State: &CopyState{Waiting: 2, Lag: 9,
-		Failed: 1, Late: []LateKey{{"k", epoch, "refused"}}, NotKept: []string{"tags"}}}
+	want := ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX", State: &ReplicationStatus{Waiting: 2,
+		Lag:    9,
+		Failed: 1, Pending: []PendingKey{{"k", epoch, "refused"}}, Unsupported: []string{"tags"}}}
 	if !reflect.DeepEqual(to, want) {
 		t.Errorf("%+v, want %+v", to, want)
 	}
@@ -53,16 +54,16 @@ func TestCopy(t *testing.T) {
 // stalledCopies is a replication whose errors name an object.
 type stalledCopies struct{ fakeCopies }
 
-func (stalledCopies) State(context.Context, bucket.BucketID) (replication.State, error) {
+func (stalledCopies) Status(context.Context, bucket.BucketID) (replication.Status, error) {
 	const failure = `PUT "salaries.pdf": status 500`
-	return replication.State{Waiting: 1, Error: failure,
-		Late: []replication.Late{{Key: "salaries.pdf", Error: failure}}}, nil
+	return replication.Status{Backlog: 1, Error: failure,
+		Pending: []replication.PendingKey{{Key: "salaries.pdf", Error: failure}}}, nil
 }
 
-// TestCopyStateHidesNames: the scope read sees that a replication is behind, but no object names.
-func TestCopyStateHidesNames(t *testing.T) {
+// TestReplicationStatusHidesKeys checks that the read scope sees the replication backlog but no object keys.
+func TestReplicationStatusHidesKeys(t *testing.T) {
 	w := newWorld()
-	w.api.Copies = stalledCopies{fakeCopies{w}}
+	w.api.Replicator = stalledCopies{fakeCopies{w}}
 	const path = "/v1/buckets/photos/copy"
 	w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, nil)
 	for scope, sees := range map[string]bool{"read": false, "keys": true} {

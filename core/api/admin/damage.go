@@ -8,8 +8,8 @@ import (
 	"granary/core/store/table/repair"
 )
 
-// damageWarnings reports that this node's metadata is damaged, or may have been rolled back.
-func (h *Handler) damageWarnings(f Facts, c membership.Status) (list []string) {
+// damageWarnings returns warnings if this node's metadata is corrupt or may have been rolled back.
+func (h *Handler) damageWarnings(f ProcessInfo, c membership.Status) (list []string) {
 	if f.MetadataFaults > 0 {
 		list = append(list, fmt.Sprintf("the metadata store of this node is damaged (faults: %d): check the "+
 			"disk; if this warning stays, stop the node and run granary check", f.MetadataFaults))
@@ -22,12 +22,12 @@ func (h *Handler) damageWarnings(f Facts, c membership.Status) (list []string) {
 			}
 		}
 	}
-	// A connected node confirms within a round trip.
-	silent := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
-	if len(silent) > 0 {
+	// Connected peers confirm within one round trip, so only disconnected peers are reported.
+	unconfirmed := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
+	if len(unconfirmed) > 0 {
 		list = append(list, fmt.Sprintf("since its start this node has not been confirmed by %s: if its "+
 			"data folder was rolled back, it may serve stale data until they are back",
-			strings.Join(silent, ", ")))
+			strings.Join(unconfirmed, ", ")))
 	}
 	return list
 }

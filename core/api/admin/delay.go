@@ -19,34 +19,35 @@ import (
 const (
 	// DefaultObjectLockDelay is the waiting period if Config.ObjectLockDelay is zero.
 	DefaultObjectLockDelay = 24 * time.Hour
-	// usablePeriods is the number of waiting periods for which a request can be repeated once it is ready.
+	// usablePeriods is how long a delayed request stays usable after its wait ends, in waiting periods.
 	usablePeriods = 7
-	// delayedMax bounds the delayed requests of a cluster, and with them the warnings of a status.
+	// delayedMax limits the delayed requests in a cluster, and thus the status warnings about them.
 	delayedMax = 32
-	// shortIDLen is the number of characters of a request's id that operators see.
+	// shortIDLen is the length of the delayed request IDs shown to operators.
 	shortIDLen = 12
 )
 
-// localHint is the remedy for a request that cannot be carried out over the network.
+// localHint is the remedy for a request that is not allowed over the network.
 const localHint = "run the command on a node's own machine, without --admin"
 
-// operation identifies a protected operation.
-type operation struct {
-	// text completes the phrase "a request to" in warnings.
+// protectedOperation identifies an admin operation that is subject to the object lock waiting period.
+type protectedOperation struct {
+	// text describes the operation. It completes the phrase "a request to" in warnings.
 	text string
-	// arguments holds what text leaves out. A waiting period covers only equal text and arguments.
+	// arguments holds the details that text omits. A waiting period covers only a request with the same text
+	// and arguments.
 	arguments any
 }
 
 func (h *Handler) lockDelay() time.Duration { return cmp.Or(h.ObjectLockDelay, DefaultObjectLockDelay) }
 
-// protect runs an operation that admits a machine, reduces copies or weakens object lock. While any bucket
-// has object lock, the first such request of a token only starts a waiting period, after which the same token
-// can repeat it once. Requests over the local socket never wait.
+// runProtected runs an operation that adds a node, reduces redundancy or weakens object lock. While any
+// bucket has object lock, a token's first such request only starts a waiting period, after which the same
+// token can repeat the request once. Requests over the local socket never wait.
 //
-// The wait is used up after run has succeeded, so that a failure does not cost another period. If that step
-// fails, protect fails too, and the caller must not reveal the result of run.
-func (h *Handler) protect(r request, op operation, run func() error) error {
+// The waiting period is consumed only after run succeeds, so that a failure does not cost another period. If
+// consuming it fails, runProtected fails too, and the caller must not reveal the result of run.
+func (h *Handler) runProtected(r request, op protectedOperation, run func() error) error {
 	token := bearerOf(r.http)
 	if token.Name == "" {
 		return run()
@@ -58,7 +59,8 @@ func (h *Handler) protect(r request, op operation, run func() error) error {
 	if !locked {
 		return run()
 	}
-	if _, isSession := h.sessions.find(secretOf(r.http), false); isSession { // it ends before the wait does
+	// a session would expire before the waiting period ends
+	if _, isSession := h.sessions.find(bearerSecret(r.http), false); isSession {
 		return &Error{Status: http.StatusConflict, Code: "not_local", Hint: localHint,
 			Message: "a bucket has object lock, so a console session cannot " + op.text}
 	}
@@ -94,10 +96,11 @@ func (h *Handler) protect(r request, op operation, run func() error) error {
 	return nil
 }
 
-// anyBucketLocked reports whether a bucket has object lock. It fails on a node that is cut off.
+// anyBucketLocked reports whether any bucket has object lock enabled. It fails if the node cannot reach a
+// quorum.
 func (h *Handler) anyBucketLocked(r request) (bool, error) {
-	if h.Cluster.Status().Layout != nil { // before the first layout there is no quorum to ask
-		if err := h.Buckets.Fresh(r.ctx); err != nil {
+	if h.Cluster.Status().Layout != nil { // there is no quorum before the first layout
+		if err := h.Buckets.AwaitLease(r.ctx); err != nil {
 			return false, err
 		}
 	}
@@ -150,38 +153,38 @@ func (h *Handler) delayWarnings() (warnings []string) {
 	return warnings
 }
 
-// nodeOperation returns a protected operation on a member. The text has a %s for its name.
-func nodeOperation(text string, n membership.NodeStatus) operation {
-	return operation{text: fmt.Sprintf(text, nameOf(n)), arguments: n.ID.String()}
+// nodeOperation returns a protected operation on a node. text must contain a %s for the node's name.
+func nodeOperation(text string, n membership.NodeStatus) protectedOperation {
+	return protectedOperation{text: fmt.Sprintf(text, nameOf(n)), arguments: n.ID.String()}
 }
 
-// adoptProtected applies a layout. It waits like other protected operations, unless keepsCopies holds.
+// adoptProtected applies a layout. It is subject to the waiting period unless preservesRedundancy holds.
 func (h *Handler) adoptProtected(r request, c membership.Status, next *layout.Version) error {
-	adopt := func() error { return h.Cluster.Adopt(r.ctx, next) }
-	if c.Layout == nil || keepsCopies(c.Layout, next) {
+	adopt := func() error { return h.Cluster.ApplyVersion(r.ctx, next) }
+	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
 		return adopt()
 	}
 	var names, roles []string
 	for _, role := range next.Roles {
 		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
 		if role.Stores() {
-			names = append(names, cmp.Or(nameIn(c, role.Node), role.Node.Short()))
+			names = append(names, cmp.Or(nodeName(c, role.Node), role.Node.Short()))
 		}
 	}
 	text := fmt.Sprintf("apply layout version %d with replicas=%d on %d storage nodes (%.200s)", next.Number,
 		next.Params.Replicas, len(names), strings.Join(names, ", "))
-	return h.protect(r, operation{text, []any{roles, paramsOf(next.Params)}}, adopt)
+	return h.runProtected(r, protectedOperation{text, []any{roles, paramsOf(next.Params)}}, adopt)
 }
 
-// keepsCopies reports whether the next layout has the same storage nodes in the same zones, the same rules
-// for spreading copies, and no fewer replicas. Zones are only labels, so changing one can put all copies of
-// a partition into one place.
-func keepsCopies(live, next *layout.Version) bool {
+// preservesRedundancy reports whether the next layout has the same storage nodes in the same zones, the same
+// zone and region constraints, and at least as many replicas. Zones are only labels, so relabelling a node
+// can put all replicas of a partition in one physical location.
+func preservesRedundancy(live, next *layout.Version) bool {
 	storage := func(v *layout.Version) []layout.Role {
 		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.Stores() })
 	}
-	samePlace := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
+	sameNodeAndZone := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
 	return next.Params.Replicas >= live.Params.Replicas && next.Params.MinZones == live.Params.MinZones &&
 		next.Params.MinRegions == live.Params.MinRegions &&
-		slices.EqualFunc(storage(live), storage(next), samePlace)
+		slices.EqualFunc(storage(live), storage(next), sameNodeAndZone)
 }

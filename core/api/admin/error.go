@@ -18,8 +18,8 @@ import (
 	"granary/core/store/table"
 )
 
-// kinds maps errors of the packages below to status, code and hint. The first match counts.
-var kinds = []struct {
+// errorKinds maps errors from lower layers to an HTTP status, an error code and a hint. The first match wins.
+var errorKinds = []struct {
 	kind   error
 	status int
 	code   string
@@ -35,7 +35,7 @@ var kinds = []struct {
 	{bucket.ErrPublicBlocked, http.StatusForbidden, "public_blocked",
 		"take it away first: aws s3api delete-public-access-block --bucket NAME"},
 	{bucket.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
-	{bucket.ErrKeyEnded, http.StatusConflict, "key_expired", "create another one: granary key create"},
+	{bucket.ErrKeyExpired, http.StatusConflict, "key_expired", "create another one: granary key create"},
 	{bucket.ErrKeyExists, http.StatusConflict, "key_exists", "delete it first: granary key delete"},
 	{bucket.ErrNoSuchToken, http.StatusNotFound, "no_such_token", "see granary token list"},
 	{bucket.ErrTokenExists, http.StatusConflict, "token_exists",
@@ -45,14 +45,14 @@ var kinds = []struct {
 		"found one with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",
 		"its service or granary server starts it; for another cluster use an empty data folder"},
-	{membership.ErrMixed, http.StatusConflict, "mixed_versions", "see granary status"},
+	{membership.ErrMixedVersions, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldProgram, http.StatusConflict, "old_version", ""},
-	{membership.ErrUnfinished, http.StatusConflict, "upgrade_unfinished",
+	{membership.ErrUpgradeUnfinished, http.StatusConflict, "upgrade_unfinished",
 		"upgrade all nodes, then granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "founder", ""},
-	{membership.ErrAnswers, http.StatusConflict, "not_lost", ""},
+	{membership.ErrReachable, http.StatusConflict, "not_lost", ""},
 	{membership.ErrLost, http.StatusConflict, "lost", ""},
-	{membership.ErrUnsettled, http.StatusConflict, "layout_unsettled",
+	{membership.ErrMigrating, http.StatusConflict, "layout_unsettled",
 		"wait until granary status says that it is settled"},
 	{membership.ErrRemoved, http.StatusConflict, "removed", "start it again with an empty data folder"},
 	{membership.ErrBadMember, http.StatusBadRequest, "bad_member", ""},
@@ -69,7 +69,7 @@ var kinds = []struct {
 		"shorten the default retention of the bucket, or choose a higher maximum"},
 	{bucket.ErrInvalidQuota, http.StatusBadRequest, "invalid_quota", ""},
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
-	{bucket.ErrInvalidCopy, http.StatusBadRequest, "invalid_copy", ""},
+	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_copy", ""},
 	{membership.ErrNotMember, http.StatusNotFound, "no_such_node", "see granary status"},
 	{membership.ErrNoMajority, http.StatusServiceUnavailable, "no_majority",
 		"bring back more nodes: see granary status"},
@@ -103,13 +103,13 @@ var kinds = []struct {
 	{context.Canceled, http.StatusServiceUnavailable, "stopping", ""},
 }
 
-// refusal turns any error into a refusal.
-func refusal(err error) *Error {
+// toError converts any error to an API error, using errorKinds. Unknown errors become status 500.
+func toError(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
 		return e
 	}
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) {
 			return &Error{Status: k.status, Code: k.code, Message: err.Error(), Hint: k.hint}
 		}
@@ -122,15 +122,16 @@ func badRequest(format string, args ...any) *Error {
 	return &Error{Status: http.StatusBadRequest, Code: "bad_request", Message: fmt.Sprintf(format, args...)}
 }
 
-// errDev refuses requests that would make a cluster of a development store.
-func errDev() *Error {
+// errDevStore returns the error for cluster operations on a development store.
+func errDevStore() *Error {
 	return &Error{Status: http.StatusConflict, Code: "dev_store",
 		Message: "this is a --dev store: one node with a single copy of everything, which no other can reach",
 		Hint: "stop it; then granary init --zone ZONE --advertise HOST makes it the first node of a " +
 			"cluster, with its data"}
 }
 
-// errAbsent refuses requests for a part that the Config lacks.
-func errAbsent(what string) *Error {
-	return &Error{Status: http.StatusNotFound, Code: "not_here", Message: "this node " + what}
+// errNotAvailable returns the error for a request that needs a component missing from the Config. predicate
+// completes the sentence "this node".
+func errNotAvailable(predicate string) *Error {
+	return &Error{Status: http.StatusNotFound, Code: "not_here", Message: "this node " + predicate}
 }

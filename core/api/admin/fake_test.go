@@ -203,23 +203,23 @@ func (f *fakeBuckets) PutKey(_ context.Context, k bucket.Key) (bucket.Key, error
 func (f *fakeBuckets) RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key,
 	error) {
 	k, err := f.Key(ctx, id)
-	k.Former, k.FormerUntil, k.Secret = k.Secret, epoch.Add(overlap), "rotated secret"
+	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = k.Secret, epoch.Add(overlap), "rotated secret"
 	return k, err
 }
 
-func (f *fakeBuckets) Save(context.Context) (all []bucket.Saved, err error) {
+func (f *fakeBuckets) Save(context.Context) (all []bucket.BackupEntry, err error) {
 	for _, k := range f.keys {
-		all = append(all, bucket.Saved{Key: k.ID, Row: []byte(k.Secret)})
+		all = append(all, bucket.BackupEntry{Key: k.ID, Row: []byte(k.Secret)})
 	}
 	return all, f.err
 }
 
-func (f *fakeBuckets) Load(_ context.Context, one bucket.Saved) (*bucket.CopyTo, error) {
+func (f *fakeBuckets) Load(_ context.Context, one bucket.BackupEntry) (*bucket.ReplicationTarget, error) {
 	f.keys = append(f.keys, bucket.Key{ID: one.Key, Secret: string(one.Row)})
 	return nil, f.err
 }
 
-func (f *fakeBuckets) Fresh(context.Context) error { return f.stale }
+func (f *fakeBuckets) AwaitLease(context.Context) error { return f.stale }
 
 func (f *fakeBuckets) Tokens() ([]bucket.Token, error) { return f.tokens, f.err }
 
@@ -290,7 +290,7 @@ func (f *fakeCluster) want(change func(*layout.Role)) {
 	}
 }
 
-func (f *fakeCluster) Adopt(_ context.Context, v *layout.Version) error {
+func (f *fakeCluster) ApplyVersion(_ context.Context, v *layout.Version) error {
 	f.adopted = v
 	return f.err
 }
@@ -311,7 +311,7 @@ func (f *fakeCluster) Revert(_ context.Context, to uint64) error {
 	return f.err
 }
 
-func (f *fakeCluster) Found(_ context.Context, p layout.Params, r layout.Role) error {
+func (f *fakeCluster) Bootstrap(_ context.Context, p layout.Params, r layout.Role) error {
 	f.params, f.role, f.status.ID = p, r, make([]byte, 16)
 	return f.err
 }
@@ -356,12 +356,12 @@ type fakeBlocks struct {
 	err       error // of MarkLost
 }
 
-func (f *fakeBlocks) Lost(after block.Hash) ([]block.LostBlock, error) {
+func (f *fakeBlocks) ListLost(after block.Hash) ([]block.LostBlock, error) {
 	f.after = after
 	return f.lost, nil
 }
 
-func (f *fakeBlocks) Unavailable() (n int64, err error) {
+func (f *fakeBlocks) CountUnavailable() (n int64, err error) {
 	for _, l := range f.lost {
 		if !l.MarkedLost {
 			n++
@@ -381,15 +381,15 @@ type fakeRows struct{ started, collected int }
 func (f *fakeRows) StartScrub()                      { f.started++ }
 func (f *fakeRows) CollectNow(context.Context) error { f.collected++; return nil }
 
-func (f *fakeBlocks) StartScrub()                         { f.started++ }
-func (f *fakeBlocks) Scrubs() (now, last block.ScrubPass) { return f.now, f.last }
+func (f *fakeBlocks) StartScrub()                              { f.started++ }
+func (f *fakeBlocks) ScrubStatus() (now, last block.ScrubPass) { return f.now, f.last }
 
 // world is an API over fakes: two nodes, a key, a bucket.
 type world struct {
 	env     *testEnv
 	cluster *fakeCluster
 	buckets *fakeBuckets
-	facts   Facts
+	facts   ProcessInfo
 	ready   error
 	jobs    *job.Registry
 	blocks  *fakeBlocks
@@ -401,7 +401,7 @@ const aSecret = "the secret of GKA"
 
 func newWorld() *world {
 	w := &world{env: &testEnv{},
-		facts: Facts{Version: "v1", Name: "here", Uptime: time.Hour,
+		facts: ProcessInfo{Version: "v1", Name: "here", Uptime: time.Hour,
 			S3Listen: "127.0.0.1:3900", S3Region: "us-east-1",
 			MetadataFsync: true, BlocksFsync: true, DiskTotal: 100e9, DiskFree: 50e9,
 			Zone: "paris", Capacity: 99e9},
@@ -417,7 +417,7 @@ func newWorld() *world {
 	w.buckets.Create(context.Background(), "photos", "GKA")
 	w.jobs, w.blocks, w.rows = job.NewRegistry(w.env), &fakeBlocks{}, &fakeRows{}
 	w.api = New(Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets,
-		Facts: func(context.Context) Facts { return w.facts }, Ready: func() error { return w.ready },
+		ProcessInfo: func(context.Context) ProcessInfo { return w.facts }, Ready: func() error { return w.ready },
 		Jobs: w.jobs, Blocks: w.blocks, Rows: w.rows,
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			io.WriteString(w, "metrics!")

@@ -34,7 +34,7 @@ func FuzzGuard(f *testing.F) {
 			r.RemoteAddr = "127.0.0.1:9"
 		}
 		r.Header.Set("Authorization", authorization)
-		r.Header.Set(forwarded[int(header)%len(forwarded)], via)
+		r.Header.Set(forwardingHeaders[int(header)%len(forwardingHeaders)], via)
 		w.api.Guarded().ServeHTTP(rec, r)
 		if rec.Code == http.StatusUnauthorized {
 			return

@@ -2,8 +2,9 @@ package admin
 
 import "granary/core/cluster/membership"
 
-// oneCopyWarning says why the data has one copy by its layout, and what makes more; empty if it has more.
-func oneCopyWarning(c membership.Status) string {
+// singleReplicaWarning explains why data has only one replica and how to add more. It returns "" if the data
+// is replicated.
+func singleReplicaWarning(c membership.Status) string {
 	const (
 		lost   = "one copy: an object is lost with the node that holds it; "
 		invite = "granary makes three copies by itself: see granary node invite"

@@ -27,236 +27,249 @@ import (
 	"granary/core/store/table"
 )
 
-// Limits of one request.
+// Per-request limits.
 const (
-	// BodyMax bounds the body, in bytes.
+	// BodyMax is the maximum size of a request body, in bytes.
 	BodyMax = 1 << 20
-	// requestTimeout bounds the work.
+	// requestTimeout limits the time spent on one operation.
 	requestTimeout = 30 * time.Second
 )
 
-// Cluster has the operations on the cluster; *membership.Cluster implements it.
+// Cluster provides the membership and layout operations of the API. *membership.Cluster implements it.
 type Cluster interface {
 	// Status describes the cluster as this node sees it.
 	Status() membership.Status
-	// Found makes this node the first of a new cluster.
-	Found(context.Context, layout.Params, layout.Role) error
+	// Bootstrap creates a new cluster with this node as its first member.
+	Bootstrap(context.Context, layout.Params, layout.Role) error
 	// JoinWith makes this node a member of the cluster that issued the token.
 	JoinWith(context.Context, membership.Token, layout.Role) error
 	// NewToken issues a join token for one new node.
 	NewToken(context.Context) (membership.Token, error)
-	// Stage adds a role, or its change, to the next layout.
+	// Stage stages a new or changed role for the next layout.
 	Stage(context.Context, layout.Role) error
 	// StageParams changes the parameters of the next layout.
 	StageParams(context.Context, func(*layout.Params)) error
 	// Retire removes a node's role in the next layout.
 	Retire(context.Context, rt.NodeID) error
-	// Revert stages the roles and parameters of an earlier version; 0 is the live one.
+	// Revert stages the roles and parameters of an earlier layout version; 0 means the live version.
 	Revert(context.Context, uint64) error
-	// History returns the newest versions of the layout, oldest first.
+	// History returns the most recent layout versions, oldest first.
 	History() []migration.PastVersion
-	// Sync updates this node's view of the cluster from most storage nodes.
+	// Sync refreshes this node's view of the cluster from a majority of the storage nodes.
 	Sync(context.Context) error
-	// Adopt makes a version the live layout, if it follows from the live and staged one.
-	Adopt(context.Context, *layout.Version) error
-	// FinishUpgrade raises the feature level of the cluster to that of this program, and returns it.
+	// ApplyVersion makes a version the live layout, provided that it derives from the current live and staged
+	// layouts.
+	ApplyVersion(context.Context, *layout.Version) error
+	// FinishUpgrade raises the cluster's feature level to the level of this binary, and returns the new
+	// level.
 	FinishUpgrade(context.Context) (membership.FeatureLevel, error)
-	// Require refuses what needs a higher feature level than the cluster has.
-	Require(membership.FeatureLevel) error
-	// AcceptLoss marks a member lost for good, with all that only it held.
+	// RequireLevel returns an error if the cluster's feature level is below the given level.
+	RequireLevel(membership.FeatureLevel) error
+	// AcceptLoss marks a node as permanently lost, along with any data that only this node held.
 	AcceptLoss(context.Context, rt.NodeID) error
-	// Remove removes a member for good.
+	// Remove permanently removes a node from the cluster.
 	Remove(context.Context, rt.NodeID) error
-	// RemoveNow removes a member for good that stores data and may still run: a stolen one.
+	// RemoveNow permanently removes a node that still stores data and may still be running, such as a stolen
+	// machine.
 	RemoveNow(context.Context, rt.NodeID) (membership.Removal, error)
 	// RetentionTime returns the reading of the compliance clock that a majority of the nodes has reached.
 	RetentionTime() time.Duration
-	// RetentionEnd returns the reading that the compliance clock cannot reach before a date.
+	// RetentionEnd returns a reading that the compliance clock cannot reach before the given date.
 	RetentionEnd(time.Time) (time.Duration, error)
 }
 
-// Buckets has the operations on buckets and access keys; *bucket.Store implements it.
+// Buckets provides the operations on buckets, access keys and admin tokens. *bucket.Store implements it.
 type Buckets interface {
 	// All lists the buckets, ordered by name.
 	All() ([]bucket.Bucket, error)
-	// Search lists some of them.
+	// Search lists the buckets that match a query.
 	Search(bucket.Search) ([]bucket.Bucket, error)
-	// ByName finds a bucket.
+	// ByName looks up a bucket by name.
 	ByName(context.Context, string) (bucket.Bucket, error)
-	// Create creates a bucket whose owner gets all permissions.
+	// Create creates a bucket and grants its owner all permissions.
 	Create(context.Context, string, bucket.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
 	Delete(context.Context, bucket.Bucket) error
-	// SetCORS replaces a bucket's CORS rules; none removes them.
+	// SetCORS replaces a bucket's CORS rules; an empty list removes them.
 	SetCORS(context.Context, bucket.Bucket, cors.Rules) error
 	// SetPolicy replaces a bucket's policy; nil removes it.
 	SetPolicy(context.Context, bucket.Bucket, *policy.Policy) error
-	// SetConsistency sets the default consistency of requests.
+	// SetConsistency sets the default consistency level for requests to a bucket.
 	SetConsistency(context.Context, bucket.Bucket, table.Consistency) error
-	// SetQuota changes a bucket's quota, and returns it.
+	// SetQuota changes a bucket's quota and returns the new quota.
 	SetQuota(context.Context, bucket.Bucket, func(*bucket.Quota)) (bucket.Quota, error)
-	// SetNotification changes which webhook is told of a bucket's changes, and returns it.
+	// SetNotification changes a bucket's event notification configuration and returns the new configuration.
 	SetNotification(ctx context.Context, b bucket.Bucket,
 		change func(now *bucket.Notification) *bucket.Notification) (*bucket.Notification, error)
-	// SetSource says from where a bucket reads the objects that it lacks; nil: from nowhere.
+	// SetSource sets the import source from which a bucket reads missing objects; nil disables read-through.
 	SetSource(context.Context, bucket.Bucket, *bucket.Source) error
-	// SetSite configures a bucket as a web site; nil: it is none.
-	SetSite(context.Context, bucket.Bucket, *website.Site) error
+	// SetWebsite configures static website hosting for a bucket; nil disables it.
+	SetWebsite(context.Context, bucket.Bucket, *website.Config) error
 	// SetMaxRetention sets the maximum retention of a bucket, in days; 0 removes it.
 	SetMaxRetention(ctx context.Context, b bucket.Bucket, days int) error
 	// ClusterMaxRetention returns the maximum retention of all buckets, in days.
 	ClusterMaxRetention() (int, error)
-	// SetClusterMaxRetention replaces it.
+	// SetClusterMaxRetention sets the maximum retention of all buckets, in days.
 	SetClusterMaxRetention(ctx context.Context, days int) error
-	// DelayedRequests lists the requests that object lock delays, without expired ones.
+	// DelayedRequests lists the unexpired admin requests that are delayed by object lock.
 	DelayedRequests() ([]bucket.DelayedRequest, error)
-	// PutDelayedRequest stores one at all nodes.
+	// PutDelayedRequest stores a delayed request on all nodes.
 	PutDelayedRequest(context.Context, bucket.DelayedRequest) error
-	// ClaimDelayedRequest excludes other uses of one until release is called.
+	// ClaimDelayedRequest reserves a delayed request for exclusive use until release is called.
 	ClaimDelayedRequest(context.Context, bucket.DelayedRequest) (release func(), err error)
-	// DeleteDelayedRequest removes one.
+	// DeleteDelayedRequest removes a delayed request.
 	DeleteDelayedRequest(ctx context.Context, id string) error
 	// SetKeyQuota replaces the quota of an access key, in bytes.
 	SetKeyQuota(context.Context, bucket.KeyID, int64) (bucket.Key, error)
-	// Change changes the grant of a key in a bucket.
-	Change(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (bucket.Bucket,
+	// ChangeGrant modifies an access key's grant on a bucket.
+	ChangeGrant(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (bucket.Bucket,
 		error)
-	// Keys lists the access keys, ordered by id.
+	// Keys lists the access keys, ordered by ID.
 	Keys() ([]bucket.Key, error)
-	// Key finds an access key.
+	// Key looks up an access key by ID.
 	Key(context.Context, bucket.KeyID) (bucket.Key, error)
-	// PutKey writes an access key as given; one without an id gets a random id and secret.
+	// PutKey stores an access key as given. A key without an ID gets a random ID and secret.
 	PutKey(context.Context, bucket.Key) (bucket.Key, error)
-	// RotateKey gives an access key a new secret, and lets the former one be valid for a while.
+	// RotateKey gives an access key a new secret. The previous secret stays valid for the overlap.
 	RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key, error)
 	// DeleteKey revokes an access key, and removes its grants.
 	DeleteKey(context.Context, bucket.KeyID) error
-	// Save returns all access keys and buckets, for a backup.
-	Save(context.Context) ([]bucket.Saved, error)
-	// Load brings one of them back, and returns where it was copied to.
-	Load(context.Context, bucket.Saved) (*bucket.CopyTo, error)
-	// Fresh returns when this node knows all changes that are older than some seconds.
-	Fresh(context.Context) error
-	// Tokens lists the tokens of this API.
+	// Backup returns all access keys and buckets, for a backup.
+	Backup(context.Context) ([]bucket.BackupEntry, error)
+	// Restore restores an access key or bucket from a backup, and returns the bucket's former replication
+	// target.
+	Restore(context.Context, bucket.BackupEntry) (*bucket.ReplicationTarget, error)
+	// AwaitLease blocks until this node has seen all bucket and key changes older than a few seconds.
+	AwaitLease(context.Context) error
+	// Tokens lists the admin tokens.
 	Tokens() ([]bucket.Token, error)
-	// Token finds the token of a secret, as this node knows it.
+	// Token looks up an admin token by its secret in this node's local state.
 	Token(secret string) (bucket.Token, error)
-	// CreateToken creates a token, and returns it with its secret.
+	// CreateToken creates an admin token and returns it with its secret.
 	CreateToken(context.Context, bucket.Token) (bucket.Token, string, error)
-	// DeleteToken revokes a token.
+	// DeleteToken revokes an admin token.
 	DeleteToken(ctx context.Context, name string) error
 }
 
-// Usages knows how full buckets are; *quota.Keeper implements it.
-type Usages interface {
-	// Usage returns how full a bucket is.
+// UsageSource reports the usage of buckets. *quota.Enforcer implements it.
+type UsageSource interface {
+	// Usage returns the object and byte counts of a bucket.
 	Usage(context.Context, bucket.BucketID) (quota.Usage, error)
 }
 
-// Blocks has the operations on a node's blocks; *block.Store implements it.
+// Blocks provides the operations on a node's block store. *block.Store implements it.
 type Blocks interface {
 	// StartScrub starts a scrub now, unless one is running.
 	StartScrub()
-	// Scrubs returns the current or latest pass, and the last finished one that read content.
-	Scrubs() (now, last block.ScrubPass)
-	// Unavailable counts needed blocks that no reachable replica holds and that are not marked lost.
-	Unavailable() (int64, error)
-	// Lost lists these and the blocks marked lost, after a hash.
-	Lost(after block.Hash) ([]block.LostBlock, error)
-	// MarkLost marks blocks lost that no member holds.
+	// ScrubStatus returns the current or latest scrub pass, and the last completed pass that read block
+	// contents.
+	ScrubStatus() (now, last block.ScrubPass)
+	// CountUnavailable counts the referenced blocks that no reachable replica holds and that are not marked
+	// lost.
+	CountUnavailable() (int64, error)
+	// ListLost lists the unavailable blocks and the blocks marked lost, starting after the given hash.
+	ListLost(after block.Hash) ([]block.LostBlock, error)
+	// MarkLost marks blocks as lost if no node holds them.
 	MarkLost(context.Context, []block.Hash) ([]error, error)
 }
 
-// Rows has the operations on a node's rows; *table.Tables implements it.
+// Rows provides the maintenance operations on a node's metadata tables. *table.Tables implements it.
 type Rows interface {
-	// StartScrub starts to read all rows now, to find unreadable ones.
+	// StartScrub starts reading all rows to detect corrupt ones.
 	StartScrub()
-	// CollectNow has all nodes free the space of replaced and deleted data within minutes.
+	// CollectNow makes all nodes reclaim the space of overwritten and deleted data within minutes.
 	CollectNow(context.Context) error
 }
 
-// Objects has the operations on objects; *object.Store implements it.
+// Objects provides the object operations of the API. *object.Store implements it.
 type Objects interface {
-	// Expiring counts what the lifecycle rules of a bucket would delete, of a part of it.
-	Expiring(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.Expired, error)
+	// PreviewExpiration counts the data that a bucket's lifecycle rules would delete, in one page of the
+	// bucket.
+	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
 }
 
-// Webhooks tells webhooks of changes; *notification.Worker implements it.
+// Webhooks reports on the delivery of event notifications. *notification.Worker implements it.
 type Webhooks interface {
-	// State returns how it goes with the webhook of a bucket.
-	State(context.Context, bucket.BucketID) (notification.State, error)
+	// Status returns the backlog and last error of a bucket's webhook.
+	Status(context.Context, bucket.BucketID) (notification.DeliveryStatus, error)
 }
 
-// Copies copies buckets to other stores; *replication.Worker implements it.
-type Copies interface {
-	// Set says where a bucket is copied to; nil: nowhere.
-	Set(context.Context, bucket.Bucket, *bucket.CopyTo) error
-	// State tells what of a bucket is not there yet.
-	State(context.Context, bucket.BucketID) (replication.State, error)
+// Replicator replicates buckets to other S3 stores. *replication.Worker implements it.
+type Replicator interface {
+	// SetDestination sets a bucket's replication target; nil disables replication.
+	SetDestination(context.Context, bucket.Bucket, *bucket.ReplicationTarget) error
+	// Status returns a bucket's replication backlog and errors.
+	Status(context.Context, bucket.BucketID) (replication.Status, error)
 }
 
-// Config has the parts of a Handler. Env, Cluster, Buckets and Facts must be set.
+// Config holds the dependencies of a Handler. Env, Cluster, Buckets and ProcessInfo are required.
 type Config struct {
-	Env     rt.Env // its wall clock decides when keys and tokens end
+	Env     rt.Env // its wall clock determines when keys and tokens expire
 	Cluster Cluster
 	Buckets Buckets
-	// Facts returns what the process knows of itself.
-	Facts func(context.Context) Facts
-	// Ready returns why S3 requests are refused, nil if they are served. Nil: always ready.
+	// ProcessInfo returns the configuration and disk state of the process that hosts the node.
+	ProcessInfo func(context.Context) ProcessInfo
+	// Ready returns nil if S3 requests are being served, and otherwise the reason. If nil, the node is always
+	// ready.
 	Ready func() error
-	// Blocks are the node's blocks. Nil: none to scrub.
+	// Blocks is the node's block store. If nil, there are no blocks to scrub.
 	Blocks Blocks
-	// Rows are the node's rows. Nil: they are neither scrubbed nor collected.
+	// Rows is the node's metadata tables. If nil, the API cannot scrub rows or reclaim space.
 	Rows Rows
-	// Usage knows how full buckets are. Nil: nothing does.
-	Usage Usages
-	// Objects are those of the cluster. Nil: none expire.
+	// Usage reports bucket usage. If nil, responses omit usage.
+	Usage UsageSource
+	// Objects is the cluster's object store. If nil, lifecycle previews are empty.
 	Objects Objects
-	// Webhooks tells webhooks of changes. Nil: nothing does.
+	// Webhooks reports on event notification delivery. It may be nil.
 	Webhooks Webhooks
-	// Copies copies buckets to other stores. Nil: nothing does.
-	Copies Copies
-	// Health asks how full the nodes are, and Verifier reads and compares copies. Both or neither are nil.
+	// Replicator configures and reports on bucket replication. It is nil if the node does not replicate
+	// buckets.
+	Replicator Replicator
+	// Health surveys the space usage of the nodes, and Verifier reads and compares replicas. Either both or
+	// neither must be nil.
 	Health   *health.Monitor
 	Verifier *verify.Verifier
-	// Permits lets nodes stop one after the other. Nil: none are given, and no node is restarted.
+	// Permits coordinates rolling restarts. If nil, no stop permits are issued and no node can be restarted.
 	Permits *restart.Permits
-	// Garbage returns the bytes of replaced and deleted objects that still take space. Nil: none do.
-	Garbage func() int64
-	// Joined runs when the node has become a member of a cluster. Nil: nothing does.
-	Joined func() error
-	// Jobs is the node's background work. Nil: there is none.
+	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
+	// size is 0.
+	GarbageBytes func() int64
+	// OnJoin, if not nil, is called after the node has created or joined a cluster.
+	OnJoin func() error
+	// Jobs is the registry of the node's background jobs. It may be nil.
 	Jobs *job.Registry
-	// Audit takes an entry for each request but those for machines; nil: nobody does.
+	// Audit, if not nil, receives an entry for every request except health probes and metrics.
 	Audit audit.Sink
-	// Recent has the latest requests of all endpoints. Nil: there are none.
+	// Recent holds the recent requests of all endpoints. If nil, an empty record is used.
 	Recent *audit.Recent
-	// Console says where browsers reach the node. Without a URL no console is served.
+	// Console holds the origins at which browsers reach the node. An empty URL means that no console is
+	// served.
 	Console Console
-	// Mail reaches the buckets of mail. Nil: nothing does.
+	// Mail gives access to the mail server's buckets. If nil, such requests fail.
 	Mail MailGateway
-	// ObjectLockDelay is how long a token waits for a protected operation while a bucket has object lock.
-	// 0 stands for DefaultObjectLockDelay.
+	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object
+	// lock. Zero means DefaultObjectLockDelay.
 	ObjectLockDelay time.Duration
-	// Metrics serves /metrics. Nil: 404.
+	// Metrics serves /metrics. If nil, that path returns 404.
 	Metrics http.Handler
 }
 
-// Facts has the facts that only the process around a node knows.
-type Facts struct {
+// ProcessInfo describes the process that hosts a node: its version, listeners, settings and disks.
+type ProcessInfo struct {
 	Version string
-	// Dev is set for a store made by --dev: one node, for trying things out, never part of a cluster.
+	// Dev is set for a store created with --dev: a single node for evaluation that is never part of a
+	// cluster.
 	Dev    bool
 	Name   string
 	Uptime time.Duration
 
-	S3Listen string // the address as bound, host:port
+	S3Listen string // bound address, host:port
 	S3TLS    bool
 	// S3Plain is set if clients on other machines may connect without TLS.
 	S3Plain   bool
-	K2VListen string // the address as bound, with the TLS of S3; empty: none
+	K2VListen string // bound address, with the same TLS settings as S3; empty if disabled
 	K2VPlain  bool
-	Web       string // the URL of a bucket's web site, with BUCKET for its name; empty: none are served
+	Web       string // website URL, with BUCKET in place of the bucket name; empty if disabled
 	Mail      Mail
 	S3Region  string
 	S3Domains []string
@@ -266,28 +279,28 @@ type Facts struct {
 
 	MetadataFsync bool
 	BlocksFsync   bool
-	Encrypted     bool  // whether the node encrypts what it stores
-	MetadataBytes int64 // of the metadata store
-	SnapshotBytes int64 // of its snapshots
+	Encrypted     bool  // whether the node encrypts data at rest
+	MetadataBytes int64 // size of the metadata store
+	SnapshotBytes int64 // size of the metadata snapshots
 	DiskTotal     int64
 	DiskFree      int64
 	DiskError     string // why the free space is unknown
-	Full          string // why the metadata store refuses small objects and items; empty if it does not
+	MetadataFull  string // why the metadata store rejects small objects and K2V items; empty if it accepts them
 
 	// MetadataFaults is the number of faults that the node's last check of its metadata store found.
 	MetadataFaults int64
 
-	// Disks are several disks of the blocks; empty for a single one.
+	// Disks lists the data disks if there are several, and is empty for a single disk.
 	Disks []Disk
 
-	// Zone and Capacity are the defaults for a node that founds or joins a cluster.
+	// Zone and Capacity are the defaults used when the node creates or joins a cluster.
 	Zone     string
 	Capacity uint64
 }
 
-// DiskState summarises the state of the disks for other nodes.
-func (f Facts) DiskState() (s membership.DiskState) {
-	if f.Full != "" || f.noSpace() {
+// DiskState summarizes the state of the disks for gossip to other nodes.
+func (f ProcessInfo) DiskState() (s membership.DiskState) {
+	if f.MetadataFull != "" || f.dataDiskFull() {
 		s |= membership.DisksFull
 	}
 	if f.DiskError != "" || slices.ContainsFunc(f.Disks, func(d Disk) bool { return d.Error != "" }) {
@@ -296,5 +309,7 @@ func (f Facts) DiskState() (s membership.DiskState) {
 	return s
 }
 
-// noSpace reports whether the disks have no room for blocks.
-func (f Facts) noSpace() bool { return f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < 1<<20 }
+// dataDiskFull reports whether the disks have no free space for blocks.
+func (f ProcessInfo) dataDiskFull() bool {
+	return f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < 1<<20
+}

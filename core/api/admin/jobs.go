@@ -7,28 +7,29 @@ import (
 	"granary/core/lib/job"
 )
 
-// Job is a background job of the answering node.
+// Job is the state of a background job on the responding node.
 type Job struct {
 	Name   string `json:"name"`
-	Unit   string `json:"unit"` // what Done and Total count
+	Unit   string `json:"unit"` // unit of Done and Total
 	Done   int64  `json:"done"`
 	Total  int64  `json:"total"`
-	Passes int64  `json:"passes"` // finished ones
-	// Rate is units per second in this pass; 0: not known.
+	Passes int64  `json:"passes"` // number of completed passes
+	// Rate is the progress of the current pass in units per second, or 0 if unknown.
 	Rate float64 `json:"rate,omitempty"`
-	// ETASeconds is the time to the end of the pass; 0: not known.
+	// ETASeconds is the estimated time until the pass completes, or 0 if unknown.
 	ETASeconds float64 `json:"eta_seconds,omitempty"`
-	// Bytes were moved in this pass, BytesRate per second; 0 for a job that moves none.
+	// Bytes is the data transferred in the current pass, and BytesRate the transfer rate per second. Both are
+	// 0 for a job that transfers no data.
 	Bytes     int64   `json:"bytes,omitempty"`
 	BytesRate float64 `json:"bytes_per_second,omitempty"`
-	// Speed bounds the bytes per second that the job moves; 0: no limit.
+	// Speed is the job's rate limit in bytes per second, or 0 for no limit.
 	Speed  int64  `json:"speed_bytes_per_second,omitempty"`
 	Paused bool   `json:"paused,omitempty"`
-	Cause  string `json:"cause,omitempty"` // why it does not advance
+	Cause  string `json:"cause,omitempty"` // why the job is not making progress
 }
 
-// Speed asks to change the speed of a job.
-type Speed struct {
+// JobSpeed is a request to change the rate limit of a job.
+type JobSpeed struct {
 	BytesPerSecond int64 `json:"bytes_per_second"` // 0: no limit
 }
 
@@ -38,7 +39,7 @@ func jobOf(s job.State) Job {
 		Paused: s.Paused, Cause: s.Error}
 }
 
-func (h *Handler) listJobs(request, none) ([]Job, error) {
+func (h *Handler) listJobs(request, noBody) ([]Job, error) {
 	list := []Job{}
 	if h.Jobs != nil {
 		for _, s := range h.Jobs.All() {
@@ -48,19 +49,21 @@ func (h *Handler) listJobs(request, none) ([]Job, error) {
 	return list, nil
 }
 
-func (h *Handler) pauseJob(r request, _ none) (Job, error) { return h.steer(r, (*job.Job).Pause) }
+func (h *Handler) pauseJob(r request, _ noBody) (Job, error) { return h.updateJob(r, (*job.Job).Pause) }
 
-func (h *Handler) resumeJob(r request, _ none) (Job, error) { return h.steer(r, (*job.Job).Resume) }
+func (h *Handler) resumeJob(r request, _ noBody) (Job, error) {
+	return h.updateJob(r, (*job.Job).Resume)
+}
 
-func (h *Handler) speedJob(r request, in Speed) (Job, error) {
+func (h *Handler) setJobSpeed(r request, in JobSpeed) (Job, error) {
 	if in.BytesPerSecond < 0 {
 		return Job{}, &Error{Status: http.StatusBadRequest, Code: "bad_speed",
 			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
 	}
-	return h.steer(r, func(j *job.Job) { j.SetSpeed(in.BytesPerSecond) })
+	return h.updateJob(r, func(j *job.Job) { j.SetSpeed(in.BytesPerSecond) })
 }
 
-func (h *Handler) steer(r request, f func(*job.Job)) (Job, error) {
+func (h *Handler) updateJob(r request, f func(*job.Job)) (Job, error) {
 	name := r.http.PathValue("name")
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(name); j != nil {

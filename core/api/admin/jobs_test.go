@@ -12,7 +12,7 @@ import (
 func TestJobs(t *testing.T) {
 	w := newWorld()
 	scrub := w.jobs.New("scrub", "blocks")
-	scrub.Begin(10)
+	scrub.BeginPass(10)
 	scrub.Add(3)
 	var list []Job
 	w.must(t, "GET", "/v1/jobs", "", &list)
@@ -42,7 +42,7 @@ func TestJobs(t *testing.T) {
 	}
 }
 
-// TestReclaimNow: garbage is collected in a hurry only for those who say yes to what that costs.
+// TestReclaimNow checks that expedited garbage collection requires confirmation.
 func TestReclaimNow(t *testing.T) {
 	w := newWorld()
 	var refused Error
@@ -56,8 +56,8 @@ func TestReclaimNow(t *testing.T) {
 	}
 }
 
-// TestCollectionWaits: the status says which node holds up the garbage collection.
-func TestCollectionWaits(t *testing.T) {
+// TestStatusNamesNodeBlockingGC checks that the status names the node that blocks garbage collection.
+func TestStatusNamesNodeBlockingGC(t *testing.T) {
 	w := newWorld()
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)

@@ -6,7 +6,7 @@ import (
 	"granary/core/rt"
 )
 
-func (h *Handler) layout(request, none) (Layout, error) {
+func (h *Handler) getLayout(request, noBody) (Layout, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return Layout{}, membership.ErrNoCluster
@@ -41,10 +41,10 @@ func roleOf(c membership.Status, r layout.Role) Role {
 	return role
 }
 
-func changesOf(c membership.Status, changes []layout.Change) []Change {
-	list := []Change{}
+func changesOf(c membership.Status, changes []layout.Change) []RoleChange {
+	list := []RoleChange{}
 	for _, p := range changes {
-		change := Change{Node: p.Node.String(), Name: nameIn(c, p.Node)}
+		change := RoleChange{Node: p.Node.String(), Name: nodeName(c, p.Node)}
 		if p.From != nil {
 			from := roleOf(c, *p.From)
 			change.From = &from
@@ -58,8 +58,8 @@ func changesOf(c membership.Status, changes []layout.Change) []Change {
 	return list
 }
 
-// nameIn is the name of a node, empty if it has none.
-func nameIn(c membership.Status, id rt.NodeID) string {
+// nodeName returns the name of the node with the given ID, or "" if it has none.
+func nodeName(c membership.Status, id rt.NodeID) string {
 	for _, n := range c.Nodes {
 		if n.ID == id {
 			return n.Member.Name
@@ -68,12 +68,12 @@ func nameIn(c membership.Status, id rt.NodeID) string {
 	return ""
 }
 
-func (h *Handler) assign(r request, in Assign) (Layout, error) {
-	c, err := h.stageable(r)
+func (h *Handler) assignRole(r request, in AssignRequest) (Layout, error) {
+	c, err := h.statusForStaging(r)
 	if err != nil {
 		return Layout{}, err
 	}
-	n, err := h.find(c, in.Node)
+	n, err := h.findNode(c, in.Node)
 	if err != nil {
 		return Layout{}, err
 	}
@@ -96,26 +96,26 @@ func (h *Handler) assign(r request, in Assign) (Layout, error) {
 	if err := h.Cluster.Stage(r.ctx, role); err != nil {
 		return Layout{}, err
 	}
-	return h.layout(r, none{})
+	return h.getLayout(r, noBody{})
 }
 
-func (h *Handler) retire(r request, in Retire) (Layout, error) {
-	c, err := h.stageable(r)
+func (h *Handler) retireNode(r request, in RetireRequest) (Layout, error) {
+	c, err := h.statusForStaging(r)
 	if err != nil {
 		return Layout{}, err
 	}
-	n, err := h.find(c, in.Node)
+	n, err := h.findNode(c, in.Node)
 	if err != nil {
 		return Layout{}, err
 	}
 	if err := h.Cluster.Retire(r.ctx, n.ID); err != nil {
 		return Layout{}, err
 	}
-	return h.layout(r, none{})
+	return h.getLayout(r, noBody{})
 }
 
 func (h *Handler) stageParams(r request, in NewParams) (Layout, error) {
-	if _, err := h.stageable(r); err != nil {
+	if _, err := h.statusForStaging(r); err != nil {
 		return Layout{}, err
 	}
 	if in == (NewParams{}) {
@@ -123,14 +123,14 @@ func (h *Handler) stageParams(r request, in NewParams) (Layout, error) {
 		e.Hint = "give replicas, min_zones, min_regions, partitions or tolerance; what is not given stays"
 		return Layout{}, e
 	}
-	if err := h.Cluster.StageParams(r.ctx, func(p *layout.Params) { *p = in.Over(*p) }); err != nil {
+	if err := h.Cluster.StageParams(r.ctx, func(p *layout.Params) { *p = in.ApplyTo(*p) }); err != nil {
 		return Layout{}, err
 	}
-	return h.layout(r, none{})
+	return h.getLayout(r, noBody{})
 }
 
-// Over returns p with the parameters that are given instead of its own.
-func (in NewParams) Over(p layout.Params) layout.Params {
+// ApplyTo returns p with the parameters that are set in the request replaced.
+func (in NewParams) ApplyTo(p layout.Params) layout.Params {
 	for _, f := range []struct{ from, to *int }{{in.Replicas, &p.Replicas}, {in.MinZones, &p.MinZones},
 		{in.MinRegions, &p.MinRegions}, {in.Partitions, &p.Partitions}, {in.Tolerance, &p.Tolerance}} {
 		if f.from != nil {
@@ -140,20 +140,20 @@ func (in NewParams) Over(p layout.Params) layout.Params {
 	return p
 }
 
-func (h *Handler) revert(r request, in Revert) (Layout, error) {
-	if _, err := h.stageable(r); err != nil {
+func (h *Handler) revertLayout(r request, in RevertRequest) (Layout, error) {
+	if _, err := h.statusForStaging(r); err != nil {
 		return Layout{}, err
 	}
 	if err := h.Cluster.Revert(r.ctx, in.To); err != nil {
 		return Layout{}, err
 	}
-	return h.layout(r, none{})
+	return h.getLayout(r, noBody{})
 }
 
-// stageable returns the status of a cluster whose next layout can be changed.
-func (h *Handler) stageable(r request) (membership.Status, error) {
-	if h.Facts(r.ctx).Dev {
-		return membership.Status{}, errDev()
+// statusForStaging returns the cluster status, or an error if layout changes cannot be staged on this node.
+func (h *Handler) statusForStaging(r request) (membership.Status, error) {
+	if h.ProcessInfo(r.ctx).Dev {
+		return membership.Status{}, errDevStore()
 	}
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
@@ -162,14 +162,14 @@ func (h *Handler) stageable(r request) (membership.Status, error) {
 	return c, nil
 }
 
-func (h *Handler) layoutHistory(request, none) ([]Past, error) {
+func (h *Handler) layoutHistory(request, noBody) ([]LayoutHistoryEntry, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return nil, membership.ErrNoCluster
 	}
-	list := []Past{}
+	list := []LayoutHistoryEntry{}
 	for _, v := range h.Cluster.History() {
-		list = append(list, Past{Version: v.Number, Hash: v.Hash.String(), Made: v.Made.Time(),
+		list = append(list, LayoutHistoryEntry{Version: v.Number, Hash: v.Hash.String(), Made: v.Made.Time(),
 			Live: c.Layout != nil && v.Number == c.Layout.Number, Params: paramsOf(v.Params),
 			Changes: changesOf(c, v.Changes), Usable: v.Usable, Moves: v.Moves})
 	}

@@ -17,14 +17,14 @@ func TestLayout(t *testing.T) {
 	w.cluster.status.Pending = []layout.Change{{Node: other, From: nil, To: &role}}
 	var l Layout
 	w.must(t, "GET", "/v1/layout", "", &l)
-	want := []Change{{Node: other.String(), Name: "there",
+	want := []RoleChange{{Node: other.String(), Name: "there",
 		To: &Role{Node: other.String(), Name: "there", Zone: "lyon", Capacity: 5}}}
 	if d := cmp.Diff(want, l.Staged); d != "" {
 		t.Errorf("staged (-want +got):\n%s", d)
 	}
 }
 
-// TestStagedParams: the layout is shown with its own parameters, and those that are staged beside it.
+// TestStagedParams checks that the live and staged layout parameters are reported separately.
 func TestStagedParams(t *testing.T) {
 	w := newWorld()
 	w.cluster.live()
@@ -60,30 +60,31 @@ func TestLayoutHistory(t *testing.T) {
 	w.cluster.past = []migration.PastVersion{{Number: 1, Hash: layout.Hash{0xab}, Made: hlc.At(epoch),
 		Params: layout.Params{Replicas: 2, Partitions: 8}, Usable: 80, Moves: 16,
 		Changes: []layout.Change{{Node: other, To: &role}}}}
-	var list []Past
+	var list []LayoutHistoryEntry
 	w.must(t, "GET", "/v1/layout/history", "", &list)
 	to := Role{Node: other.String(), Name: "there", Zone: "lyon", Capacity: 5}
-	want := []Past{{Version: 1, Hash: layout.Hash{0xab}.String(), Made: epoch.Truncate(time.Millisecond),
+	want := []LayoutHistoryEntry{{Version: 1, Hash: layout.Hash{0xab}.String(), Made: epoch.Truncate(time.Millisecond),
 		Live: true, Params: Params{Replicas: 2, Partitions: 8}, Usable: 80, Moves: 16,
-		Changes: []Change{{Node: other.String(), Name: "there", To: &to}}}}
+		Changes: []RoleChange{{Node: other.String(), Name: "there", To: &to}}}}
 	if d := cmp.Diff(want, list); d != "" {
 		t.Errorf("history (-want +got):\n%s", d)
 	}
 }
 
-// TestApply: what is adopted is the version that follows from what is staged; nothing staged is no version.
+// TestApply checks that the adopted version derives from the staged changes, and that no version is created
+// without any.
 func TestApply(t *testing.T) {
 	w := newWorld()
 	w.cluster.live()
-	var applied Applied
+	var applied ApplyResult
 	w.must(t, "POST", "/v1/layout/apply", "", &applied)
-	if want := (Applied{Version: 1, Unchanged: true}); applied != want || w.cluster.adopted != nil {
+	if want := (ApplyResult{Version: 1, Unchanged: true}); applied != want || w.cluster.adopted != nil {
 		t.Errorf("with nothing staged: %+v, adopted %v", applied, w.cluster.adopted)
 	}
 	w.cluster.want(func(r *layout.Role) { r.Capacity *= 2 })
-	applied = Applied{}
+	applied = ApplyResult{}
 	w.must(t, "POST", "/v1/layout/apply", `{"version":2}`, &applied)
-	if v := w.cluster.adopted; applied != (Applied{Version: 2}) || v == nil || v.Number != 2 ||
+	if v := w.cluster.adopted; applied != (ApplyResult{Version: 2}) || v == nil || v.Number != 2 ||
 		v.Parent != w.cluster.status.Layout.Hash() || v.Roles[0].Capacity != 198e9 {
 		t.Errorf("%+v, adopted %+v", applied, v)
 	}

@@ -9,62 +9,63 @@ import (
 	"granary/core/store/bucket"
 )
 
-// LostBlocks are blocks that are referenced on the answering node and that no reachable replica holds.
+// LostBlocks is a page of the blocks that are referenced on the responding node but held by no reachable
+// replica.
 type LostBlocks struct {
 	Blocks []LostBlock `json:"blocks"` // ordered by hash
-	// Next is the parameter `after` of the next page; empty at the end.
+	// Next is the `after` parameter for the next page, or empty on the last page.
 	Next string `json:"next,omitempty"`
 }
 
-// LostBlock is one of them.
+// LostBlock is a referenced block that no reachable replica holds.
 type LostBlock struct {
-	Block string `json:"block"` // its hash
-	// MarkedLost says that no node waits for the block any more.
+	Block string `json:"block"` // block hash
+	// MarkedLost is set if the block was marked lost, so that nodes no longer wait for it.
 	MarkedLost bool `json:"marked_lost,omitempty"`
-	// Objects are the objects, or parts of uploads, that need the block.
+	// Objects lists the objects and multipart upload parts that reference the block.
 	Objects []LostObject `json:"objects"`
 }
 
-// LostObject is an object that needs a lost block.
+// LostObject is an object that references a lost block.
 type LostObject struct {
-	Bucket string `json:"bucket"` // its name, or its id if it was deleted
+	Bucket string `json:"bucket"` // bucket name, or its ID if the bucket was deleted
 	Key    string `json:"key"`
-	Part   int    `json:"part,omitempty"` // of a multipart upload
+	Part   int    `json:"part,omitempty"` // part number in a multipart upload
 }
 
-// MarkLost asks to mark blocks lost.
-type MarkLost struct {
-	Blocks []string `json:"blocks"` // hashes
-	// Yes confirms that the objects that need them become unreadable.
+// MarkLostRequest is a request to mark blocks as lost.
+type MarkLostRequest struct {
+	Blocks []string `json:"blocks"` // block hashes
+	// Yes confirms that the objects that reference these blocks become unreadable.
 	Yes bool `json:"yes"`
 }
 
-// MarkedLost is the answer of mark-lost.
-type MarkedLost struct {
+// MarkLostResult is the response to a MarkLostRequest.
+type MarkLostResult struct {
 	Marked  []string       `json:"marked_lost"`
 	Refused []RefusedBlock `json:"refused"`
 }
 
-// RefusedBlock is a block that was not marked lost.
+// RefusedBlock is a block that could not be marked lost, with the reason.
 type RefusedBlock struct {
 	Block string `json:"block"`
 	Cause string `json:"cause"`
 }
 
-func (h *Handler) lostBlocks(r request, _ none) (LostBlocks, error) {
+func (h *Handler) lostBlocks(r request, _ noBody) (LostBlocks, error) {
 	out := LostBlocks{Blocks: []LostBlock{}}
 	if h.Blocks == nil {
 		return out, nil
 	}
 	var after block.Hash
 	if text := r.http.URL.Query().Get("after"); text != "" {
-		list, err := hashes([]string{text})
+		list, err := parseHashes([]string{text})
 		if err != nil {
 			return out, err
 		}
 		after = list[0]
 	}
-	list, err := h.Blocks.Lost(after)
+	list, err := h.Blocks.ListLost(after)
 	if err != nil {
 		return out, err
 	}
@@ -93,13 +94,13 @@ func (h *Handler) lostBlocks(r request, _ none) (LostBlocks, error) {
 	return out, nil
 }
 
-func (h *Handler) markBlocksLost(r request, in MarkLost) (MarkedLost, error) {
-	out := MarkedLost{Marked: []string{}, Refused: []RefusedBlock{}}
+func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult, error) {
+	out := MarkLostResult{Marked: []string{}, Refused: []RefusedBlock{}}
 	if h.Blocks == nil {
 		return out, &Error{Status: http.StatusNotFound, Code: "no_blocks",
 			Message: "this node stores no blocks"}
 	}
-	list, err := hashes(in.Blocks)
+	list, err := parseHashes(in.Blocks)
 	if err != nil {
 		return out, err
 	}
@@ -112,14 +113,14 @@ func (h *Handler) markBlocksLost(r request, in MarkLost) (MarkedLost, error) {
 		e.Hint = "granary block lost lists the objects"
 		return out, e
 	}
-	op := operation{fmt.Sprintf("mark %d blocks as lost", len(list)), in.Blocks}
-	err = h.protect(r, op, func() error { return h.markLost(r, list, &out) })
+	op := protectedOperation{fmt.Sprintf("mark %d blocks as lost", len(list)), in.Blocks}
+	err = h.runProtected(r, op, func() error { return h.markLost(r, list, &out) })
 	return out, err
 }
 
 // markLost marks blocks lost, and adds the outcome for each to out.
-func (h *Handler) markLost(r request, list []block.Hash, out *MarkedLost) error {
-	why, err := h.Blocks.MarkLost(r.ctx, list)
+func (h *Handler) markLost(r request, list []block.Hash, out *MarkLostResult) error {
+	causes, err := h.Blocks.MarkLost(r.ctx, list)
 	if err != nil {
 		return &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
 			Message: err.Error(), Hint: "a node that does not answer, and a disk that is not in use, may " +
@@ -127,8 +128,8 @@ func (h *Handler) markLost(r request, list []block.Hash, out *MarkedLost) error 
 				"take the disk out of data.disks"}
 	}
 	for i, b := range list {
-		if why[i] != nil {
-			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Cause: why[i].Error()})
+		if causes[i] != nil {
+			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Cause: causes[i].Error()})
 			continue
 		}
 		h.Env.Warn("a block was marked lost", "block", b)
@@ -137,8 +138,8 @@ func (h *Handler) markLost(r request, list []block.Hash, out *MarkedLost) error 
 	return nil
 }
 
-// hashes parses the hashes of blocks.
-func hashes(list []string) (out []block.Hash, err error) {
+// parseHashes parses hexadecimal block hashes.
+func parseHashes(list []string) (out []block.Hash, err error) {
 	for _, text := range list {
 		var h block.Hash
 		raw, err := hex.DecodeString(text)

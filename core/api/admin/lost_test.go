@@ -41,7 +41,7 @@ func TestLostBlocks(t *testing.T) {
 	}
 	both := `{"blocks":["` + h.String() + `","` + other.String() + `"],"yes":true}`
 	w.blocks.why = []error{nil, errors.New("beta has it")}
-	var done MarkedLost
+	var done MarkLostResult
 	w.must(t, "POST", "/v1/blocks/mark-lost", both, &done)
 	if len(done.Marked) != 1 || done.Marked[0] != h.String() || len(done.Refused) != 1 ||
 		done.Refused[0] != (RefusedBlock{other.String(), "beta has it"}) || !w.env.logged(h.String()) {

@@ -12,64 +12,66 @@ import (
 	"granary/core/store/bucket"
 )
 
-// MailKey is the id of the access key that owns the buckets of mail.
+// MailKey is the ID of the access key that owns the mail server's buckets.
 const MailKey = bucket.MailKey
 
-// MailPath begins the paths that lead to the buckets of mail. s3 or k2v follows, then the path there.
+// MailPath is the path prefix for proxied requests to the mail buckets. It is followed by s3 or k2v, and then
+// by the path at that endpoint.
 const MailPath = "/v1/mail/"
 
-// MailHeader marks the answers of S3 and K2V below MailPath. All others are refusals of the admin API.
+// MailHeader marks responses under MailPath that come from S3 or K2V. Responses without it are admin API
+// errors.
 const MailHeader = "X-Granary-Mail"
 
-// Mail is the mail server of a node.
+// Mail describes the configuration of a node's mail server.
 type Mail struct {
 	Host string `json:"host"`
-	// Listen has the addresses of the listeners by protocol: imap, imaps, lmtp, submission, submissions.
+	// Listen maps each protocol (imap, imaps, lmtp, submission, submissions) to its listen address.
 	Listen             map[string]string `json:"listen,omitempty"`
 	MessageMax         int64             `json:"message_max"`
 	KeepDeletedSeconds int64             `json:"keep_deleted_seconds"`
 }
 
-// MailGateway makes requests with the access key of mail. The commands for mail use it, so they encrypt and
-// decrypt in their own process, and no password reaches the admin API.
+// MailGateway sends S3 and K2V requests signed with the mail access key. The mail commands use it so that
+// they can encrypt and decrypt in their own process, and passwords never reach the admin API.
 type MailGateway interface {
-	// Prepare creates the key, unless it exists.
+	// Prepare creates the mail access key if it does not exist.
 	Prepare(context.Context) error
-	// Do signs a request for the host s3 or k2v, and lets that endpoint answer.
+	// Do signs a request for the host s3 or k2v and returns the response of that endpoint.
 	Do(*http.Request) (*http.Response, error)
 }
 
-func (h *Handler) mailRoutes() {
-	route(h, ScopeRead, "GET /v1/mail", func(r request, _ none) (Mail, error) {
-		return h.Facts(r.ctx).Mail, nil
+func (h *Handler) addMailRoutes() {
+	addRoute(h, ScopeRead, "GET /v1/mail", func(r request, _ noBody) (Mail, error) {
+		return h.ProcessInfo(r.ctx).Mail, nil
 	})
 	for _, host := range []string{"s3", "k2v"} {
-		h.handle(ScopeAdmin, MailPath+host+"/", func(w http.ResponseWriter, r *http.Request) {
-			h.passOn(w, r, host)
+		h.addHandler(ScopeAdmin, MailPath+host+"/", func(w http.ResponseWriter, r *http.Request) {
+			h.proxyMail(w, r, host)
 		})
 	}
 }
 
-// passOn answers a request by an endpoint of the mail gateway.
-func (h *Handler) passOn(w http.ResponseWriter, r *http.Request, host string) {
-	got, err := h.askMail(r, host)
+// proxyMail forwards a request through the mail gateway and streams the response to the client.
+func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string) {
+	resp, err := h.roundTripMail(r, host)
 	if err != nil {
-		h.refuse(w, r, refusal(err))
+		h.denyRequest(w, r, toError(err))
 		return
 	}
-	defer got.Body.Close()
-	h.note(r, true, &Error{Status: got.StatusCode})
-	maps.Copy(w.Header(), got.Header)
+	defer resp.Body.Close()
+	h.auditRequest(r, true, &Error{Status: resp.StatusCode})
+	maps.Copy(w.Header(), resp.Header)
 	w.Header().Set(MailHeader, host)
-	w.WriteHeader(got.StatusCode)
-	if _, err := io.Copy(w, h.whileAdmitted(r, ScopeAdmin, got.Body)); err != nil {
+	w.WriteHeader(resp.StatusCode)
+	if _, err := io.Copy(w, h.guardBody(r, ScopeAdmin, resp.Body)); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-func (h *Handler) askMail(r *http.Request, host string) (*http.Response, error) {
+func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, error) {
 	if h.Mail == nil {
-		return nil, errAbsent("has no mail")
+		return nil, errNotAvailable("has no mail")
 	}
 	if err := h.Mail.Prepare(r.Context()); err != nil {
 		return nil, err
@@ -83,8 +85,9 @@ func (h *Handler) askMail(r *http.Request, host string) (*http.Response, error) 
 	return h.Mail.Do(inner.WithContext(r.Context()))
 }
 
-// keepMailKey refuses to delete the access key of mail while that would lock users out of their buckets.
-func (h *Handler) keepMailKey(id bucket.KeyID) error {
+// checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key
+// would lock users out of their mail.
+func (h *Handler) checkMailKeyUnused(id bucket.KeyID) error {
 	if id != MailKey {
 		return nil
 	}

@@ -15,19 +15,19 @@ import (
 	"granary/core/layout"
 )
 
-// prefixMin is the least length of a prefix of a node id that identifies a node.
+// prefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
 const prefixMin = 4
 
-func (h *Handler) listNodes(r request, _ none) ([]Node, error) {
-	list := h.nodes(h.Facts(r.ctx), h.Cluster.Status())
+func (h *Handler) listNodes(r request, _ noBody) ([]Node, error) {
+	list := h.describeNodes(h.ProcessInfo(r.ctx), h.Cluster.Status())
 	if list == nil {
 		list = []Node{}
 	}
 	return list, nil
 }
 
-// SharedNames returns a warning for each name that several members have, in the order of names.
-func SharedNames(nodes []Node) (warnings []string) {
+// DuplicateNameWarnings returns a warning for each name that several nodes share, ordered by name.
+func DuplicateNameWarnings(nodes []Node) (warnings []string) {
 	ids := map[string][]string{}
 	for _, n := range nodes {
 		if n.Name != "" && !n.Removed {
@@ -44,14 +44,14 @@ func SharedNames(nodes []Node) (warnings []string) {
 	return warnings
 }
 
-// find returns the member with an id, a prefix of an id, or a name. Members that were removed leave their
-// names to others.
-func (h *Handler) find(c membership.Status, what string) (membership.NodeStatus, error) {
+// findNode returns the node with the given ID, ID prefix or name. If several nodes match, removed nodes are
+// ignored, so that their names can be reused.
+func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.NodeStatus, error) {
 	var found []membership.NodeStatus
 	for _, n := range c.Nodes {
 		id := n.ID.String()
-		begins := len(what) >= prefixMin && strings.HasPrefix(id, strings.ToLower(what))
-		if what == id || n.Member.Name == what || begins {
+		isPrefix := len(nameOrID) >= prefixMin && strings.HasPrefix(id, strings.ToLower(nameOrID))
+		if nameOrID == id || n.Member.Name == nameOrID || isPrefix {
 			found = append(found, n)
 		}
 	}
@@ -63,73 +63,73 @@ func (h *Handler) find(c membership.Status, what string) (membership.NodeStatus,
 		return found[0], nil
 	case 0:
 		return membership.NodeStatus{}, &Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: "no node has the id or name " + what, Hint: "see granary status"}
+			Message: "no node has the id or name " + nameOrID, Hint: "see granary status"}
 	}
 	return membership.NodeStatus{}, &Error{Status: http.StatusConflict, Code: "ambiguous_node",
-		Message: "more than one node is called " + what, Hint: "use more of its id: see granary status"}
+		Message: "more than one node is called " + nameOrID, Hint: "use more of its id: see granary status"}
 }
 
-func (h *Handler) removeNode(r request, _ none) (Done, error) {
-	n, err := h.find(h.Cluster.Status(), r.http.PathValue("node"))
+func (h *Handler) removeNode(r request, _ noBody) (Empty, error) {
+	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
-	return Done{}, h.protect(r, nodeOperation("remove node %s", n),
+	return Empty{}, h.runProtected(r, nodeOperation("remove node %s", n),
 		func() error { return h.Cluster.Remove(r.ctx, n.ID) })
 }
 
-func (h *Handler) removeNow(r request, _ none) (Removal, error) {
+func (h *Handler) removeNow(r request, _ noBody) (RemovalResult, error) {
 	status := h.Cluster.Status()
-	n, err := h.find(status, r.http.PathValue("node"))
+	n, err := h.findNode(status, r.http.PathValue("node"))
 	if err != nil {
-		return Removal{}, err
+		return RemovalResult{}, err
 	}
 	var removal membership.Removal
-	err = h.protect(r, nodeOperation("remove node %s with its copies", n), func() (err error) {
+	err = h.runProtected(r, nodeOperation("remove node %s with its copies", n), func() (err error) {
 		removal, err = h.Cluster.RemoveNow(r.ctx, n.ID)
 		return err
 	})
 	if err != nil {
-		return Removal{}, err
+		return RemovalResult{}, err
 	}
-	out := Removal{Unheard: []string{}, Layout: removal.Layout}
+	out := RemovalResult{NotNotified: []string{}, Layout: removal.Layout}
 	for _, other := range status.Nodes {
-		if slices.Contains(removal.Unheard, other.ID) {
-			out.Unheard = append(out.Unheard, nameOf(other))
+		if slices.Contains(removal.Unnotified, other.ID) {
+			out.NotNotified = append(out.NotNotified, nameOf(other))
 		}
 	}
 	switch {
-	case errors.Is(removal.Delay, membership.ErrUnsettled):
-		out.Waits = "a migration is going on; the cluster makes the next layout itself when it has ended"
+	case errors.Is(removal.Delay, membership.ErrMigrating):
+		out.DelayReason = "a migration is going on; the cluster makes the next layout itself when it has ended"
 	case errors.Is(removal.Delay, membership.ErrUnsuitable):
-		out.Waits = "the other nodes of the layout cannot hold it: let another join (granary node invite) " +
+		out.DelayReason = "the other nodes of the layout cannot hold it: let another join (granary node invite) " +
 			"unless one has, then granary layout apply"
 	case removal.Delay != nil:
-		out.Waits = "the cluster tries again: " + removal.Delay.Error()
+		out.DelayReason = "the cluster tries again: " + removal.Delay.Error()
 	}
 	return out, nil
 }
 
-func (h *Handler) acceptLoss(r request, in AcceptLoss) (Done, error) {
-	n, err := h.find(h.Cluster.Status(), r.http.PathValue("node"))
+func (h *Handler) acceptLoss(r request, in AcceptLossRequest) (Empty, error) {
+	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
 	if !in.Yes {
 		e := badRequest("what node %s alone holds would be lost, for good: say yes to that", nameOf(n))
 		e.Hint = "one node of three that is gone needs no such word: granary layout remove, then layout apply"
-		return Done{}, e
+		return Empty{}, e
 	}
-	return Done{}, h.protect(r, nodeOperation("accept the loss of node %s", n),
+	return Empty{}, h.runProtected(r, nodeOperation("accept the loss of node %s", n),
 		func() error { return h.Cluster.AcceptLoss(r.ctx, n.ID) })
 }
 
-func (h *Handler) invite(r request, _ none) (JoinToken, error) {
-	if h.Facts(r.ctx).Dev {
-		return JoinToken{}, errDev()
+func (h *Handler) inviteNode(r request, _ noBody) (JoinToken, error) {
+	if h.ProcessInfo(r.ctx).Dev {
+		return JoinToken{}, errDevStore()
 	}
 	var t membership.Token
-	err := h.protect(r, operation{text: "invite a machine"}, func() (err error) {
+	err := h.runProtected(r, protectedOperation{text: "invite a machine"}, func() (err error) {
 		t, err = h.Cluster.NewToken(r.ctx)
 		return err
 	})
@@ -139,10 +139,11 @@ func (h *Handler) invite(r request, _ none) (JoinToken, error) {
 	return JoinToken{Token: t.String(), Address: t.Addr, Expires: h.Env.Wall().Add(membership.TokenTTL)}, nil
 }
 
-// zoneMax bounds a zone's name, in bytes.
+// zoneMax is the maximum length of a zone name, in bytes.
 const zoneMax = 64
 
-// checkZone accepts one short line of text, without control characters or space around it.
+// checkZone checks that a zone name is a short line of UTF-8 without control characters or surrounding
+// whitespace.
 func checkZone(zone string) error {
 	if len(zone) > zoneMax || !utf8.ValidString(zone) || strings.TrimSpace(zone) != zone ||
 		strings.ContainsFunc(zone, unicode.IsControl) {
@@ -152,12 +153,12 @@ func checkZone(zone string) error {
 	return nil
 }
 
-// role returns the role of this node, as requested or configured.
-func (h *Handler) role(r request, o Offer) (layout.Role, error) {
-	f := h.Facts(r.ctx)
+// offeredRole returns this node's role from the request, with the configured zone and capacity as defaults.
+func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
+	f := h.ProcessInfo(r.ctx)
 	switch {
 	case f.Dev:
-		return layout.Role{}, errDev()
+		return layout.Role{}, errDevStore()
 	case o.Gateway && o.Capacity > 0:
 		return layout.Role{}, badRequest("a gateway has no capacity")
 	}
@@ -183,34 +184,34 @@ func (h *Handler) role(r request, o Offer) (layout.Role, error) {
 	return layout.Role{Node: h.Env.Self(), Zone: layout.ZoneOf(o.Zone), Capacity: o.Capacity}, nil
 }
 
-func (h *Handler) init(r request, in Init) (Status, error) {
-	role, err := h.role(r, in.Offer)
+func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {
+	role, err := h.offeredRole(r, in.RoleOffer)
 	if err != nil {
 		return Status{}, err
 	}
-	usual := layout.DefaultParams()
-	params := layout.Params{Replicas: cmp.Or(in.Replicas, usual.Replicas), MinZones: in.MinZones,
-		MinRegions: in.MinRegions, Partitions: cmp.Or(in.Partitions, usual.Partitions),
+	defaults := layout.DefaultParams()
+	params := layout.Params{Replicas: cmp.Or(in.Replicas, defaults.Replicas), MinZones: in.MinZones,
+		MinRegions: in.MinRegions, Partitions: cmp.Or(in.Partitions, defaults.Partitions),
 		Tolerance: in.Tolerance}
-	if err := h.Cluster.Found(r.ctx, params, role); err != nil {
+	if err := h.Cluster.Bootstrap(r.ctx, params, role); err != nil {
 		return Status{}, err
 	}
 	h.Env.Info("cluster founded", "replicas", params.Replicas, "zone", role.Zone)
-	return h.member(r)
+	return h.finishJoin(r)
 }
 
-// member answers when this node has become a member.
-func (h *Handler) member(r request) (Status, error) {
-	if h.Joined != nil {
-		if err := h.Joined(); err != nil {
+// finishJoin calls OnJoin after the node has created or joined a cluster, and returns the new status.
+func (h *Handler) finishJoin(r request) (Status, error) {
+	if h.OnJoin != nil {
+		if err := h.OnJoin(); err != nil {
 			return Status{}, fmt.Errorf("the node is a member now, but forgets its settings: %w", err)
 		}
 	}
-	return h.status(r, none{})
+	return h.getStatus(r, noBody{})
 }
 
-func (h *Handler) join(r request, in Join) (Status, error) {
-	role, err := h.role(r, in.Offer)
+func (h *Handler) joinCluster(r request, in JoinRequest) (Status, error) {
+	role, err := h.offeredRole(r, in.RoleOffer)
 	if err != nil {
 		return Status{}, err
 	}
@@ -222,5 +223,5 @@ func (h *Handler) join(r request, in Join) (Status, error) {
 		return Status{}, err
 	}
 	h.Env.Info("joined a cluster", "through", token.Addr, "zone", role.Zone)
-	return h.member(r)
+	return h.finishJoin(r)
 }

@@ -6,25 +6,26 @@ func notificationOf(n *bucket.Notification) Notification {
 	return Notification{URL: n.URL, Events: n.Events, Prefix: n.Prefix, Suffix: n.Suffix}
 }
 
-// notification says which webhook is told of a bucket's changes, and how that goes. Without one the answer is
-// empty.
-func (h *Handler) notification(r request, _ none) (Notification, error) {
+// notificationStatus returns a bucket's event notification configuration and delivery status. The response is
+// empty if notifications are disabled.
+func (h *Handler) notificationStatus(r request, _ noBody) (Notification, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil || b.Notification == nil || h.Webhooks == nil {
 		return Notification{}, err
 	}
-	s, err := h.Webhooks.State(r.ctx, b.ID)
+	s, err := h.Webhooks.Status(r.ctx, b.ID)
 	n := notificationOf(b.Notification)
-	n.State = &NotificationState{s.Waiting, s.Oldest, s.Dropped, s.Error}
+	n.State = &NotificationStatus{s.Backlog, s.Oldest, s.Dropped, s.Error}
 	return n, err
 }
 
-// setNotification has a webhook told of a bucket's changes. The answer has the secret that signs them.
+// setNotification enables event notifications for a bucket. The response includes the secret that signs them.
 func (h *Handler) setNotification(r request, in NewNotification) (Notification, error) {
-	n, err := h.changeNotification(r, func(now *bucket.Notification) *bucket.Notification {
+	n, err := h.changeNotification(r, func(current *bucket.Notification) *bucket.Notification {
 		next := &bucket.Notification{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix}
-		if now != nil && now.URL == in.URL && !in.NewSecret { // another receiver must not know it
-			next.Secret = now.Secret
+		// a different receiver must not learn the old secret
+		if current != nil && current.URL == in.URL && !in.NewSecret {
+			next.Secret = current.Secret
 		}
 		return next
 	})
@@ -36,9 +37,9 @@ func (h *Handler) setNotification(r request, in NewNotification) (Notification, 
 	return out, nil
 }
 
-func (h *Handler) deleteNotification(r request, _ none) (Done, error) {
+func (h *Handler) deleteNotification(r request, _ noBody) (Empty, error) {
 	_, err := h.changeNotification(r, func(*bucket.Notification) *bucket.Notification { return nil })
-	return Done{}, err
+	return Empty{}, err
 }
 
 func (h *Handler) changeNotification(r request, change func(*bucket.Notification) *bucket.Notification) (

@@ -14,12 +14,12 @@ import (
 // fakeWebhooks has the same state for every bucket.
 type fakeWebhooks struct{ err error }
 
-func (f *fakeWebhooks) State(context.Context, bucket.BucketID) (notification.State, error) {
-	return notification.State{Waiting: 2, Oldest: epoch, Dropped: 1, Error: "it is away"}, f.err
+func (f *fakeWebhooks) Status(context.Context, bucket.BucketID) (notification.DeliveryStatus, error) {
+	return notification.DeliveryStatus{Backlog: 2, Oldest: epoch, Dropped: 1, Error: "it is away"}, f.err
 }
 
-// TestNotification: only the answer that sets a webhook has its secret. The secret stays while the address
-// does, unless another one is asked for.
+// TestNotification checks that only the response to PUT contains the webhook secret, and that the secret is
+// kept unless the URL changes or a new secret is requested.
 func TestNotification(t *testing.T) {
 	w, hooks := newWorld(), &fakeWebhooks{}
 	w.api.Webhooks = hooks
@@ -38,7 +38,7 @@ func TestNotification(t *testing.T) {
 	var n Notification
 	text := w.must(t, "GET", path, "", &n)
 	want := Notification{URL: "https://b/", Events: []string{"ObjectCreated:*"}, Suffix: "x",
-		State: &NotificationState{2, epoch, 1, "it is away"}}
+		State: &NotificationStatus{2, epoch, 1, "it is away"}}
 	if !reflect.DeepEqual(n, want) {
 		t.Errorf("%+v, want %+v", n, want)
 	}

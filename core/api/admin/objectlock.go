@@ -9,38 +9,41 @@ import (
 	"granary/core/store/bucket"
 )
 
-// ObjectLockStatus has the cluster-wide settings of object lock, and the requests that it delays.
+// ObjectLockStatus holds the cluster-wide object lock settings and the admin requests that object lock
+// delays.
 type ObjectLockStatus struct {
 	MaxRetentionDays int `json:"max_retention_days"`
-	// DelaySeconds is the waiting period of requests to the answering node.
+	// DelaySeconds is the waiting period for protected requests to the responding node.
 	DelaySeconds int64            `json:"delay_seconds"`
 	Requests     []DelayedRequest `json:"requests"`
 }
 
-// DelayedRequest is a request that its token can repeat once after a waiting period.
+// DelayedRequest is a protected admin request that the same token can repeat once after a waiting period.
 type DelayedRequest struct {
 	ID        string    `json:"id"`
-	Token     string    `json:"token"` // its name
+	Token     string    `json:"token"` // token name
 	Operation string    `json:"operation"`
 	NotBefore time.Time `json:"not_before"`
 	Expires   time.Time `json:"expires"`
-	// Ready is set once the wait has ended. That is after NotBefore if the cluster was off in between.
+	// Ready is set once the waiting period has ended. This is later than NotBefore if the cluster was down in
+	// between.
 	Ready bool `json:"ready"`
 }
 
-// MaxRetention sets a maximum retention. 0 removes that of a bucket, and restores the cluster's default.
+// MaxRetention is a request to set a maximum retention. 0 removes a bucket's maximum, or restores the
+// cluster's default.
 type MaxRetention struct {
 	Days *int `json:"max_retention_days"`
 }
 
-func (h *Handler) objectLockRoutes() {
-	route(h, ScopeRead, "GET /v1/object-lock", h.objectLockStatus)
-	route(h, ScopeAdmin, "PUT /v1/object-lock", h.setClusterMaxRetention)
-	route(h, ScopeAdmin, "DELETE /v1/object-lock/requests/{id}", h.cancelDelayed)
-	route(h, ScopeKeys, "PUT /v1/buckets/{name}/max-retention", h.setMaxRetention)
+func (h *Handler) addObjectLockRoutes() {
+	addRoute(h, ScopeRead, "GET /v1/object-lock", h.objectLockStatus)
+	addRoute(h, ScopeAdmin, "PUT /v1/object-lock", h.setClusterMaxRetention)
+	addRoute(h, ScopeAdmin, "DELETE /v1/object-lock/requests/{id}", h.cancelDelayed)
+	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/max-retention", h.setMaxRetention)
 }
 
-func (h *Handler) objectLockStatus(request, none) (s ObjectLockStatus, err error) {
+func (h *Handler) objectLockStatus(request, noBody) (s ObjectLockStatus, err error) {
 	s = ObjectLockStatus{DelaySeconds: int64(h.lockDelay() / time.Second), Requests: []DelayedRequest{}}
 	if s.MaxRetentionDays, err = h.Buckets.ClusterMaxRetention(); err != nil {
 		return s, err
@@ -52,15 +55,15 @@ func (h *Handler) objectLockStatus(request, none) (s ObjectLockStatus, err error
 	return s, err
 }
 
-// cancelDelayed deletes every request with the id. A token holder could search for two requests whose short
-// ids collide.
-func (h *Handler) cancelDelayed(r request, _ none) (Done, error) {
-	if err := h.Buckets.Fresh(r.ctx); err != nil {
-		return Done{}, err
+// cancelDelayed deletes every delayed request with the given short ID. There can be several, because a token
+// holder could search for two requests with colliding short IDs.
+func (h *Handler) cancelDelayed(r request, _ noBody) (Empty, error) {
+	if err := h.Buckets.AwaitLease(r.ctx); err != nil {
+		return Empty{}, err
 	}
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
 	id, found := r.http.PathValue("id"), false
 	for _, d := range all {
@@ -68,39 +71,41 @@ func (h *Handler) cancelDelayed(r request, _ none) (Done, error) {
 			continue
 		}
 		if err := h.Buckets.DeleteDelayedRequest(r.ctx, d.ID); err != nil {
-			return Done{}, err
+			return Empty{}, err
 		}
 		found = true
 	}
 	if !found {
-		return Done{}, &Error{Status: http.StatusNotFound, Code: "no_such_request",
+		return Empty{}, &Error{Status: http.StatusNotFound, Code: "no_such_request",
 			Message: fmt.Sprintf("no delayed request has the id %.40q", id),
 			Hint:    "see granary object-lock status"}
 	}
-	return Done{}, nil
+	return Empty{}, nil
 }
 
-// setClusterMaxRetention lowers the maximum at once. Raising it is protected: the maximum bounds how long a
-// token holder, who can create keys, can occupy the disks.
+// setClusterMaxRetention sets the cluster's maximum retention. Lowering it takes effect immediately. Raising
+// it is a protected operation, because the maximum bounds how long a token holder, who can create keys, can
+// tie up disk space.
 func (h *Handler) setClusterMaxRetention(r request, in MaxRetention) (ObjectLockStatus, error) {
 	if in.Days == nil {
 		return ObjectLockStatus{}, badRequest("no max_retention_days given")
 	}
 	days := cmp.Or(*in.Days, bucket.DefaultMaxRetentionDays)
-	present, err := h.Buckets.ClusterMaxRetention()
+	current, err := h.Buckets.ClusterMaxRetention()
 	if err = cmp.Or(err, bucket.CheckMaxRetention(days)); err != nil {
 		return ObjectLockStatus{}, err
 	}
 	set := func() error { return h.Buckets.SetClusterMaxRetention(r.ctx, days) }
-	if days > present {
-		err = h.protect(r, operation{text: fmt.Sprintf("raise the maximum retention to %d days", days)}, set)
+	if days > current {
+		err = h.runProtected(r, protectedOperation{text: fmt.Sprintf("raise the maximum retention to %d days",
+			days)}, set)
 	} else {
 		err = set()
 	}
 	if err != nil {
 		return ObjectLockStatus{}, err
 	}
-	return h.objectLockStatus(r, none{})
+	return h.objectLockStatus(r, noBody{})
 }
 
 func (h *Handler) setMaxRetention(r request, in MaxRetention) (Bucket, error) {

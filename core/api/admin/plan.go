@@ -13,13 +13,13 @@ import (
 	"granary/core/rt"
 )
 
-// planNext returns the plan of the next version, without applying it.
-func (h *Handler) planNext(r request, _ none) (Plan, error) {
+// planNext returns the plan for the next layout version without applying it.
+func (h *Handler) planNext(r request, _ noBody) (Plan, error) {
 	bandwidth, err := queryBytes(r, "bandwidth")
 	if err != nil {
 		return Plan{}, err
 	}
-	c, err := h.planned(r)
+	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -29,17 +29,17 @@ func (h *Handler) planNext(r request, _ none) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	return Plan{Report: *report, Unchanged: unchanged(c)}, nil
+	return Plan{Report: *report, Unchanged: noStagedChanges(c)}, nil
 }
 
-// makePlan is plan.Make within the deadline of a request. It also stops when the client disconnects.
+// makePlan runs the layout planner, and interrupts it when the request times out or the client disconnects.
 func makePlan(r request, in plan.Input) (*plan.Report, error) {
 	in.Interrupt = r.ctx.Err
 	return plan.Make(in)
 }
 
-// planned returns the status of a cluster to plan for.
-func (h *Handler) planned(request) (membership.Status, error) {
+// statusForPlanning returns the cluster status, or an error if the node is not in a cluster.
+func (h *Handler) statusForPlanning(request) (membership.Status, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return c, membership.ErrNoCluster
@@ -47,15 +47,15 @@ func (h *Handler) planned(request) (membership.Status, error) {
 	return c, nil
 }
 
-// unchanged reports whether nothing is staged.
-func unchanged(c membership.Status) bool {
+// noStagedChanges reports whether a layout exists and no role or parameter changes are staged.
+func noStagedChanges(c membership.Status) bool {
 	return c.Layout != nil && len(c.Pending) == 0 && !c.PendingParams
 }
 
-// inputOf returns the planner's input for the staged layout. The bandwidth of a node is the speed at which
-// this one, self, was seen to send to it.
-func inputOf(self rt.NodeID, c membership.Status) plan.Input {
-	in := plan.Input{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: namesOf(c),
+// plannerInput returns the planner's input for the staged layout. The bandwidth of each node is the observed
+// rate at which the local node, self, sends to it.
+func plannerInput(self rt.NodeID, c membership.Status) plan.Input {
+	in := plan.Input{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: uniqueNodeNames(c),
 		Bandwidth: map[rt.NodeID]uint64{}}
 	fastest := uint64(0)
 	for _, n := range c.Nodes {
@@ -68,22 +68,23 @@ func inputOf(self rt.NodeID, c membership.Status) plan.Input {
 		in.Bandwidth[n.ID] = n.Bandwidth
 		fastest = max(fastest, n.Bandwidth)
 	}
-	in.Bandwidth[self] = fastest // its speed to the fastest receiver
+	in.Bandwidth[self] = fastest // the rate to its fastest receiver
 	return in
 }
 
-// measuredInput is inputOf with the size of the data, if there is any. So a layout is refused whose
-// capacities cannot hold it.
+// measuredInput is plannerInput plus the measured size of the stored data, if any, so that the planner
+// rejects a layout that is too small to hold the data.
 func (h *Handler) measuredInput(r request, c membership.Status) plan.Input {
-	in := inputOf(h.Env.Self(), c)
-	if s, err := h.survey(r.ctx); err == nil && c.Layout != nil && s.PartitionBytes() > 0 {
+	in := plannerInput(h.Env.Self(), c)
+	if s, err := h.surveyHealth(r.ctx); err == nil && c.Layout != nil && s.PartitionBytes() > 0 {
 		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.PartitionBytes())}, c.Layout.Params.Partitions)
 	}
 	return in
 }
 
-// namesOf returns unique names of the members. Members of one name, and removed ones, get their ids appended.
-func namesOf(c membership.Status) map[rt.NodeID]string {
+// uniqueNodeNames returns a unique display name for each named node. Duplicate names and the names of removed
+// nodes get the short node ID appended.
+func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
 	count := map[string]int{}
 	for _, n := range c.Nodes {
 		if !n.Removed {
@@ -103,7 +104,7 @@ func namesOf(c membership.Status) map[rt.NodeID]string {
 	return names
 }
 
-// queryBytes parses a number of bytes in the query, 0 if it is absent.
+// queryBytes parses a query parameter as a number of bytes. It returns 0 if the parameter is absent.
 func queryBytes(r request, name string) (uint64, error) {
 	text := r.http.URL.Query().Get(name)
 	if text == "" {
@@ -116,71 +117,72 @@ func queryBytes(r request, name string) (uint64, error) {
 	return n, nil
 }
 
-func (h *Handler) apply(r request, in Apply) (Applied, error) {
+func (h *Handler) applyLayout(r request, in ApplyRequest) (ApplyResult, error) {
 	if err := h.Cluster.Sync(r.ctx); err != nil {
-		return Applied{}, err
+		return ApplyResult{}, err
 	}
-	c, err := h.planned(r)
+	c, err := h.statusForPlanning(r)
 	if err != nil {
-		return Applied{}, err
+		return ApplyResult{}, err
 	}
 	report, err := makePlan(r, h.measuredInput(r, c))
 	if err != nil {
-		return Applied{}, err
+		return ApplyResult{}, err
 	}
 	if in.Version != 0 && in.Version != report.Number {
-		return Applied{}, notNext(report, in.Version)
+		return ApplyResult{}, errVersionMismatch(report, in.Version)
 	}
-	if unchanged(c) {
-		return Applied{Version: c.Layout.Number, Unchanged: true}, nil
+	if noStagedChanges(c) {
+		return ApplyResult{Version: c.Layout.Number, Unchanged: true}, nil
 	}
 	if c.Layout == nil && refusedFor(report, plan.TooFewNodes, plan.TooFewZones) {
-		return Applied{}, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
+		return ApplyResult{}, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
 	}
-	if err := in.permit(report); err != nil {
-		return Applied{}, err
+	if err := in.checkPlan(report); err != nil {
+		return ApplyResult{}, err
 	}
-	return Applied{Version: report.Number}, h.adoptProtected(r, c, report.Next)
+	return ApplyResult{Version: report.Number}, h.adoptProtected(r, c, report.Next)
 }
 
 func refusedFor(r *plan.Report, codes ...plan.Code) bool {
 	return slices.ContainsFunc(r.Refusals, func(n plan.Notice) bool { return slices.Contains(codes, n.Code) })
 }
 
-// permit refuses an impossible layout, and one with unconfirmed warnings.
-func (c Confirmation) permit(r *plan.Report) error {
-	if err := Refused(r); err != nil {
+// checkPlan returns an error if the planned layout is infeasible or has warnings that c does not confirm.
+func (c Confirmation) checkPlan(r *plan.Report) error {
+	if err := CheckFeasible(r); err != nil {
 		return err
 	}
-	var open []plan.Notice
+	var unconfirmed []plan.Notice
 	var codes []string
 	for _, n := range r.Warnings {
 		if n.Confirm && !c.Yes && !slices.Contains(c.Confirm, string(n.Code)) {
-			open = append(open, n)
+			unconfirmed = append(unconfirmed, n)
 			if !slices.Contains(codes, string(n.Code)) {
 				codes = append(codes, string(n.Code))
 			}
 		}
 	}
-	if len(open) == 0 {
+	if len(unconfirmed) == 0 {
 		return nil
 	}
 	return &Error{Status: http.StatusConflict, Code: "needs_confirmation",
-		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, sentences(open)),
-		Hint:    "if that is meant, confirm it: --confirm " + strings.Join(codes, ","), Notices: open}
+		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
+		Hint:    "if that is meant, confirm it: --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
 }
 
-// Refused returns why the layout of a report is impossible, nil if it is possible.
-func Refused(r *plan.Report) error {
+// CheckFeasible returns an error that explains why the layout in a report is infeasible, or nil if it is
+// feasible.
+func CheckFeasible(r *plan.Report) error {
 	if len(r.Refusals) == 0 {
 		return nil
 	}
 	return &Error{Status: http.StatusBadRequest, Code: "unsuitable_layout",
-		Message: "there can be no such layout:\n" + sentences(r.Refusals), Notices: r.Refusals}
+		Message: "there can be no such layout:\n" + formatNotices(r.Refusals), Notices: r.Refusals}
 }
 
-// sentences lists notices with their remedies.
-func sentences(list []plan.Notice) string {
+// formatNotices formats planner notices with their remedies, one per line.
+func formatNotices(list []plan.Notice) string {
 	var lines []string
 	for _, n := range list {
 		line := fmt.Sprintf("%s: %s", n.Code, n.Text)
@@ -192,56 +194,57 @@ func sentences(list []plan.Notice) string {
 	return strings.Join(lines, "\n")
 }
 
-func (h *Handler) explain(r request, _ none) (Explained, error) {
-	c, err := h.planned(r)
+func (h *Handler) explainLayout(r request, _ noBody) (LayoutExplanation, error) {
+	c, err := h.statusForPlanning(r)
 	if err != nil {
-		return Explained{}, err
+		return LayoutExplanation{}, err
 	}
-	in := inputOf(h.Env.Self(), c)
+	in := plannerInput(h.Env.Self(), c)
 	in.Next = c.Layout
 	report, err := makePlan(r, in)
 	if err != nil {
-		return Explained{}, err
+		return LayoutExplanation{}, err
 	}
-	if err := Refused(report); err != nil {
-		return Explained{}, err
+	if err := CheckFeasible(report); err != nil {
+		return LayoutExplanation{}, err
 	}
-	e := Explained{Report: *report}
-	what := r.http.PathValue("node")
-	if what == "" {
+	e := LayoutExplanation{Report: *report}
+	nameOrID := r.http.PathValue("node")
+	if nameOrID == "" {
 		e.Text = report.Explain()
 		return e, nil
 	}
-	n, err := h.find(c, what)
+	n, err := h.findNode(c, nameOrID)
 	if err != nil {
-		return Explained{}, err
+		return LayoutExplanation{}, err
 	}
 	text, ok := report.ExplainNode(n.ID)
 	if !ok {
-		return Explained{}, &Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: what + " has no role in the layout", Hint: "see granary layout show"}
+		return LayoutExplanation{}, &Error{Status: http.StatusNotFound, Code: "no_such_node",
+			Message: nameOrID + " has no role in the layout", Hint: "see granary layout show"}
 	}
 	e.Text = text
 	return e, nil
 }
 
-// simulate returns the layout after changes, which are not staged.
-func (h *Handler) simulate(r request, in Simulate) (Simulation, error) {
-	c, err := h.planned(r)
+// simulateLayout returns the layout that would result from the requested changes, without staging them.
+func (h *Handler) simulateLayout(r request, in SimulateRequest) (Simulation, error) {
+	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return Simulation{}, err
 	}
 	if len(in.Add) > newNodesMax {
 		return Simulation{}, badRequest("%d nodes to add: want at most %d", len(in.Add), newNodesMax)
 	}
-	input := inputOf(h.Env.Self(), c)
+	input := plannerInput(h.Env.Self(), c)
 	input.AnyBandwidth = in.Bandwidth
 	if c.Layout != nil && !in.Staged {
 		input.Roles, input.Params = c.Layout.Roles, c.Layout.Params
 	}
 	input.Roles = slices.Clone(input.Roles)
-	input.Params = in.Over(input.Params)
-	for _, change := range []func(membership.Status, *plan.Input, Simulate) error{h.remove, h.resize, h.add} {
+	input.Params = in.ApplyTo(input.Params)
+	for _, change := range []func(membership.Status, *plan.Input, SimulateRequest) error{h.simulateRemove,
+		h.simulateResize, h.simulateAdd} {
 		if err := change(c, &input, in); err != nil {
 			return Simulation{}, err
 		}
@@ -250,29 +253,29 @@ func (h *Handler) simulate(r request, in Simulate) (Simulation, error) {
 	if err != nil {
 		return Simulation{}, err
 	}
-	if err := Refused(report); err != nil {
+	if err := CheckFeasible(report); err != nil {
 		return Simulation{}, err
 	}
 	return SimulationOf(report), nil
 }
 
-// roleIn returns the index of a node's role. what identifies the node as in find.
-func (h *Handler) roleIn(c membership.Status, roles []layout.Role, what string) (int, error) {
-	n, err := h.find(c, what)
+// findRole returns the index of a node's role in roles. nameOrID identifies the node as in findNode.
+func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID string) (int, error) {
+	n, err := h.findNode(c, nameOrID)
 	if err != nil {
 		return 0, err
 	}
 	i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == n.ID })
 	if i < 0 {
 		return 0, &Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: what + " has no role in this layout", Hint: "see granary layout show; add it instead"}
+			Message: nameOrID + " has no role in this layout", Hint: "see granary layout show; add it instead"}
 	}
 	return i, nil
 }
 
-func (h *Handler) remove(c membership.Status, to *plan.Input, in Simulate) error {
-	for _, what := range in.Remove {
-		i, err := h.roleIn(c, to.Roles, what)
+func (h *Handler) simulateRemove(c membership.Status, to *plan.Input, in SimulateRequest) error {
+	for _, nameOrID := range in.Remove {
+		i, err := h.findRole(c, to.Roles, nameOrID)
 		if err != nil {
 			return err
 		}
@@ -281,9 +284,9 @@ func (h *Handler) remove(c membership.Status, to *plan.Input, in Simulate) error
 	return nil
 }
 
-func (h *Handler) resize(c membership.Status, to *plan.Input, in Simulate) error {
+func (h *Handler) simulateResize(c membership.Status, to *plan.Input, in SimulateRequest) error {
 	for _, resized := range in.Resize {
-		i, err := h.roleIn(c, to.Roles, resized.Node)
+		i, err := h.findRole(c, to.Roles, resized.Node)
 		if err != nil {
 			return err
 		}
@@ -292,13 +295,13 @@ func (h *Handler) resize(c membership.Status, to *plan.Input, in Simulate) error
 	return nil
 }
 
-func (h *Handler) add(c membership.Status, to *plan.Input, in Simulate) error {
+func (h *Handler) simulateAdd(c membership.Status, to *plan.Input, in SimulateRequest) error {
 	for _, added := range in.Add {
 		id := layout.NamedNode(added.Name)
-		if n, err := h.find(c, added.Name); err == nil { // a member without a role
+		if n, err := h.findNode(c, added.Name); err == nil { // an existing member without a role
 			id = n.ID
 		} else {
-			to.Encrypted = append(to.Encrypted, id) // it would get a key
+			to.Encrypted = append(to.Encrypted, id) // assume that a new node gets an encryption key
 		}
 		role := layout.Role{Node: id, Zone: layout.ZoneOf(added.Zone), Capacity: added.Capacity}
 		if added.Name == "" {
@@ -318,7 +321,8 @@ func (h *Handler) add(c membership.Status, to *plan.Input, in Simulate) error {
 	return nil
 }
 
-// SimulationOf returns the simulation of a report, whose layout must be possible, with its table.
+// SimulationOf converts a planner report to a Simulation, including the partition table. The report's layout
+// must be feasible.
 func SimulationOf(r *plan.Report) Simulation {
 	s := Simulation{Usable: r.Usable.After, Bound: r.Usable.Bound, PartitionSize: r.Usable.PartitionSize,
 		Limiting: r.Limit.Limiting, Prices: map[string]float64{}, Version: r.Number, Split: r.Next.Split,
@@ -332,7 +336,7 @@ func SimulationOf(r *plan.Report) Simulation {
 		if n.Removed {
 			continue
 		}
-		s.Nodes = append(s.Nodes, Described{Name: n.Name, Zone: n.Zone, Capacity: n.Capacity,
+		s.Nodes = append(s.Nodes, SimulatedNode{Name: n.Name, Zone: n.Zone, Capacity: n.Capacity,
 			Partitions: n.After})
 		if n.Capacity > 0 {
 			s.Prices[n.Name] = n.Price

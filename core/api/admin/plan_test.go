@@ -20,7 +20,7 @@ func halved() *world {
 	return w
 }
 
-// TestPlan: what is staged is planned with the names of the nodes, and nothing is made.
+// TestPlan checks that the plan for staged changes uses node names and applies no layout.
 func TestPlan(t *testing.T) {
 	w := halved()
 	var p Plan
@@ -42,8 +42,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestMeasuredBandwidth: the speeds at which this node was seen to send count as those of the nodes, its
-// own as the greatest.
+// TestMeasuredBandwidth checks that the observed send rates are used as the peers' bandwidths, and the
+// highest rate as the local node's.
 func TestMeasuredBandwidth(t *testing.T) {
 	w := newWorld()
 	for i, n := range w.cluster.status.Nodes {
@@ -51,29 +51,29 @@ func TestMeasuredBandwidth(t *testing.T) {
 			w.cluster.status.Nodes[i].Bandwidth = 7e6
 		}
 	}
-	in := inputOf(self, w.cluster.status)
+	in := plannerInput(self, w.cluster.status)
 	if in.Bandwidth[other] != 7e6 || in.Bandwidth[self] != 7e6 {
 		t.Errorf("speeds %v", in.Bandwidth)
 	}
 }
 
-// TestNames: members with the same name, or none, are told apart.
-func TestNames(t *testing.T) {
+// TestUniqueNodeNames checks that unnamed nodes and nodes with the same name can be distinguished.
+func TestUniqueNodeNames(t *testing.T) {
 	w := newWorld()
 	w.cluster.status.Nodes[1].Member.Name = "here"
-	names := namesOf(w.cluster.status)
+	names := uniqueNodeNames(w.cluster.status)
 	if names[self] != "here-"+self.Short() || names[other] != "here-"+other.Short() {
 		t.Errorf("names %q", names)
 	}
 	w.cluster.status.Nodes[1].Member.Name = ""
-	if names := namesOf(w.cluster.status); names[self] != "here" || names[other] != "" {
+	if names := uniqueNodeNames(w.cluster.status); names[self] != "here" || names[other] != "" {
 		t.Errorf("names %q", names)
 	}
 }
 
-// TestConfirm: what the report asks to confirm is not applied until it is, however the API is called; the
-// refusal has the reason, the remedy, and what confirms it.
-func TestConfirm(t *testing.T) {
+// TestApplyRequiresConfirmation checks that a layout with unconfirmed warnings is never applied, and that the
+// error gives the reason, the remedy and the confirmation codes.
+func TestApplyRequiresConfirmation(t *testing.T) {
 	w := halved()
 	var e Error
 	status, text := w.do(t, "POST", "/v1/layout/apply", "", &e)
@@ -97,9 +97,9 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// TestLessSafeIsConfirmed: a layout with which the loss of a site would stop requests is refused until that
-// is confirmed. The refusal says what is lost. The way back needs no word.
-func TestLessSafeIsConfirmed(t *testing.T) {
+// TestReducedFaultToleranceRequiresConfirmation checks that a layout that no longer survives the loss of a
+// zone needs confirmation, that the error describes the impact, and that reverting needs no confirmation.
+func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
 	w := clusterOf(t, 3, "paris", "lyon", "lille")
 	move := func(from, to layout.ZoneName) {
 		w.cluster.want(func(r *layout.Role) {
@@ -126,7 +126,7 @@ func TestLessSafeIsConfirmed(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	w := halved()
-	var e Explained
+	var e LayoutExplanation
 	w.must(t, "GET", "/v1/layout/explain", "", &e)
 	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("the live layout is explained as %d: %s", e.Number, e.Text)
@@ -137,15 +137,15 @@ func TestExplain(t *testing.T) {
 	}
 	w = newWorld()
 	w.cluster.want(nil)
-	e = Explained{}
+	e = LayoutExplanation{}
 	w.must(t, "GET", "/v1/layout/explain", "", &e)
 	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("before the first layout: %s", e.Text)
 	}
 }
 
-// TestSimulate: what might be is told, and neither staged nor applied; it starts from what is live, or is
-// staged.
+// TestSimulate checks that a simulation starts from the live or staged layout, and neither stages nor applies
+// changes.
 func TestSimulate(t *testing.T) {
 	w := halved()
 	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
@@ -173,7 +173,8 @@ func TestSimulate(t *testing.T) {
 	}
 }
 
-// TestSimulateEncrypted: a member without a key ends the encryption. A machine that is yet to come does not.
+// TestSimulateEncrypted checks that adding a member without a key ends encryption, while adding a
+// hypothetical node does not.
 func TestSimulateEncrypted(t *testing.T) {
 	w := halved()
 	for i := range w.cluster.status.Nodes {
@@ -190,8 +191,8 @@ func TestSimulateEncrypted(t *testing.T) {
 	}
 }
 
-// TestSimulationIsAContract: programs read these fields.
-func TestSimulationIsAContract(t *testing.T) {
+// TestSimulationFieldsAreStable pins the JSON fields that external programs read.
+func TestSimulationFieldsAreStable(t *testing.T) {
 	w := halved()
 	var fields map[string]json.RawMessage
 	w.must(t, "POST", "/v1/layout/simulate", `{}`, &fields)

@@ -37,18 +37,18 @@ func uneven(t *testing.T) *world {
 	return w
 }
 
-// TestRebalance: a version of the live roles moves at most the budget, is shown first if that is wanted, and
-// leaves what is staged alone.
+// TestRebalance checks that a rebalance stays within its budget, supports dry runs and leaves staged changes
+// alone.
 func TestRebalance(t *testing.T) {
 	w := uneven(t)
 	w.cluster.want(func(r *layout.Role) { r.Capacity *= 2 })
 	budget := 4 * w.cluster.status.Layout.Size
-	var done Rebalanced
+	var done RebalanceResult
 	dry := fmt.Sprintf(`{"budget_bytes":%d,"dry_run":true}`, budget)
 	w.must(t, "POST", "/v1/layout/rebalance", dry, &done)
 	moves := done.Report.Migration.Replicas
 	if done.Version != 2 || done.Unchanged || moves < 1 || moves > 4 || w.cluster.adopted != nil {
-		t.Fatalf("%+v, %d moves, adopted %v", done.Applied, moves, w.cluster.adopted)
+		t.Fatalf("%+v, %d moves, adopted %v", done.ApplyResult, moves, w.cluster.adopted)
 	}
 	w.must(t, "POST", "/v1/layout/rebalance", fmt.Sprintf(`{"budget_bytes":%d,"yes":true}`, budget), &done)
 	v := w.cluster.adopted
@@ -57,7 +57,7 @@ func TestRebalance(t *testing.T) {
 	}
 }
 
-// TestRebalanceRefuses shows when nothing is placed again, and why.
+// TestRebalanceRefuses checks the conditions under which a rebalance is rejected.
 func TestRebalanceRefuses(t *testing.T) {
 	for _, c := range []struct {
 		body string
@@ -84,9 +84,9 @@ func TestRebalanceRefuses(t *testing.T) {
 	}
 	even := newWorld()
 	even.cluster.live()
-	var done Rebalanced
+	var done RebalanceResult
 	even.must(t, "POST", "/v1/layout/rebalance", `{"budget_bytes":100000000000}`, &done)
 	if !done.Unchanged || done.Version != 1 || even.cluster.adopted != nil {
-		t.Errorf("nothing to gain: %+v", done.Applied)
+		t.Errorf("nothing to gain: %+v", done.ApplyResult)
 	}
 }

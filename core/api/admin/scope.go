@@ -15,22 +15,22 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Scope is what a token allows. Each scope includes those before it.
+// Scope is the permission level of an admin token. Each scope includes all lower scopes.
 type Scope uint8
 
-// The scopes. A route names the one that it needs.
+// The scopes, from lowest to highest. Each route declares the scope that it requires.
 const (
 	ScopeNone    Scope = iota + 1 // no token is needed
 	ScopeMetrics                  // /metrics
-	ScopeRead                     // the state of everything, without secrets
-	ScopeKeys                     // buckets and access keys, with their secrets
-	ScopeAdmin                    // everything
+	ScopeRead                     // all state except secrets
+	ScopeKeys                     // buckets and access keys, including secrets
+	ScopeAdmin                    // all operations
 )
 
-// Scopes are the names of the scopes of tokens, in order.
+// Scopes lists the names of the token scopes, from lowest to highest.
 var Scopes = []string{"metrics", "read", "keys", "admin"}
 
-// String returns the name.
+// String returns the name of the scope.
 func (s Scope) String() string { return append([]string{"", "none"}, Scopes...)[s] }
 
 // ParseScope parses the name of a token's scope.
@@ -42,37 +42,38 @@ func ParseScope(name string) (Scope, error) {
 	return ScopeMetrics + Scope(i), nil
 }
 
-// Trusted serves all requests without a token, for listeners that only the owner can reach.
+// Trusted returns a handler that serves all requests without a token, for listeners that only the node's
+// owner can reach.
 func (h *Handler) Trusted() http.Handler { return h.mux }
 
-// Guarded serves requests whose bearer token has the scope of their route. Programs of this machine need none
-// for metrics.
+// Guarded returns a handler that requires a bearer token with the scope of the route. Programs on the same
+// machine can read metrics without a token.
 func (h *Handler) Guarded() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := h.mux.Handler(r)
 		needed := cmp.Or(h.scopes[pattern], ScopeAdmin)
-		token, err := h.admit(r, needed)
+		token, err := h.authorize(r, needed)
 		if r = withBearer(r, token); err != nil {
-			h.refuse(w, r, refusal(err))
+			h.denyRequest(w, r, toError(err))
 			return
 		}
 		if r.ContentLength != 0 {
-			r.Body = h.whileAdmitted(r, needed, r.Body)
+			r.Body = h.guardBody(r, needed, r.Body)
 		}
 		h.mux.ServeHTTP(w, r)
 	})
 }
 
-// whileAdmitted returns a body whose reads fail with an *Error once the token of a request is not valid.
-// Without it, a client could begin a request, and end it long after its token was deleted.
-func (h *Handler) whileAdmitted(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
+// guardBody wraps a body so that reads fail with an *Error once the request's token is no longer valid.
+// Otherwise a client could start a request and complete it long after its token was revoked.
+func (h *Handler) guardBody(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
 	if bearerOf(r).Name == "" {
 		return body
 	}
-	return admittedBody{body, h, r, needed}
+	return guardedBody{body, h, r, needed}
 }
 
-type admittedBody struct {
+type guardedBody struct {
 	io.ReadCloser
 	h      *Handler
 	r      *http.Request
@@ -80,45 +81,47 @@ type admittedBody struct {
 }
 
 // Read implements io.Reader.
-func (b admittedBody) Read(p []byte) (int, error) {
+func (b guardedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if _, refused := b.h.admit(b.r, b.needed); refused != nil {
-		return 0, refusal(refused)
+	if _, refused := b.h.authorize(b.r, b.needed); refused != nil {
+		return 0, toError(refused)
 	}
 	return n, err
 }
 
-// refuse answers a request that was not admitted.
-func (h *Handler) refuse(w http.ResponseWriter, r *http.Request, e *Error) {
-	h.note(r, bearerOf(r).Name != "", e)
+// denyRequest records a rejected request in the audit log and writes the error response.
+func (h *Handler) denyRequest(w http.ResponseWriter, r *http.Request, e *Error) {
+	h.auditRequest(r, bearerOf(r).Name != "", e)
 	if e.Status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	answer(w, nil, e)
+	writeJSON(w, nil, e)
 }
 
-// bearer is the key of the token in the context of a request.
-type bearer struct{}
+// bearerKey is the context key for the token of a request.
+type bearerKey struct{}
 
 func withBearer(r *http.Request, t bucket.Token) *http.Request {
-	return r.WithContext(context.WithValue(r.Context(), bearer{}, t))
+	return r.WithContext(context.WithValue(r.Context(), bearerKey{}, t))
 }
 
-// bearerOf returns the token that admitted a request; the zero one if it needed none.
+// bearerOf returns the token that authorized a request, or the zero Token if none was required.
 func bearerOf(r *http.Request) bucket.Token {
-	t, _ := r.Context().Value(bearer{}).(bucket.Token)
+	t, _ := r.Context().Value(bearerKey{}).(bucket.Token)
 	return t
 }
 
-// hasScope reports whether an admitted request has a scope. One without a token came by the socket.
+// hasScope reports whether an authorized request has at least the given scope. Requests over the local socket
+// have every scope.
 func hasScope(r *http.Request, needed Scope) bool {
-	t, guarded := r.Context().Value(bearer{}).(bucket.Token)
+	t, guarded := r.Context().Value(bearerKey{}).(bucket.Token)
 	has, _ := ParseScope(t.Scope)
 	return !guarded || has >= needed
 }
 
-// secretOf returns the bearer token that a request claims; empty if none.
-func secretOf(r *http.Request) string {
+// bearerSecret returns the unverified bearer token in a request's Authorization header, or "" if there is
+// none.
+func bearerSecret(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") {
 		return ""
@@ -126,26 +129,26 @@ func secretOf(r *http.Request) string {
 	return secret
 }
 
-// admit finds the token of a request, and compares its scope with the needed one.
-func (h *Handler) admit(r *http.Request, needed Scope) (t bucket.Token, err error) {
-	if needed == ScopeNone || needed == ScopeMetrics && local(r) {
+// authorize looks up the token of a request and checks that it has the required scope.
+func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.Token, err error) {
+	if needed == ScopeNone || needed == ScopeMetrics && isLocalRequest(r) {
 		return t, nil
 	}
-	secret := secretOf(r)
+	secret := bearerSecret(r)
 	if secret == "" {
-		return t, errToken()
+		return t, errUnauthorized()
 	}
 	t, isSession := h.sessions.find(secret, false)
 	if !isSession {
 		t, err = h.Buckets.Token(secret)
 	}
-	if !isSession && err == nil && needed > ScopeRead { // it may have been deleted at another node
-		if err = h.Buckets.Fresh(r.Context()); err == nil {
+	if !isSession && err == nil && needed > ScopeRead { // the token may have been revoked on another node
+		if err = h.Buckets.AwaitLease(r.Context()); err == nil {
 			t, err = h.Buckets.Token(secret)
 		}
 	}
 	if errors.Is(err, bucket.ErrNoSuchToken) {
-		return bucket.Token{}, errToken()
+		return bucket.Token{}, errUnauthorized()
 	}
 	if err != nil {
 		return t, err
@@ -158,22 +161,24 @@ func (h *Handler) admit(r *http.Request, needed Scope) (t bucket.Token, err erro
 	return t, nil
 }
 
-func errToken() *Error {
+func errUnauthorized() *Error {
 	return &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
 		Message: "a valid bearer token is needed",
 		Hint: "set GRANARY_ADMIN_TOKEN to a token that granary token create has printed, on a machine of " +
 			"the cluster"}
 }
 
-// forwarded has the headers of requests that a web page or a proxy passes on for somebody else.
-var forwarded = []string{"Origin", "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
+// forwardingHeaders lists the headers that mark a request as sent by a web page or proxy on behalf of another
+// party.
+var forwardingHeaders = []string{"Origin", "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
 
-// local reports whether a program on this machine asks for itself, by an address of this machine. A page in a
-// browser here may reach the port by a name of its own that leads to this machine.
-func local(r *http.Request) bool {
+// isLocalRequest reports whether a request comes directly from a program on this machine and is addressed to
+// a loopback host. The host check prevents DNS rebinding, where a web page in a local browser reaches the
+// port through its own domain name.
+func isLocalRequest(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !from.Addr().Unmap().IsLoopback() ||
-		slices.ContainsFunc(forwarded, func(name string) bool { return r.Header.Get(name) != "" }) {
+		slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
 		return false
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()

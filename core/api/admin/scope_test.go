@@ -30,8 +30,8 @@ func (w *world) ask(method, path, token string) int {
 	return rec.Code
 }
 
-// TestScopes: a token opens the routes of its scope and of those before it. The golden file has the scope of
-// every route, so that a change of one is seen.
+// TestScopes checks that a token can use the routes of its own and all lower scopes. The golden file lists
+// the scope of every route, so that changes show up in review.
 func TestScopes(t *testing.T) {
 	var list []string
 	for pattern, needed := range newWorld().api.scopes {
@@ -55,8 +55,8 @@ func TestScopes(t *testing.T) {
 // adding matches the code that adds a route.
 var adding = regexp.MustCompile(`mux\.Handle(Func)?\(`)
 
-// TestEveryRouteHasScope: routes are added by handle alone, which takes their scope. One that was added past
-// it would need a token for everything.
+// TestEveryRouteHasScope checks that all routes are registered through addHandler, which records their scope.
+// Any other route would require the admin scope.
 func TestEveryRouteHasScope(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
@@ -84,9 +84,9 @@ func TestEveryRouteHasScope(t *testing.T) {
 	}
 }
 
-// TestCutOffTokens: a node that is cut off cannot know whether a token was deleted. It accepts none for
-// changes and secrets, but still shows its state.
-func TestCutOffTokens(t *testing.T) {
+// TestTokensWithoutQuorum checks that a partitioned node, which cannot learn of revocations, rejects tokens
+// for changes and secrets but still reports its state.
+func TestTokensWithoutQuorum(t *testing.T) {
 	w := newWorld()
 	w.buckets.stale = quorum.ErrUnavailable
 	for path, want := range map[string]int{"/metrics": 200, "/v1/status": 200, "/v1/keys/GKA/secret": 503} {
@@ -116,9 +116,9 @@ func (m lateMail) Do(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Body: io.NopCloser(deleting{strings.NewReader("mail"), m.w})}, nil
 }
 
-// TestTokenEndsBegunRequests: a request that began before its token was deleted makes no new token, and gets
-// no more mail.
-func TestTokenEndsBegunRequests(t *testing.T) {
+// TestRevocationAbortsRequestsInFlight checks that a request that began before its token was revoked can
+// neither create a token nor keep reading mail.
+func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 	serve := func(w *world, r *http.Request) (rec *httptest.ResponseRecorder, aborted any) {
 		defer func() { aborted = recover() }()
 		rec = httptest.NewRecorder()
@@ -140,8 +140,8 @@ func TestTokenEndsBegunRequests(t *testing.T) {
 	}
 }
 
-// TestTokens: a token is created with a name, a scope and an end, its secret is told once, and the audit
-// names it.
+// TestTokens checks that a token is created with a name, scope and expiry, that its secret is shown once, and
+// that the audit log names it.
 func TestTokens(t *testing.T) {
 	w := newWorld()
 	var noted []audit.Entry
@@ -177,11 +177,12 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestImportAgain: an import that changes nothing writes nothing. One that does keeps overlap and quota.
-func TestImportAgain(t *testing.T) {
+// TestKeyImportIsIdempotent checks that an identical import causes no write, and that a changed import keeps
+// the rotation overlap and quota.
+func TestKeyImportIsIdempotent(t *testing.T) {
 	w := newWorld()
-	want := bucket.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, Former: "former",
-		FormerUntil: epoch.Add(time.Hour), QuotaBytes: 7}
+	want := bucket.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, PreviousSecret: "former",
+		PreviousSecretUntil: epoch.Add(time.Hour), QuotaBytes: 7}
 	w.buckets.keys = []bucket.Key{want}
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`, nil)
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters","name":"new"}`, nil)
@@ -191,9 +192,9 @@ func TestImportAgain(t *testing.T) {
 	}
 }
 
-// TestKeysEnd: keys are created with an end and rotated with an overlap; those that have expired are still
-// shown.
-func TestKeysEnd(t *testing.T) {
+// TestKeyExpiryAndRotation checks that keys can be created with an expiry and rotated with an overlap, and
+// that expired keys are still listed.
+func TestKeyExpiryAndRotation(t *testing.T) {
 	w := newWorld()
 	var k Key
 	w.must(t, "POST", "/v1/keys", `{"name":"b","valid_seconds":60}`, &k)
@@ -220,7 +221,7 @@ func TestKeysEnd(t *testing.T) {
 		nil); code != 409 {
 		t.Errorf("import a key that has expired: %d %s", code, text)
 	}
-	w.buckets.err = bucket.ErrKeyEnded
+	w.buckets.err = bucket.ErrKeyExpired
 	if k, err := w.api.findKey(t.Context(), "GKA"); err != nil || k.ID != "GKA" {
 		t.Errorf("a key that has expired: %v, %v", k, err)
 	}

@@ -7,62 +7,62 @@ import (
 	"granary/core/store/block"
 )
 
-// Scrubs is the state of the scrub of the answering node.
-type Scrubs struct {
-	// Now is the current or latest pass; absent: there was none.
+// ScrubStatus is the state of the block scrub on the responding node.
+type ScrubStatus struct {
+	// Now is the current or latest pass. It is absent if no scrub has run.
 	Now *ScrubPass `json:"now,omitempty"`
-	// Last is the last finished pass that read content; absent: there was none.
+	// Last is the last completed pass that read block contents. It is absent if there was none.
 	Last *ScrubPass `json:"last,omitempty"`
 }
 
 // ScrubPass is one pass over all blocks of a node.
 type ScrubPass struct {
 	Began time.Time  `json:"began"`
-	Ended *time.Time `json:"ended,omitempty"` // absent: it is running
-	// Names says that only names were compared, because the set of disks has changed.
-	Names   bool        `json:"names_only,omitempty"`
-	Missing int64       `json:"missing"` // blocks that had no file
-	Healed  int64       `json:"healed"`  // damaged and missing blocks that were fetched since
-	Disks   []ScrubDisk `json:"disks"`
+	Ended *time.Time `json:"ended,omitempty"` // absent while the pass is running
+	// NamesOnly is set if the pass compared only file names, because the set of disks changed.
+	NamesOnly bool        `json:"names_only,omitempty"`
+	Missing   int64       `json:"missing"` // blocks that had no file
+	Healed    int64       `json:"healed"`  // corrupt and missing blocks that have since been fetched
+	Disks     []ScrubDisk `json:"disks"`
 }
 
 // ScrubDisk is the result of a pass on one disk.
 type ScrubDisk struct {
 	Name    string `json:"name"`
-	Checked int64  `json:"checked"` // blocks read and whole
-	Bytes   int64  `json:"bytes"`   // of them
+	Checked int64  `json:"checked"` // blocks read and found intact
+	Bytes   int64  `json:"bytes"`   // size of the checked blocks
 	Bad     int64  `json:"bad"`
-	Unknown int64  `json:"unknown"` // files without a record
-	Removed int64  `json:"removed"` // of the unknown: removed
-	Adopted int64  `json:"adopted"` // of the unknown: needed, so recorded as present
+	Unknown int64  `json:"unknown"` // files without a block record
+	Removed int64  `json:"removed"` // unknown files that were removed
+	Adopted int64  `json:"adopted"` // unknown files that were needed, and recorded as present
 	Moved   int64  `json:"moved"`   // blocks moved to another disk
 	Failed  string `json:"failed,omitempty"`
 }
 
-func (h *Handler) scrub(request, none) (Scrubs, error) {
+func (h *Handler) scrubStatus(request, noBody) (ScrubStatus, error) {
 	if h.Blocks == nil {
-		return Scrubs{}, &Error{Status: http.StatusNotFound, Code: "no_blocks",
+		return ScrubStatus{}, &Error{Status: http.StatusNotFound, Code: "no_blocks",
 			Message: "this node stores no blocks"}
 	}
-	now, last := h.Blocks.Scrubs()
-	return Scrubs{Now: passOf(now), Last: passOf(last)}, nil
+	now, last := h.Blocks.ScrubStatus()
+	return ScrubStatus{Now: scrubPassOf(now), Last: scrubPassOf(last)}, nil
 }
 
-func (h *Handler) startScrub(r request, _ none) (Scrubs, error) {
+func (h *Handler) startScrub(r request, _ noBody) (ScrubStatus, error) {
 	if h.Blocks != nil {
 		h.Blocks.StartScrub()
 	}
 	if h.Rows != nil {
 		h.Rows.StartScrub()
 	}
-	return h.scrub(r, none{})
+	return h.scrubStatus(r, noBody{})
 }
 
-func passOf(p block.ScrubPass) *ScrubPass {
-	if p.Began == 0 || len(p.Disks) == 0 { // none yet
+func scrubPassOf(p block.ScrubPass) *ScrubPass {
+	if p.Began == 0 || len(p.Disks) == 0 { // no pass has run yet
 		return nil
 	}
-	out := &ScrubPass{Began: time.UnixMilli(p.Began).UTC(), Names: p.Names, Missing: p.Missing,
+	out := &ScrubPass{Began: time.UnixMilli(p.Began).UTC(), NamesOnly: p.Names, Missing: p.Missing,
 		Healed: p.Healed, Disks: []ScrubDisk{}}
 	if p.Ended != 0 {
 		ended := time.UnixMilli(p.Ended).UTC()

@@ -10,7 +10,7 @@ import (
 
 func TestScrub(t *testing.T) {
 	w := newWorld()
-	var s Scrubs
+	var s ScrubStatus
 	w.must(t, "GET", "/v1/scrub", "", &s)
 	if s.Now != nil || s.Last != nil {
 		t.Errorf("before any: %+v", s)

@@ -12,45 +12,45 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Limits of the console's sessions.
+// Limits for console sessions.
 const (
-	// LinkValid is how long a sign-in link waits for its one use.
-	LinkValid = 10 * time.Minute
-	// SessionValid is how long the session lasts that a link begins.
-	SessionValid = 12 * time.Hour
-	// sessionsMax bounds links and sessions together. The oldest one makes room.
+	// LinkLifetime is how long a single-use sign-in link stays valid.
+	LinkLifetime = 10 * time.Minute
+	// SessionLifetime is how long a console session lasts after sign-in.
+	SessionLifetime = 12 * time.Hour
+	// sessionsMax limits the total number of links and sessions. The oldest is evicted first.
 	sessionsMax = 64
 )
 
-// NewLink asks for a link that signs in to the console.
+// NewLink is a request for a console sign-in link.
 type NewLink struct {
 	Scope string `json:"scope"`
 }
 
-// Link is a URL that lets its bearer do something.
+// Link is an expiring URL that carries its own authorization: a sign-in link or a presigned URL.
 type Link struct {
 	URL     string    `json:"url"`
 	Expires time.Time `json:"expires"`
 }
 
-// session is a token that only this node knows, in memory. So operators can sign in without a quorum, when
-// they need it most.
+// session is a console token that is kept only in this node's memory, so that operators can sign in even when
+// the cluster has no quorum.
 type session struct {
-	token bucket.Token
-	hash  [sha256.Size]byte // of the secret
-	link  bool              // the secret only begins a session
-	end   time.Duration
+	token  bucket.Token
+	hash   [sha256.Size]byte // hash of the secret
+	isLink bool              // the secret can only be exchanged for a session
+	expiry time.Duration
 }
 
-// sessions has the links and sessions of a node. Safe for concurrent use.
-type sessions struct {
+// sessionStore holds a node's sign-in links and sessions. It is safe for concurrent use.
+type sessionStore struct {
 	env  rt.Env
 	lock rt.Locker
-	list []session // the oldest first
+	list []session // oldest first
 }
 
-// add makes a link or a session, and returns it with its secret.
-func (s *sessions) add(scope string, link bool, valid time.Duration) Token {
+// add creates a sign-in link or a session, and returns its token with the secret.
+func (s *sessionStore) add(scope string, link bool, valid time.Duration) Token {
 	secret := base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
 	hash, now := sha256.Sum256([]byte(secret)), s.env.Wall()
 	t := bucket.Token{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
@@ -63,14 +63,14 @@ func (s *sessions) add(scope string, link bool, valid time.Duration) Token {
 	return out
 }
 
-// find returns the session, or the link, of a secret. A link is found once.
-func (s *sessions) find(secret string, link bool) (t bucket.Token, ok bool) {
+// find returns the session or sign-in link for a secret. Finding a link consumes it.
+func (s *sessionStore) find(secret string, link bool) (t bucket.Token, ok bool) {
 	hash := sha256.Sum256([]byte(secret))
-	s.remove(func(one session) bool {
-		if s.env.Now() >= one.end {
+	s.removeIf(func(one session) bool {
+		if s.env.Now() >= one.expiry {
 			return true
 		}
-		if one.hash != hash || one.link != link {
+		if one.hash != hash || one.isLink != link {
 			return false
 		}
 		t, ok = one.token, true
@@ -79,13 +79,14 @@ func (s *sessions) find(secret string, link bool) (t bucket.Token, ok bool) {
 	return t, ok
 }
 
-func (s *sessions) remove(which func(session) bool) {
+func (s *sessionStore) removeIf(match func(session) bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	s.list = slices.DeleteFunc(s.list, which)
+	s.list = slices.DeleteFunc(s.list, match)
 }
 
-// createLink makes a sign-in link. No token may, since the session would outlast its revocation.
+// createLink creates a sign-in link. Requests with a token are rejected, because the session would outlive
+// the token's revocation.
 func (h *Handler) createLink(r request, in NewLink) (Link, error) {
 	if bearerOf(r.http).Name != "" {
 		return Link{}, &Error{Status: http.StatusConflict, Code: "not_local",
@@ -100,33 +101,36 @@ func (h *Handler) createLink(r request, in NewLink) (Link, error) {
 			Message: "this node serves no console",
 			Hint:    `write listen = "127.0.0.1:3903" under [admin] in its granary.toml, and restart it`}
 	}
-	t := h.sessions.add(in.Scope, true, LinkValid)
-	return Link{h.Console.URL + "/#sign-in?code=" + t.Secret, t.Expires}, nil // browsers send no fragments
+	t := h.sessions.add(in.Scope, true, LinkLifetime)
+	// browsers do not send the fragment to the server
+	return Link{h.Console.URL + "/#sign-in?code=" + t.Secret, t.Expires}, nil
 }
 
-// signIn takes the code of a link as a bearer token, and answers with a session. It reads no body, since
-// anybody may ask.
+// signIn exchanges the code of a sign-in link, sent as a bearer token, for a session. It does not read the
+// body, because the route is open to unauthenticated clients.
 func (h *Handler) signIn(w http.ResponseWriter, r *http.Request) {
-	link, ok := h.sessions.find(secretOf(r), true)
+	link, ok := h.sessions.find(bearerSecret(r), true)
 	if !ok {
-		h.refuse(w, r, &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
+		h.denyRequest(w, r, &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
 			Message: "this link was used already, or has expired"})
 		return
 	}
-	t := h.sessions.add(link.Scope, false, SessionValid)
-	h.note(withBearer(r, bucket.Token{Name: t.Name}), true, nil)
-	answer(w, t, nil)
+	t := h.sessions.add(link.Scope, false, SessionLifetime)
+	h.auditRequest(withBearer(r, bucket.Token{Name: t.Name}), true, nil)
+	writeJSON(w, t, nil)
 }
 
-func (h *Handler) ownToken(r request, _ none) (Token, error) { return tokenOf(bearerOf(r.http)), nil }
-
-func (h *Handler) signOut(r request, _ none) (Done, error) {
-	hash := sha256.Sum256([]byte(secretOf(r.http)))
-	h.sessions.remove(func(s session) bool { return s.hash == hash })
-	return Done{}, nil
+func (h *Handler) currentToken(r request, _ noBody) (Token, error) {
+	return tokenOf(bearerOf(r.http)), nil
 }
 
-func (h *Handler) signOutAll(request, none) (Done, error) {
-	h.sessions.remove(func(session) bool { return true })
-	return Done{}, nil
+func (h *Handler) signOut(r request, _ noBody) (Empty, error) {
+	hash := sha256.Sum256([]byte(bearerSecret(r.http)))
+	h.sessions.removeIf(func(s session) bool { return s.hash == hash })
+	return Empty{}, nil
+}
+
+func (h *Handler) signOutAll(request, noBody) (Empty, error) {
+	h.sessions.removeIf(func(session) bool { return true })
+	return Empty{}, nil
 }

@@ -28,8 +28,8 @@ func (e *sessionEnv) Secret(n int) []byte {
 	return fmt.Appendf(nil, "%*d", n, e.drawn)
 }
 
-// TestSessions: a link works once, and only to sign in. The session has its scope, works on a node that is
-// cut off, and ends.
+// TestSessions checks that a link works once and only for signing in, and that the session has the link's
+// scope, works without a quorum, and expires.
 func TestSessions(t *testing.T) {
 	w, env := newWorld(), &sessionEnv{}
 	w.api.sessions.env, w.buckets.stale = env, quorum.ErrUnavailable
@@ -64,17 +64,18 @@ func TestSessions(t *testing.T) {
 	want(409, "POST", "/v1/sessions", root, "a session makes a link")
 	want(200, "DELETE", "/v1/session", root, "signing out")
 	want(401, "GET", "/v1/status", root, "signed out")
-	env.now += LinkValid
+	env.now += LinkLifetime
 	want(401, "POST", "/v1/session", late, "an old link")
 	want(200, "GET", "/v1/status", reader, "a session")
-	env.now += SessionValid
+	env.now += SessionLifetime
 	want(401, "GET", "/v1/status", reader, "an old session")
 	reader = signIn(link("read"))
 	w.must(t, "DELETE", "/v1/sessions", "", nil)
 	want(401, "GET", "/v1/status", reader, "all signed out")
 }
 
-// TestPresignRefuses: no URL is signed that names the bucket itself, or that a browser would change.
+// TestPresignRefuses checks that no URL is signed that addresses the bucket itself or that a browser would
+// normalize.
 func TestPresignRefuses(t *testing.T) {
 	for _, query := range []string{"op=delete", "op=put", "op=post&object=a", "op=delete&object=a/..",
 		"op=get&object=./a", "op=list&seconds=0", "op=list&seconds=604801"} {

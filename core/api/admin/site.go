@@ -2,31 +2,31 @@ package admin
 
 import "granary/core/s3/website"
 
-// Site has the pages of a bucket that is a web site.
-type Site struct {
-	Index string `json:"index"`           // of each folder
-	Error string `json:"error,omitempty"` // empty: a plain one
+// Website is the static website hosting configuration of a bucket.
+type Website struct {
+	Index string `json:"index"`           // index document of each directory
+	Error string `json:"error,omitempty"` // error document; empty for the default page
 }
 
-func siteOf(s *website.Site) *Site {
+func websiteOf(s *website.Config) *Website {
 	if s == nil {
 		return nil
 	}
-	return &Site{Index: s.Index, Error: s.Error}
+	return &Website{Index: s.Index, Error: s.Error}
 }
 
-// setSite makes a bucket a web site. Its rules for redirects stay.
-func (h *Handler) setSite(r request, in Site) (Done, error) {
+// setWebsite enables static website hosting for a bucket. It preserves existing redirect rules.
+func (h *Handler) setWebsite(r request, in Website) (Empty, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
-		return Done{}, err
+		return Empty{}, err
 	}
-	site := &website.Site{Index: in.Index, Error: in.Error}
-	if b.Site != nil {
-		site.Rules = b.Site.Rules
+	site := &website.Config{Index: in.Index, Error: in.Error}
+	if b.Website != nil {
+		site.Rules = b.Website.Rules
 	}
 	if err := site.Check(); err != nil {
-		return Done{}, badRequest("%v", err)
+		return Empty{}, badRequest("%v", err)
 	}
-	return Done{}, h.Buckets.SetSite(r.ctx, b, site)
+	return Empty{}, h.Buckets.SetWebsite(r.ctx, b, site)
 }

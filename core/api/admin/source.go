@@ -5,34 +5,36 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Source is a bucket of another store that is being imported.
-type Source struct {
+// ImportSource is a bucket in another S3 store that is being imported.
+type ImportSource struct {
 	Endpoint string `json:"endpoint"`
-	Bucket   string `json:"bucket"` // there
+	Bucket   string `json:"bucket"` // bucket name in the remote store
 	Region   string `json:"region,omitempty"`
-	Key      string `json:"key"`              // of access, there
-	Secret   string `json:"secret,omitempty"` // only in requests
-	Since    int64  `json:"since,omitempty"`  // only in answers: when it began, in seconds since 1970
-	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	Key      string `json:"key"`              // access key ID in the remote store
+	Secret   string `json:"secret,omitempty"` // set only in requests
+	Since    int64  `json:"since,omitempty"`  // start of the import in Unix seconds; set only in responses
+	// AllowDotSegments also forwards object keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
 }
 
-func sourceOf(s *bucket.Source) *Source {
+func sourceOf(s *bucket.Source) *ImportSource {
 	if s == nil {
 		return nil
 	}
-	return &Source{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since,
+	return &ImportSource{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since,
 		AllowDotSegments: s.AllowDotSegments}
 }
 
-func (h *Handler) setSource(r request, in Source) (Done, error) {
-	return Done{}, h.changeSource(r, (*bucket.Source)(&in))
+func (h *Handler) setSource(r request, in ImportSource) (Empty, error) {
+	return Empty{}, h.changeSource(r, (*bucket.Source)(&in))
 }
 
-func (h *Handler) endSource(r request, _ none) (Done, error) { return Done{}, h.changeSource(r, nil) }
+func (h *Handler) clearSource(r request, _ noBody) (Empty, error) {
+	return Empty{}, h.changeSource(r, nil)
+}
 
 func (h *Handler) changeSource(r request, s *bucket.Source) error {
-	if err := h.Cluster.Require(membership.LevelReadThrough); err != nil {
+	if err := h.Cluster.RequireLevel(membership.LevelReadThrough); err != nil {
 		return err
 	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))

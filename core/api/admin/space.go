@@ -14,82 +14,84 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Fullness answers how full everything is. It is the answer of GET /v1/usage.
-type Fullness struct {
-	*health.Space
-	Buckets []Share `json:"buckets"` // the largest first
-	// Keys has the access keys, each with the buckets that it owns; the largest first.
-	Keys     []Share  `json:"keys"`
-	Warnings []string `json:"warnings"`
+// UsageReport is the response of GET /v1/usage: the space used by nodes, zones, buckets and access keys.
+type UsageReport struct {
+	*health.ClusterSpace
+	Buckets []UsageEntry `json:"buckets"` // largest first
+	// Keys lists the access keys, each with the total usage of the buckets that it owns, largest first.
+	Keys     []UsageEntry `json:"keys"`
+	Warnings []string     `json:"warnings"`
 }
 
-// Share is what a bucket or an access key holds, without replicas and compression.
-type Share struct {
+// UsageEntry is the logical usage of a bucket or an access key, before replication and compression.
+type UsageEntry struct {
 	ID      string `json:"id"`
 	Name    string `json:"name"`
 	Objects int64  `json:"objects"`
-	Bytes   int64  `json:"bytes"` // as quotas count them: see Usage.ChargedBytes
+	Bytes   int64  `json:"bytes"` // as charged to quotas; see Usage.ChargedBytes
 	Quota
-	// Room is how much more it can take: the least that its quota, its owner's and the cluster leave.
-	Room  int64  `json:"room_bytes"`
-	Error string `json:"error,omitempty"` // why the numbers are not known
+	// FreeBytes is how much more can be stored: the minimum of the remaining quota, the owner's remaining
+	// quota and the cluster's free space.
+	FreeBytes int64  `json:"room_bytes"`
+	Error     string `json:"error,omitempty"` // why the usage is unknown
 }
 
 const (
-	// warnDays is the forecast from which operators are warned.
+	// warnDays is the forecast time until a node is full, in days, at which the status starts to warn.
 	warnDays = 14
-	// sharesTasks buckets are asked for their usage at a time, for sharesTimeout at most.
-	sharesTasks   = 64
-	sharesTimeout = 20 * time.Second
+	// A usage report queries usageConcurrency buckets at a time, and takes at most usageReportTimeout.
+	usageConcurrency   = 64
+	usageReportTimeout = 20 * time.Second
 )
 
-func (h *Handler) survey(ctx context.Context) (health.Survey, error) {
+func (h *Handler) surveyHealth(ctx context.Context) (health.Survey, error) {
 	if h.Health == nil {
-		return health.Survey{}, errAbsent("measures nothing")
+		return health.Survey{}, errNotAvailable("measures nothing")
 	}
 	return h.Health.Survey(ctx)
 }
 
-// surveyed returns the state of the cluster, with the blocks that nodes lack if that is known.
-func (h *Handler) surveyed(ctx context.Context) membership.Status {
+// surveyedStatus returns the cluster status, including the blocks missing on each node if a health monitor is
+// configured.
+func (h *Handler) surveyedStatus(ctx context.Context) membership.Status {
 	if h.Health != nil {
 		return h.Health.Status(ctx)
 	}
 	return h.Cluster.Status()
 }
 
-// addHealth adds to a status how full the cluster is, and whether all is intact.
+// addHealth adds space usage, data integrity and the related warnings to a status.
 func (h *Handler) addHealth(ctx context.Context, to *Status) error {
-	s, err := h.survey(ctx)
+	s, err := h.surveyHealth(ctx)
 	if h.Health == nil || errors.Is(err, membership.ErrNoLayout) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	to.Space, to.Integrity = s.Space(), h.integrity(s)
-	if to.Survival != nil && to.Survival.Loss == "" { // it is still connecting
+	to.Space, to.Integrity = s.Space(), h.describeIntegrity(s)
+	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
 		to.Integrity.Text = "not known yet"
 	}
-	to.Warnings = append(append(to.Warnings, spaceWarnings(to.Space)...), to.Integrity.warnings()...)
+	to.Warnings = append(append(to.Warnings, spaceWarnings(to.Space)...), to.Integrity.unreadableWarnings()...)
 	return nil
 }
 
-// spaceWarnings tells of the nodes that are full, or will be.
-func spaceWarnings(s *health.Space) []string {
+// spaceWarnings returns a warning for each node that is nearly full or forecast to fill up soon.
+func spaceWarnings(s *health.ClusterSpace) []string {
 	list := []string{}
 	for _, n := range s.Nodes {
-		if n.Percent < health.WarnPercent && (n.Days == 0 || n.Days > warnDays) {
+		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > warnDays) {
 			continue
 		}
 		text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
 		switch {
 		case n.Free == 0:
 			text += ", and takes no more data"
-		case n.Days == 1:
+		case n.DaysLeft == 1:
 			text += ", and will be full within a day"
-		case n.Days > 1:
-			text += fmt.Sprintf(", and will be full within %d days", n.Days)
+		case n.DaysLeft > 1:
+			text += fmt.Sprintf(", and will be full within %d days", n.DaysLeft)
 		}
 		remedy := "enlarge its disks"
 		switch {
@@ -103,13 +105,13 @@ func spaceWarnings(s *health.Space) []string {
 	return list
 }
 
-func (h *Handler) fullness(r request, _ none) (out Fullness, err error) {
-	s, err := h.survey(r.ctx)
+func (h *Handler) usageReport(r request, _ noBody) (out UsageReport, err error) {
+	s, err := h.surveyHealth(r.ctx)
 	if err != nil {
 		return out, err
 	}
-	out.Space = s.Space()
-	out.Warnings = spaceWarnings(out.Space)
+	out.ClusterSpace = s.Space()
+	out.Warnings = spaceWarnings(out.ClusterSpace)
 	buckets, err := h.Buckets.All()
 	if err != nil {
 		return out, err
@@ -118,36 +120,36 @@ func (h *Handler) fullness(r request, _ none) (out Fullness, err error) {
 	if err != nil {
 		return out, err
 	}
-	if out.Buckets, err = h.sharesOf(r.ctx, buckets); err != nil {
+	if out.Buckets, err = h.bucketUsages(r.ctx, buckets); err != nil {
 		return out, err
 	}
-	owners := map[bucket.KeyID]Share{}
+	owners := map[bucket.KeyID]UsageEntry{}
 	for i, b := range buckets {
-		owners[b.Owner] = owners[b.Owner].plus(out.Buckets[i])
+		owners[b.Owner] = owners[b.Owner].addUsage(out.Buckets[i])
 	}
-	out.Keys = make([]Share, len(keys))
+	out.Keys = make([]UsageEntry, len(keys))
 	for i, k := range keys {
-		owners[k.ID] = Share{ID: string(k.ID), Name: k.Name, Quota: Quota{Bytes: h.keyOf(k).QuotaBytes}}.
-			plus(owners[k.ID])
-		out.Keys[i] = owners[k.ID].within(out.Room)
+		owners[k.ID] = UsageEntry{ID: string(k.ID), Name: k.Name, Quota: Quota{Bytes: h.keyOf(k).QuotaBytes}}.
+			addUsage(owners[k.ID])
+		out.Keys[i] = owners[k.ID].withFreeBytes(out.Free)
 	}
 	for i, b := range buckets {
-		out.Buckets[i] = out.Buckets[i].within(owners[b.Owner].within(out.Room).Room)
+		out.Buckets[i] = out.Buckets[i].withFreeBytes(owners[b.Owner].withFreeBytes(out.Free).FreeBytes)
 	}
-	largest := func(a, b Share) int { return cmp.Compare(b.Bytes, a.Bytes) }
+	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes, a.Bytes) }
 	slices.SortStableFunc(out.Buckets, largest)
 	slices.SortStableFunc(out.Keys, largest)
 	return out, nil
 }
 
-// sharesOf asks what buckets hold.
-func (h *Handler) sharesOf(ctx context.Context, buckets []bucket.Bucket) ([]Share, error) {
-	ctx, cancel := h.Env.WithTimeout(ctx, sharesTimeout)
+// bucketUsages queries the usage of the given buckets concurrently.
+func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]UsageEntry, error) {
+	ctx, cancel := h.Env.WithTimeout(ctx, usageReportTimeout)
 	defer cancel()
-	list := make([]Share, len(buckets))
-	return list, rt.Each(ctx, h.Env, "usage", sharesTasks, len(list), func(ctx context.Context, i int) error {
+	list := make([]UsageEntry, len(buckets))
+	return list, rt.Each(ctx, h.Env, "usage", usageConcurrency, len(list), func(ctx context.Context, i int) error {
 		b := h.withUsage(ctx, buckets[i])
-		list[i] = Share{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
+		list[i] = UsageEntry{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
 		if u := b.Usage; u != nil {
 			list[i].Objects, list[i].Bytes = u.Objects, u.ChargedBytes
 		}
@@ -155,19 +157,19 @@ func (h *Handler) sharesOf(ctx context.Context, buckets []bucket.Bucket) ([]Shar
 	})
 }
 
-// plus returns s with the content of another share.
-func (s Share) plus(o Share) Share {
+// addUsage returns s with the objects and bytes of o added.
+func (s UsageEntry) addUsage(o UsageEntry) UsageEntry {
 	s.Objects, s.Bytes, s.Error = s.Objects+o.Objects, s.Bytes+o.Bytes, cmp.Or(s.Error, o.Error)
 	return s
 }
 
-// within returns s with its Room, if there is so much around it.
-func (s Share) within(room int64) Share {
-	if s.Room = room; s.Quota.Bytes > 0 {
-		s.Room = max(0, min(room, s.Quota.Bytes-s.Bytes))
+// withFreeBytes returns s with FreeBytes set to the available space, capped by the remaining quota of s.
+func (s UsageEntry) withFreeBytes(available int64) UsageEntry {
+	if s.FreeBytes = available; s.Quota.Bytes > 0 {
+		s.FreeBytes = max(0, min(available, s.Quota.Bytes-s.Bytes))
 	}
 	if s.Quota.Objects > 0 && s.Objects >= s.Quota.Objects {
-		s.Room = 0
+		s.FreeBytes = 0
 	}
 	return s
 }

@@ -11,34 +11,34 @@ import (
 	"granary/core/store/table/gc"
 )
 
-func (h *Handler) status(r request, _ none) (Status, error) {
-	f, c := h.Facts(r.ctx), h.surveyed(r.ctx)
+func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
+	f, c := h.ProcessInfo(r.ctx), h.surveyedStatus(r.ctx)
 	scheme := "http"
 	if f.S3TLS {
 		scheme = "https"
 	}
 	s := Status{
 		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console, Mail: f.Mail.Listen,
-		Node: Self{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
+		Node: LocalNode{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
 		Web: f.Web, S3: S3{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
 		Storage: Storage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
-			GarbageBytes: h.Garbage(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
+			GarbageBytes: h.GarbageBytes(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
 			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
-		Nodes: h.nodes(f, c), Warnings: append(warnings(f, c), h.disksOfOthers(c)...),
+		Nodes: h.describeNodes(f, c), Warnings: append(statusWarnings(f, c), h.peerDiskWarnings(c)...),
 	}
-	s.Warnings = append(s.Warnings, SharedNames(s.Nodes)...)
+	s.Warnings = append(s.Warnings, DuplicateNameWarnings(s.Nodes)...)
 	s.Warnings = append(s.Warnings, h.delayWarnings()...)
 	s.Warnings = append(s.Warnings, h.damageWarnings(f, c)...)
 	var err error
-	if s.Survival, err = h.survival(f, c); err != nil {
+	if s.FaultTolerance, err = h.faultTolerance(f, c); err != nil {
 		return s, err
 	}
 	if err := h.addHealth(r.ctx, &s); err != nil {
 		return s, err
 	}
 	if h.Blocks != nil {
-		lost, err := h.Blocks.Unavailable()
+		lost, err := h.Blocks.CountUnavailable()
 		if err != nil {
 			return s, err
 		}
@@ -58,39 +58,39 @@ func (h *Handler) status(r request, _ none) (Status, error) {
 	}
 	brief := r.http.URL.Query().Has("brief")
 	if brief {
-		s.Stop = h.mayStop(r, c, []rt.NodeID{h.Env.Self()})
+		s.Stop = h.checkStop(r, c, []rt.NodeID{h.Env.Self()})
 	}
 	if err := h.Ready(); err != nil {
-		s.Ready, s.Missing = false, err.Error()
-	} else if !brief { // it asks the replicas of every bucket
-		s.Stored = h.stored(r.ctx)
+		s.Ready, s.NotReadyReason = false, err.Error()
+	} else if !brief { // this queries the replicas of every bucket
+		s.Stored = h.totalUsage(r.ctx)
 	}
 	if len(c.ID) > 0 {
-		s.Cluster = &Cloud{ID: hex.EncodeToString(c.ID), Founder: c.Founder.String(),
+		s.Cluster = &ClusterStatus{ID: hex.EncodeToString(c.ID), Founder: c.Founder.String(),
 			Replicas: c.Params.Replicas, MinZones: c.Params.MinZones, Partitions: c.Params.Partitions}
 		s.Cluster.FeatureLevel = uint32(c.Level)
 		if c.Growth != nil {
 			s.Cluster.NodesMissing, s.Cluster.KeyMissing = &c.Growth.Missing, c.Growth.Plain
 		}
-		if c.Layout != nil { // what is staged does not count yet
+		if c.Layout != nil { // report the live parameters, not the staged ones
 			live := c.Layout.Params
 			s.Cluster.Replicas, s.Cluster.MinZones = live.Replicas, live.MinZones
 			s.Cluster.Partitions = live.Partitions
 			s.Cluster.Layout, s.Cluster.Usable = c.Layout.Number, c.Layout.Usable()
-			s.Cluster.Change = changeOf(c)
+			s.Cluster.Migration = migrationProgress(c)
 		}
 	}
 	return s, nil
 }
 
-func (h *Handler) nodes(f Facts, c membership.Status) []Node {
+func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 	var list []Node
 	for _, n := range c.Nodes {
 		list = append(list, Node{
 			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
 			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),
-			Connected: n.Connected, Disks: diskState(n.Disks), Starts: n.Starts,
-			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectTime,
+			Connected: n.Connected, Disks: diskStateName(n.Disks), Starts: n.Starts,
+			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
 			Version: versionOf(n),
@@ -99,8 +99,8 @@ func (h *Handler) nodes(f Facts, c membership.Status) []Node {
 	return list
 }
 
-// warnings lists states and settings that may cost data or trust.
-func warnings(f Facts, c membership.Status) []string {
+// statusWarnings returns warnings about states and settings that put data or its confidentiality at risk.
+func statusWarnings(f ProcessInfo, c membership.Status) []string {
 	list := []string{}
 	warn := func(cond bool, format string, args ...any) {
 		if cond {
@@ -115,24 +115,25 @@ func warnings(f Facts, c membership.Status) []string {
 	warn(f.K2VPlain, plain, "K2V", f.K2VListen)
 	warn(f.S3Plain, plain, "S3", f.S3Listen)
 	warn(f.DiskError != "", "the free space is not known: %s", f.DiskError)
-	warn(f.Full != "", "the disk of the metadata is full, small objects and items are refused: %s", f.Full)
-	warn(f.noSpace(), "the disk is full: objects are refused; reads and deletions go on")
-	warn(!f.noSpace() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
+	warn(f.MetadataFull != "", "the disk of the metadata is full, small objects and items are refused: %s",
+		f.MetadataFull)
+	warn(f.dataDiskFull(), "the disk is full: objects are refused; reads and deletions go on")
+	warn(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
 		"the disk is nearly full: objects are refused when nothing is left above the reserve")
 	for _, d := range f.Disks {
 		warn(d.Error != "", "the disk at %s is not used until the node starts again: %s; what it held is "+
 			"fetched from other nodes: see granary job list", d.Path, d.Error)
 	}
-	if f.Dev || c.Layout == nil || c.Removed { // its view of the cluster is out of date
+	if f.Dev || c.Layout == nil || c.Removed { // a removed node's view of the cluster is stale
 		return list
 	}
 	replicas := c.Layout.Params.Replicas
-	for _, text := range []string{oneCopyWarning(c), upgradeWarning(c)} {
+	for _, text := range []string{singleReplicaWarning(c), upgradeWarning(c)} {
 		warn(text != "", "%s", text)
 	}
 	encrypted := slices.ContainsFunc(c.Nodes,
 		func(n membership.NodeStatus) bool { return n.Member.Encrypted })
-	zones, starting := map[string]bool{}, len(connecting(f, c)) > 0
+	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
 	for _, n := range c.Nodes {
 		if n.Partitions == 0 {
 			continue
@@ -141,24 +142,24 @@ func warnings(f Facts, c membership.Status) []string {
 		warn(encrypted && !n.Member.Encrypted && !n.Lost, "node %s stores data without encryption, others "+
 			"encrypt it: so clients that ask for encryption are refused", nameOf(n))
 		warn(!starting && !n.Connected && !n.Lost, "node %s (zone %s) cannot be reached: bring it "+
-			"back; if it is gone for good, %s", nameOf(n), n.Zone, without(c, n))
+			"back; if it is gone for good, %s", nameOf(n), n.Zone, replacementRemedy(c, n))
 	}
 	if !starting {
-		few(c, warn)
+		warnUnderReplicated(c, warn)
 		warn(c.Undecided != "", "no bucket, access key or layout can be made or changed until nodes "+
 			"return: %s", c.Undecided)
 	}
 	warn(max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "the clock of this node is off by %v "+
 		"from its peers': set it, for example by NTP", c.ClockOffset.Round(time.Millisecond))
 	warn(replicas > 1 && len(zones) == 1, "all nodes are in one zone: losing it loses everything")
-	joined := c.Growth != nil && c.Growth.Missing < 2 // applying that would spread the one copy
+	joined := c.Growth != nil && c.Growth.Missing < 2 // applying the staged roles would only spread the single replica
 	warn(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout changes are staged but not applied: "+
 		"see granary layout plan")
 	return list
 }
 
-// disksOfOthers lists warnings about the disks of connected nodes, as these report them.
-func (h *Handler) disksOfOthers(c membership.Status) (list []string) {
+// peerDiskWarnings returns warnings about the full or failed disks that connected peers report.
+func (h *Handler) peerDiskWarnings(c membership.Status) (list []string) {
 	for _, n := range c.Nodes {
 		if n.ID == h.Env.Self() || !n.Connected {
 			continue
@@ -176,16 +177,16 @@ func (h *Handler) disksOfOthers(c membership.Status) (list []string) {
 	return list
 }
 
-// diskState returns the name of a disk state.
-func diskState(s membership.DiskState) string {
+// diskStateName returns the display name of a disk state, or "" for healthy disks.
+func diskStateName(s membership.DiskState) string {
 	if s.Full() {
 		s |= membership.DisksFull
 	}
 	return [...]string{"", "full", "failed", "full, failed"}[s&3]
 }
 
-// changeOf describes the migration in progress; nil if there is none.
-func changeOf(c membership.Status) *LayoutChange {
+// migrationProgress describes the layout migration in progress, or returns nil if there is none.
+func migrationProgress(c membership.Status) *MigrationProgress {
 	p := c.Change
 	if p == nil {
 		return nil
@@ -199,12 +200,13 @@ func changeOf(c membership.Status) *LayoutChange {
 		}
 		return list
 	}
-	return &LayoutChange{From: p.From, To: p.To, Parts: p.Parts, Readable: p.Readable, Retired: p.Retired,
-		Syncing: names(p.Syncing), Carrying: names(p.Carrying), Closing: names(p.Closing)}
+	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Parts, Readable: p.Readable, Retired: p.Retired,
+		Syncing: names(p.Syncing), Carrying: names(p.Transferring), Closing: names(p.Fencing)}
 }
 
-// few warns of partitions with few complete copies, and of nodes that are still syncing.
-func few(c membership.Status, warn func(cond bool, format string, args ...any)) {
+// warnUnderReplicated warns about partitions with at most one complete replica, and about nodes that are lost
+// or still syncing.
+func warnUnderReplicated(c membership.Status, warn func(cond bool, format string, args ...any)) {
 	total := 0
 	for _, n := range c.Copies {
 		total += n
@@ -218,7 +220,7 @@ func few(c membership.Status, warn func(cond bool, format string, args ...any)) 
 			have = "one copy"
 		}
 		warn(true, "%d of %d partitions have %s left that is whole and in reach: %s", n, total, have,
-			remedy(c))
+			underReplicationRemedy(c))
 	}
 	for _, n := range c.Nodes {
 		warn(n.Lost && !n.Removed, "node %s is marked lost: take it out of the cluster with granary node "+
@@ -229,12 +231,12 @@ func few(c membership.Status, warn func(cond bool, format string, args ...any)) 
 	}
 }
 
-// remedy says how to get more copies.
-func remedy(c membership.Status) string {
+// underReplicationRemedy returns advice on how to restore missing replicas.
+func underReplicationRemedy(c membership.Status) string {
 	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Connected && !n.Lost }
 	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
 	switch {
-	case c.Undecided != "": // no layout can replace them
+	case c.Undecided != "": // without a quorum no new layout can replace them
 		return "bring back the nodes that are down; if that is impossible, granary node accept-loss NODE " +
 			"has the others go on without one, and without what it alone held"
 	case slices.ContainsFunc(c.Nodes, down):
@@ -246,9 +248,9 @@ func remedy(c membership.Status) string {
 	return "more are being made by the nodes that do not hold everything yet: see granary job list there"
 }
 
-// without says how to replace a node that will not return.
-func without(c membership.Status, n membership.NodeStatus) string {
-	if c.Undecided != "" { // no layout can replace it
+// replacementRemedy returns advice on how to replace a node that will not come back.
+func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
+	if c.Undecided != "" { // without a quorum no new layout can replace it
 		return fmt.Sprintf("granary node accept-loss %s has the others go on without it, and without what "+
 			"it alone held", nameOf(n))
 	}

@@ -12,49 +12,49 @@ import (
 	"granary/core/service/restart"
 )
 
-// stopCheck says whether a node, or all nodes of a zone, may stop now. Without a query it is about this node.
-// By POST, they get permits with a yes.
-func (h *Handler) stopCheck(r request, _ none) (StopCheck, error) {
-	c, query := h.surveyed(r.ctx), r.http.URL.Query()
-	nodes, err := h.toStop(c, query.Get("node"), query.Get("zone"))
+// stopCheck reports whether a node, or all nodes of a zone, can stop now without failing requests. It
+// defaults to the local node. A POST also reserves stop permits if the check passes.
+func (h *Handler) stopCheck(r request, _ noBody) (StopCheck, error) {
+	c, query := h.surveyedStatus(r.ctx), r.http.URL.Query()
+	nodes, err := h.nodesToStop(c, query.Get("node"), query.Get("zone"))
 	if err != nil {
 		return StopCheck{}, err
 	}
-	out := h.mayStop(r, c, nodes)
-	if !out.May || c.Layout == nil || h.Permits == nil {
+	out := h.checkStop(r, c, nodes)
+	if !out.MayStop || c.Layout == nil || h.Permits == nil {
 		return out, nil
 	}
-	d, err := h.Permits.Ask(r.ctx, nodes, r.http.Method == http.MethodPost)
-	return out.decided(c, d), err
+	d, err := h.Permits.RequestStop(r.ctx, nodes, r.http.Method == http.MethodPost)
+	return out.withPermitDecision(c, d), err
 }
 
-// restartNode restarts a node if it may stop, as this node and that one see it.
-func (h *Handler) restartNode(r request, _ none) (StopCheck, error) {
-	c := h.surveyed(r.ctx)
-	nodes, err := h.toStop(c, r.http.PathValue("node"), "")
+// restartNode restarts a node if both the local node and the target node consider it safe to stop.
+func (h *Handler) restartNode(r request, _ noBody) (StopCheck, error) {
+	c := h.surveyedStatus(r.ctx)
+	nodes, err := h.nodesToStop(c, r.http.PathValue("node"), "")
 	if err != nil {
 		return StopCheck{}, err
 	}
 	if h.Permits == nil {
-		return StopCheck{}, errAbsent("restarts no nodes")
+		return StopCheck{}, errNotAvailable("restarts no nodes")
 	}
-	out := h.mayStop(r, c, nodes)
-	if !out.May {
+	out := h.checkStop(r, c, nodes)
+	if !out.MayStop {
 		return out, nil
 	}
 	d, err := h.Permits.Restart(r.ctx, nodes[0])
-	return out.decided(c, d), err
+	return out.withPermitDecision(c, d), err
 }
 
-// toStop returns a node, or those of a zone, or without both this one.
-func (h *Handler) toStop(c membership.Status, node, zone string) (nodes []rt.NodeID, err error) {
+// nodesToStop returns the named node, the nodes of the named zone, or the local node if both are empty.
+func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []rt.NodeID, err error) {
 	switch {
 	case len(c.ID) == 0:
 		return nil, membership.ErrNoCluster
 	case node != "" && zone != "":
 		return nil, badRequest("a node and a zone: want one of them")
 	case node != "":
-		n, err := h.find(c, node)
+		n, err := h.findNode(c, node)
 		return []rt.NodeID{n.ID}, err
 	case zone == "":
 		return []rt.NodeID{h.Env.Self()}, nil
@@ -71,42 +71,43 @@ func (h *Handler) toStop(c membership.Status, node, zone string) (nodes []rt.Nod
 	return nodes, nil
 }
 
-// mayStop says whether nodes may stop, if no others do.
-func (h *Handler) mayStop(r request, c membership.Status, nodes []rt.NodeID) StopCheck {
-	lost := func(id rt.NodeID) bool { return slices.Contains(nodes, id) }
-	out := StopCheck{Nodes: namesWhere(c, func(n membership.NodeStatus) bool { return lost(n.ID) })}
-	switch names := connecting(h.Facts(r.ctx), c); {
+// checkStop reports whether the given nodes can stop safely, assuming that no other node stops.
+func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) StopCheck {
+	stopping := func(id rt.NodeID) bool { return slices.Contains(nodes, id) }
+	out := StopCheck{Nodes: namesWhere(c, func(n membership.NodeStatus) bool { return stopping(n.ID) })}
+	switch names := connectingNodes(h.ProcessInfo(r.ctx), c); {
 	case len(names) > 0:
-		out.Stops, out.Until = "it is not known yet what", "this node is connected with "+listNames(names)
+		out.Impact, out.Until = "it is not known yet what", "this node is connected with "+listNames(names)
 		return out
 	case c.Layout == nil:
-		out.May = true // nothing is served, and nothing stored
+		out.MayStop = true // no requests are served and no data is stored yet
 		return out
 	}
-	effect := c.Needs.Without(lost)
-	if out.May = effect.Nothing(); !out.May {
-		out.Stops, out.Until = effect.Text(len(c.Needs.Parts)), until(c, lost)
+	effect := c.Needs.Without(stopping)
+	if out.MayStop = effect.IsZero(); !out.MayStop {
+		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)
 	}
 	return out
 }
 
-// decided returns a yes as it is after the decision about permits.
-func (s StopCheck) decided(c membership.Status, d restart.Decision) StopCheck {
-	if s.May = d.Stops.Nothing(); s.May {
+// withPermitDecision returns a passed check, updated with the outcome of the request for stop permits.
+func (s StopCheck) withPermitDecision(c membership.Status, d restart.Decision) StopCheck {
+	if s.MayStop = d.Stops.IsZero(); s.MayStop {
 		return s
 	}
-	s.Stops, s.Until = d.Stops.Text(len(c.Needs.Parts)), "all nodes are connected with each other"
+	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), "all nodes are connected with each other"
 	others := namesWhere(c, func(n membership.NodeStatus) bool { return slices.Contains(d.Others, n.ID) })
 	if len(others) > 0 {
 		s.Until = fmt.Sprintf("the permit of %s to stop has ended: with its restart, or after %.0f minutes",
-			listNames(others), restart.PermitTime.Minutes())
+			listNames(others), restart.PermitTTL.Minutes())
 	}
 	return s
 }
 
-// until says when nodes may stop; empty if never with this layout.
-func until(c membership.Status, lost func(rt.NodeID) bool) string {
-	if !outage.Of(c.Layout).Without(lost).Nothing() {
+// stopPrecondition describes the condition under which the nodes could stop safely. It returns "" if they
+// never can with the current layout.
+func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string {
+	if !outage.ForLayout(c.Layout).Without(stopping).IsZero() {
 		return ""
 	}
 	var list []string
@@ -118,15 +119,15 @@ func until(c membership.Status, lost func(rt.NodeID) bool) string {
 		}
 	}
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
-		return stores(n) && !n.Connected && !lost(n.ID)
+		return isStorageNode(n) && !n.Connected && !stopping(n.ID)
 	}), " is up", " are up")
-	wait(namesWhere(c, func(n membership.NodeStatus) bool { return stores(n) && n.Synced < c.Layout.Number }),
+	wait(namesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && n.Synced < c.Layout.Number }),
 		" has all of its data", " have all of their data")
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
-		return stores(n) && n.Disks.Full()
+		return isStorageNode(n) && n.Disks.Full()
 	}), " has room on its disks", " have room on their disks")
-	lacks := func(n outage.Needs) bool { return len(n.Whole)+len(n.Partial) > 0 }
-	if slices.ContainsFunc(c.Needs.Parts, lacks) {
+	lacks := func(n outage.Requirements) bool { return len(n.Complete)+len(n.Partial) > 0 }
+	if slices.ContainsFunc(c.Needs.Partitions, lacks) {
 		list = append(list, "missing blocks are fetched")
 	}
 	if c.Change != nil {

@@ -14,23 +14,25 @@ import (
 	"granary/core/store/object"
 )
 
-// ConnectTime is how long after its start a node does not call others unreachable.
-const ConnectTime = 15 * time.Second
+// ConnectGracePeriod is how long after startup a node reports disconnected peers as connecting rather than
+// offline.
+const ConnectGracePeriod = 15 * time.Second
 
-// survival says what may fail now; nil if the node is in no cluster.
-func (h *Handler) survival(f Facts, c membership.Status) (*Survival, error) {
+// faultTolerance reports which failures the cluster can currently survive. It returns nil if the node is not
+// in a cluster.
+func (h *Handler) faultTolerance(f ProcessInfo, c membership.Status) (*FaultTolerance, error) {
 	switch {
 	case len(c.ID) == 0 || c.Removed:
 		return nil, nil
 	case c.Layout == nil:
-		return foundingSurvival(c), nil
+		return projectedFaultTolerance(c), nil
 	}
-	if names := connecting(f, c); len(names) > 0 {
-		return &Survival{Text: "not known yet; still connecting with " + listNames(names)}, nil
+	if names := connectingNodes(f, c); len(names) > 0 {
+		return &FaultTolerance{Text: "not known yet; still connecting with " + listNames(names)}, nil
 	}
 	survey := c.Needs.Survey()
-	s := &Survival{Loss: string(survey.Survives()), Text: survey.Text(nodeNamer(c)),
-		Stopped: !survey.Now.Nothing()}
+	s := &FaultTolerance{Survives: string(survey.Survives()), Text: survey.Text(nodeNamer(c)),
+		Stopped: !survey.Now.IsZero()}
 	for _, l := range survey.Losses {
 		if l.Node.IsZero() {
 			s.NeededZones = append(s.NeededZones, string(l.Zone))
@@ -38,7 +40,7 @@ func (h *Handler) survival(f Facts, c membership.Status) (*Survival, error) {
 			s.NeededNodes = append(s.NeededNodes, l.Node.String())
 		}
 	}
-	all := outage.Effect{Reads: survey.Parts, Writes: survey.Parts, Changes: true}
+	all := outage.Effect{Reads: survey.Partitions, Writes: survey.Partitions, Changes: true}
 	if survey.Now.Reads+survey.Now.Writes == 0 || survey.Now == all {
 		return s, nil
 	}
@@ -56,9 +58,9 @@ func (h *Handler) survival(f Facts, c membership.Status) (*Survival, error) {
 	return s, nil
 }
 
-// foundingSurvival says what a cluster without a layout will survive, if the machines that it lacks are all
-// in sites of their own.
-func foundingSurvival(c membership.Status) *Survival {
+// projectedFaultTolerance reports which failures a cluster without a layout will survive, assuming that each
+// node still to join is in a separate zone.
+func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	roles, zones := slices.Clone(c.Roles), map[layout.ZoneName]bool{}
 	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
 	for _, r := range roles {
@@ -70,12 +72,12 @@ func foundingSurvival(c membership.Status) *Survival {
 		roles = append(roles, layout.Role{Node: layout.NamedNode(name), Zone: layout.ZoneName(name),
 			Capacity: layout.CapacityMax})
 	}
-	s := &Survival{Loss: string(outage.Nothing), Text: "nothing yet"}
+	s := &FaultTolerance{Survives: string(outage.Nothing), Text: "nothing yet"}
 	v, err := layout.Assign(roles, c.Params, nil)
 	if err != nil {
 		return s
 	}
-	then := outage.Of(v).Survey().Text(nodeNamer(c))
+	then := outage.ForLayout(v).Survey().Text(nodeNamer(c))
 	switch missing {
 	case 0:
 		s.Text += "; soon: " + then
@@ -87,27 +89,28 @@ func foundingSurvival(c membership.Status) *Survival {
 	return s
 }
 
-// connecting names the storage nodes with which this one has no connection, if it has just started.
-func connecting(f Facts, c membership.Status) (names []string) {
-	if f.Uptime >= ConnectTime {
+// connectingNodes returns the names of the storage nodes that this node is not yet connected to. It returns
+// nil after ConnectGracePeriod.
+func connectingNodes(f ProcessInfo, c membership.Status) (names []string) {
+	if f.Uptime >= ConnectGracePeriod {
 		return nil
 	}
-	return namesWhere(c, func(n membership.NodeStatus) bool { return stores(n) && !n.Connected })
+	return namesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && !n.Connected })
 }
 
-// stores reports whether data is on a node, or should be.
-func stores(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Lost && !n.Removed }
+// isStorageNode reports whether a node is assigned partitions and is neither lost nor removed.
+func isStorageNode(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Lost && !n.Removed }
 
-func namesWhere(c membership.Status, is func(membership.NodeStatus) bool) (names []string) {
+func namesWhere(c membership.Status, match func(membership.NodeStatus) bool) (names []string) {
 	for _, n := range c.Nodes {
-		if is(n) {
+		if match(n) {
 			names = append(names, nameOf(n))
 		}
 	}
 	return names
 }
 
-// nodeNamer returns a function that names nodes.
+// nodeNamer returns a function that maps a node ID to its display name.
 func nodeNamer(c membership.Status) func(rt.NodeID) string {
 	return func(id rt.NodeID) string {
 		for _, n := range c.Nodes {

@@ -48,7 +48,7 @@ func (w *world) change(i int, f func(*membership.NodeStatus)) {
 			})
 		}
 	}
-	s.Needs = state.Needs(is(func(n membership.NodeStatus) bool { return n.Connected }),
+	s.Needs = state.Requirements(is(func(n membership.NodeStatus) bool { return n.Connected }),
 		is(func(n membership.NodeStatus) bool { return n.Disks&membership.DisksFull == 0 }))
 }
 
@@ -66,9 +66,8 @@ func syncing(n *membership.NodeStatus) { n.Synced = 0 }
 func full(n *membership.NodeStatus)    { n.Disks = membership.DisksFull }
 func same(*membership.NodeStatus)      {}
 
-// TestSurvival: the status says what may fail as things are: with nodes that are down, have no data yet, or
-// no room.
-func TestSurvival(t *testing.T) {
+// TestFaultTolerance checks the reported fault tolerance with nodes that are offline, syncing or full.
+func TestFaultTolerance(t *testing.T) {
 	three := []string{"paris", "lyon", "lille"}
 	for _, tt := range []struct {
 		name     string
@@ -91,13 +90,14 @@ func TestSurvival(t *testing.T) {
 		w.change(min(1, len(tt.zones)-1), tt.change)
 		var s Status
 		w.must(t, "GET", "/v1/status", "", &s)
-		if s.Survival == nil || s.Survival.Text != tt.want || !strings.HasPrefix(tt.want, s.Survival.Loss) {
-			t.Errorf("%s: %+v, want %s", tt.name, s.Survival, tt.want)
+		if s.FaultTolerance == nil || s.FaultTolerance.Text != tt.want || !strings.HasPrefix(tt.want,
+			s.FaultTolerance.Survives) {
+			t.Errorf("%s: %+v, want %s", tt.name, s.FaultTolerance, tt.want)
 		}
 	}
 }
 
-// TestStoppedBuckets: if requests have stopped in some buckets only, these are named.
+// TestStoppedBuckets checks that the affected buckets are named when requests fail in only some of them.
 func TestStoppedBuckets(t *testing.T) {
 	w := clusterOf(t, 3, "a", "a", "b", "b", "c", "c")
 	for i := range 50 {
@@ -107,14 +107,15 @@ func TestStoppedBuckets(t *testing.T) {
 	w.change(2, down)
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)
-	if n := len(s.Survival.Buckets); n == 0 || n == len(w.buckets.buckets) ||
-		!strings.Contains(s.Survival.Text, "stopped now: some reads, some writes and changes") {
-		t.Errorf("%d of %d buckets; %s", n, len(w.buckets.buckets), s.Survival.Text)
+	if n := len(s.FaultTolerance.Buckets); n == 0 || n == len(w.buckets.buckets) ||
+		!strings.Contains(s.FaultTolerance.Text, "stopped now: some reads, some writes and changes") {
+		t.Errorf("%d of %d buckets; %s", n, len(w.buckets.buckets), s.FaultTolerance.Text)
 	}
 }
 
-// TestJustStarted: a node that has just started calls no other one unreachable, and proposes no loss.
-func TestJustStarted(t *testing.T) {
+// TestConnectGracePeriod checks that a node that has just started neither reports peers as offline nor
+// suggests accepting their loss.
+func TestConnectGracePeriod(t *testing.T) {
 	w := clusterOf(t, 3, "paris", "lyon", "lille")
 	w.change(1, down)
 	w.change(2, down)
@@ -125,14 +126,14 @@ func TestJustStarted(t *testing.T) {
 		text := w.must(t, "GET", "/v1/status", "", &s)
 		if strings.Contains(text, "accept-loss") != want ||
 			strings.Contains(text, "cannot be reached") != want ||
-			strings.Contains(s.Survival.Text, "still connecting with lyon-2 and lille-3") == want {
+			strings.Contains(s.FaultTolerance.Text, "still connecting with lyon-2 and lille-3") == want {
 			t.Errorf("up for %v: %s", uptime, text)
 		}
 	}
 }
 
-// TestFounding: before the first layout the status says what the cluster will survive.
-func TestFounding(t *testing.T) {
+// TestProjectedFaultTolerance checks the fault tolerance that is reported before the first layout.
+func TestProjectedFaultTolerance(t *testing.T) {
 	for _, tt := range []struct {
 		zones []string
 		want  string
@@ -151,13 +152,14 @@ func TestFounding(t *testing.T) {
 		}
 		var s Status
 		w.must(t, "GET", "/v1/status", "", &s)
-		if s.Survival.Text != tt.want {
-			t.Errorf("%v: %s, want %s", tt.zones, s.Survival.Text, tt.want)
+		if s.FaultTolerance.Text != tt.want {
+			t.Errorf("%v: %s, want %s", tt.zones, s.FaultTolerance.Text, tt.want)
 		}
 	}
 }
 
-// TestStopCheck: nodes may stop if no request stops with them; else the answer says what must be so before.
+// TestStopCheck checks that nodes can stop if no request would fail, and that the response otherwise gives
+// the condition to wait for.
 func TestStopCheck(t *testing.T) {
 	three := []string{"paris", "lyon", "lille"}
 	for _, tt := range []struct {
@@ -168,18 +170,18 @@ func TestStopCheck(t *testing.T) {
 		change   func(*membership.NodeStatus)
 		want     StopCheck
 	}{
-		{"", 3, three, 0, same, StopCheck{May: true, Nodes: []string{"paris-1"}}},
-		{"?node=lyon-2", 3, three, 0, same, StopCheck{May: true, Nodes: []string{"lyon-2"}}},
-		{"?zone=Lyon", 3, three, 0, same, StopCheck{May: true, Nodes: []string{"lyon-2"}}},
-		{"?node=lyon-2", 3, three, 2, down, StopCheck{Nodes: []string{"lyon-2"}, Stops: "everything",
+		{"", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"paris-1"}}},
+		{"?node=lyon-2", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
+		{"?zone=Lyon", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
+		{"?node=lyon-2", 3, three, 2, down, StopCheck{Nodes: []string{"lyon-2"}, Impact: "everything",
 			Until: "lille-3 is up"}},
-		{"", 3, three, 2, syncing, StopCheck{Nodes: []string{"paris-1"}, Stops: "everything",
+		{"", 3, three, 2, syncing, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything",
 			Until: "lille-3 has all of its data"}},
-		{"", 3, three, 2, full, StopCheck{Nodes: []string{"paris-1"}, Stops: "writes",
+		{"", 3, three, 2, full, StopCheck{Nodes: []string{"paris-1"}, Impact: "writes",
 			Until: "lille-3 has room on its disks"}},
 		{"?zone=paris", 3, []string{"paris", "paris", "lyon"}, 0, same, StopCheck{
-			Nodes: []string{"paris-1", "paris-2"}, Stops: "everything"}},
-		{"", 1, three[:1], 0, same, StopCheck{Nodes: []string{"paris-1"}, Stops: "everything"}},
+			Nodes: []string{"paris-1", "paris-2"}, Impact: "everything"}},
+		{"", 1, three[:1], 0, same, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything"}},
 	} {
 		w := clusterOf(t, tt.replicas, tt.zones...)
 		w.change(tt.at, tt.change)
@@ -198,8 +200,9 @@ func TestStopCheck(t *testing.T) {
 	}
 }
 
-// TestSharedNames: the status warns of members with one name. A removed member leaves its name to others.
-func TestSharedNames(t *testing.T) {
+// TestDuplicateNodeNames checks that the status warns about duplicate node names, and that a removed node's
+// name can be reused.
+func TestDuplicateNodeNames(t *testing.T) {
 	w := clusterOf(t, 3, "paris", "lyon", "lille")
 	for _, removed := range []bool{false, true} {
 		w.change(1, func(n *membership.NodeStatus) { n.Member.Name, n.Removed = "paris-1", removed })

@@ -6,11 +6,12 @@ import (
 	"granary/core/store/bucket"
 )
 
-// end returns when something ends that is valid for some seconds; 0: never.
-func (h *Handler) end(seconds int64) (time.Time, error) {
-	if seconds < 0 || seconds > validMax {
+// expiryAfter returns the expiry time of a key or token that is valid for the given seconds. For 0 it returns
+// the zero time, which means no expiry.
+func (h *Handler) expiryAfter(seconds int64) (time.Time, error) {
+	if seconds < 0 || seconds > validitySecondsMax {
 		return time.Time{}, badRequest("valid for %d seconds: want 1 to %d, or 0 for ever", seconds,
-			int64(validMax))
+			int64(validitySecondsMax))
 	}
 	if seconds == 0 {
 		return time.Time{}, nil
@@ -18,14 +19,14 @@ func (h *Handler) end(seconds int64) (time.Time, error) {
 	return h.Env.Wall().Add(time.Duration(seconds) * time.Second), nil
 }
 
-// validMax is the longest validity of a key or token, in seconds: a hundred years.
-const validMax = 100 * 366 * 24 * 3600
+// validitySecondsMax is the longest validity of a key or token: one hundred years.
+const validitySecondsMax = 100 * 366 * 24 * 3600
 
 func tokenOf(t bucket.Token) Token {
 	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires}
 }
 
-func (h *Handler) listTokens(request, none) ([]Token, error) {
+func (h *Handler) listTokens(request, noBody) ([]Token, error) {
 	all, err := h.Buckets.Tokens()
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func (h *Handler) createToken(r request, in NewToken) (Token, error) {
 	if _, err := ParseScope(in.Scope); err != nil {
 		return Token{}, err
 	}
-	expires, err := h.end(in.ValidSeconds)
+	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err != nil {
 		return Token{}, err
 	}
@@ -55,6 +56,6 @@ func (h *Handler) createToken(r request, in NewToken) (Token, error) {
 	return out, nil
 }
 
-func (h *Handler) deleteToken(r request, _ none) (Done, error) {
-	return Done{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
+func (h *Handler) deleteToken(r request, _ noBody) (Empty, error) {
+	return Empty{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
 }

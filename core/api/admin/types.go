@@ -11,63 +11,70 @@ import (
 	"granary/core/service/health"
 )
 
-// Status is the answer of /v1/status.
+// Status is the response of GET /v1/status: the state of the responding node and its cluster.
 type Status struct {
 	Version string `json:"version"`
 	Dev     bool   `json:"dev,omitempty"`
-	// Survival is what may fail now; absent: this node is in no cluster.
-	Survival *Survival `json:"survival,omitempty"`
-	// Stop is whether this node may stop, if no other does; only with ?brief.
+	// FaultTolerance reports the failures that the cluster can survive. It is absent if the node is not in a
+	// cluster.
+	FaultTolerance *FaultTolerance `json:"survival,omitempty"`
+	// Stop reports whether this node can stop safely, assuming that no other node stops. It is set only with
+	// ?brief.
 	Stop StopCheck `json:"stop,omitzero"`
-	// Integrity is whether everything is intact, and Space how full it is; absent before the first layout.
-	Integrity *Integrity    `json:"integrity,omitempty"`
-	Space     *health.Space `json:"space,omitempty"`
-	// Ready says whether S3 requests are served; Missing says why not.
-	Ready   bool              `json:"ready"`
-	Missing string            `json:"missing,omitempty"`
-	Node    Self              `json:"node"`
-	S3      S3                `json:"s3"`
-	K2V     string            `json:"k2v,omitempty"`  // its URL; the region is that of S3
-	Web     string            `json:"web,omitempty"`  // URL of a bucket's web site, with BUCKET for its name
-	Mail    map[string]string `json:"mail,omitempty"` // as Mail.Listen
-	Console Console           `json:"console,omitzero"`
-	Storage Storage           `json:"storage"`
-	// Stored is what all buckets hold; absent while S3 is not served, and with ?brief.
-	Stored  *Stored `json:"stored,omitempty"`
-	Cluster *Cloud  `json:"cluster,omitempty"` // absent: this node is in no cluster
-	Nodes   []Node  `json:"nodes,omitempty"`
-	// Warnings are about settings and states that may cost data or trust.
+	// Integrity reports the health of the replicas, and Space the disk usage. Both are absent before the
+	// first layout.
+	Integrity *Integrity           `json:"integrity,omitempty"`
+	Space     *health.ClusterSpace `json:"space,omitempty"`
+	// Ready is set if S3 requests are being served. Otherwise NotReadyReason explains why not.
+	Ready          bool              `json:"ready"`
+	NotReadyReason string            `json:"missing,omitempty"`
+	Node           LocalNode         `json:"node"`
+	S3             S3                `json:"s3"`
+	K2V            string            `json:"k2v,omitempty"`  // K2V endpoint URL; the region is the same as for S3
+	Web            string            `json:"web,omitempty"`  // website URL, with BUCKET in place of the bucket name
+	Mail           map[string]string `json:"mail,omitempty"` // listen addresses, as in Mail.Listen
+	Console        Console           `json:"console,omitzero"`
+	Storage        Storage           `json:"storage"`
+	// Stored is the total usage of all buckets. It is absent while S3 is not served, and with ?brief.
+	Stored  *TotalUsage    `json:"stored,omitempty"`
+	Cluster *ClusterStatus `json:"cluster,omitempty"` // absent if this node is not in a cluster
+	Nodes   []Node         `json:"nodes,omitempty"`
+	// Warnings describes settings and states that put data or its confidentiality at risk.
 	Warnings []string `json:"warnings"`
 }
 
-// Survival is what may fail now, so that reads, writes, and changes of buckets and keys go on.
-type Survival struct {
-	// Loss is the greatest single loss after which all go on: "any site", "any node" or "nothing". Empty: the
-	// node has just started, and does not know yet.
-	Loss string `json:"loss"`
-	// Text adds what would stop, or has stopped.
+// FaultTolerance describes the failures that the cluster can currently survive while still serving reads,
+// writes, and changes to buckets and keys.
+type FaultTolerance struct {
+	// Survives is the largest single failure that leaves all requests working: any zone, any node or nothing
+	// (see package outage for the values). It is empty if the node has just started and cannot determine it
+	// yet.
+	Survives string `json:"loss"`
+	// Text is Survives followed by a description of the requests that would fail, or are failing.
 	Text string `json:"text"`
-	// Buckets are those in which requests have stopped; absent if that is so in all or in none.
+	// Buckets lists the buckets with failing requests. It is absent if all buckets or none are affected.
 	Buckets []string `json:"buckets,omitempty"`
-	// Stopped says that some requests have stopped already.
+	// Stopped is set if some requests are already failing.
 	Stopped bool `json:"stopped,omitempty"`
-	// NeededZones, and NeededNodes by id, are those whose loss alone would stop more.
+	// NeededZones and NeededNodes (by ID) list the single points of failure: losing any one of them would
+	// make more requests fail.
 	NeededZones []string `json:"needed_zones,omitempty"`
 	NeededNodes []string `json:"needed_nodes,omitempty"`
 }
 
-// StopCheck says whether nodes may stop now without a request failing for it.
+// StopCheck reports whether nodes can be stopped now without causing requests to fail.
 type StopCheck struct {
-	May   bool     `json:"may_stop"`
-	Nodes []string `json:"nodes"` // by name
-	// Stops is what would stop without them.
-	Stops string `json:"stops,omitempty"`
-	// Until is what must be so before they may stop. Empty: they never may with this layout.
+	MayStop bool     `json:"may_stop"`
+	Nodes   []string `json:"nodes"` // node names
+	// Impact describes the requests that would fail without the nodes.
+	Impact string `json:"stops,omitempty"`
+	// Until is the condition to wait for before stopping the nodes. It is empty if they can never stop safely
+	// with this layout.
 	Until string `json:"until,omitempty"`
 }
 
-// Self is the node that answers.
-type Self struct {
+// LocalNode describes the responding node.
+type LocalNode struct {
 	ID            string  `json:"id"`
 	Name          string  `json:"name,omitempty"`
 	UptimeSeconds float64 `json:"uptime_seconds"`
@@ -75,181 +82,185 @@ type Self struct {
 	PeersAddress  string  `json:"peers_address,omitempty"`
 }
 
-// S3 is the endpoint for clients.
+// S3 describes the node's S3 endpoint.
 type S3 struct {
-	Endpoint string   `json:"endpoint"` // as a URL
+	Endpoint string   `json:"endpoint"` // endpoint URL
 	Region   string   `json:"region"`
 	Domains  []string `json:"domains,omitempty"`
 }
 
-// Storage is the space of the node's disks, in bytes.
+// Storage is the disk usage of the responding node, in bytes.
 type Storage struct {
 	MetadataBytes int64 `json:"metadata_bytes"`
 	SnapshotBytes int64 `json:"snapshot_bytes"`
-	// GarbageBytes is the size of the replaced and deleted objects whose space is not free yet, of those
-	// whose buckets this node has.
+	// GarbageBytes is the size of the overwritten and deleted objects that have not been reclaimed yet, in
+	// the buckets that this node stores.
 	GarbageBytes int64  `json:"garbage_bytes"`
 	DiskTotal    int64  `json:"disk_total_bytes"`
 	DiskFree     int64  `json:"disk_free_bytes"`
 	Error        string `json:"error,omitempty"`
-	Disks        []Disk `json:"disks,omitempty"` // if there are several
-	Encrypted    bool   `json:"encrypted"`       // the disks show nothing of the data without a key
+	Disks        []Disk `json:"disks,omitempty"` // set only if there are several disks
+	Encrypted    bool   `json:"encrypted"`       // whether data is encrypted at rest
 }
 
-// Usage is how full a bucket is, in objects and bytes as clients see them.
+// Usage is the logical usage of a bucket: objects and bytes as clients see them.
 type Usage struct {
 	Objects     int64 `json:"objects"`
-	Versions    int64 `json:"versions"`     // with delete markers; 0 in buckets without versions
-	Bytes       int64 `json:"bytes"`        // with those of versions
+	Versions    int64 `json:"versions"`     // includes delete markers; 0 in unversioned buckets
+	Bytes       int64 `json:"bytes"`        // includes all versions
 	Uploads     int64 `json:"uploads"`      // multipart uploads in progress
-	UploadBytes int64 `json:"upload_bytes"` // of their parts
-	Items       int64 `json:"items"`        // of K2V
-	ItemBytes   int64 `json:"item_bytes"`   // of their values
-	// MetadataBytes is what quotas charge for the rows of all these.
+	UploadBytes int64 `json:"upload_bytes"` // size of the uploaded parts
+	Items       int64 `json:"items"`        // number of K2V items
+	ItemBytes   int64 `json:"item_bytes"`   // size of the K2V values
+	// MetadataBytes is the amount that quotas charge for the metadata rows of objects, uploads and items.
 	MetadataBytes int64 `json:"metadata_bytes"`
-	// ChargedBytes is the sum of all bytes above, which counts against quotas.
+	// ChargedBytes is the sum of the byte counts above. Quotas apply to this value.
 	ChargedBytes int64 `json:"charged_bytes"`
 }
 
-// Stored is what all buckets hold.
-type Stored struct {
+// TotalUsage is the combined usage of all buckets.
+type TotalUsage struct {
 	Buckets int `json:"buckets"`
 	*Usage
-	Error string `json:"error,omitempty"` // why the usage is not known
+	Error string `json:"error,omitempty"` // why the usage is unknown
 }
 
-// Quota bounds what a bucket may hold. 0: nothing does.
+// Quota limits the bytes and objects in a bucket. 0 means no limit.
 type Quota struct {
 	Bytes   int64 `json:"quota_bytes,omitempty"`
 	Objects int64 `json:"quota_objects,omitempty"`
 }
 
-// Notification is a webhook that is told of a bucket's changes.
+// Notification is the event notification configuration of a bucket.
 type Notification struct {
-	URL    string   `json:"url,omitempty"`    // empty: nothing is
-	Events []string `json:"events,omitempty"` // names, or beginnings of names with a * behind
+	URL    string   `json:"url,omitempty"`    // webhook URL; empty if notifications are disabled
+	Events []string `json:"events,omitempty"` // event names, or name prefixes followed by *
 	Prefix string   `json:"prefix,omitempty"`
 	Suffix string   `json:"suffix,omitempty"`
-	Secret string   `json:"secret,omitempty"` // only in the answer that sets it
-	// State is only in the answer that asks for it.
-	State *NotificationState `json:"state,omitempty"`
+	Secret string   `json:"secret,omitempty"` // set only in the response to PUT
+	// State is the delivery status. It is set only in the response to GET.
+	State *NotificationStatus `json:"state,omitempty"`
 }
 
-// NotificationState is how it goes with a webhook.
-type NotificationState struct {
-	Waiting int64     `json:"waiting"` // changes
+// NotificationStatus reports a webhook's backlog and last error.
+type NotificationStatus struct {
+	Waiting int64     `json:"waiting"` // number of changes in the backlog
 	Oldest  time.Time `json:"oldest,omitzero"`
-	// Dropped counts the changes that have waited too long.
+	// Dropped counts the events that were discarded after waiting too long.
 	Dropped int64  `json:"dropped"`
-	Error   string `json:"error,omitempty"` // of the last message
+	Error   string `json:"error,omitempty"` // error of the last delivery
 }
 
-// NewNotification asks to tell a webhook of a bucket's changes.
+// NewNotification is a request to send a bucket's event notifications to a webhook.
 type NewNotification struct {
 	URL    string   `json:"url"`
-	Events []string `json:"events,omitempty"` // empty: what creates or deletes objects
+	Events []string `json:"events,omitempty"` // if empty, all events that create or delete objects
 	Prefix string   `json:"prefix,omitempty"`
 	Suffix string   `json:"suffix,omitempty"`
-	// NewSecret replaces the secret. It stays otherwise, unless the address changes.
+	// NewSecret generates a new signing secret. Otherwise the secret is kept unless the URL changes.
 	NewSecret bool `json:"new_secret,omitempty"`
 }
 
-// NewQuota changes the bounds of a bucket. Absent ones stay; 0 removes one.
+// NewQuota is a request to change a bucket's quota. Absent limits stay unchanged, and 0 removes a limit.
 type NewQuota struct {
 	Bytes   *int64 `json:"quota_bytes,omitempty"`
 	Objects *int64 `json:"quota_objects,omitempty"`
 }
 
-// KeyQuota bounds the bytes of all buckets that a key owns; 0: nothing does.
+// KeyQuota limits the total bytes of all buckets that an access key owns. 0 means no limit.
 type KeyQuota struct {
 	Bytes int64 `json:"quota_bytes"`
 }
 
-// Disk is one of several disks of the blocks.
+// Disk describes one data disk of a node that has several.
 type Disk struct {
 	ID    string `json:"id"`
 	Path  string `json:"path"`
 	Total int64  `json:"total_bytes"`
 	Free  int64  `json:"free_bytes"`
-	// Share is its weight among the disks, in bytes. 0: it is being emptied.
+	// Share is the disk's placement weight, in bytes. 0 means that the disk is being drained.
 	Share int64  `json:"share_bytes"`
-	Error string `json:"error,omitempty"` // why it is not in use
+	Error string `json:"error,omitempty"` // why the disk is offline
 }
 
-// Cloud is the cluster as a whole.
-type Cloud struct {
+// ClusterStatus describes the cluster's identity, live layout and feature level.
+type ClusterStatus struct {
 	ID         string `json:"id"`
 	Founder    string `json:"founder"`
 	Replicas   int    `json:"replicas"`
-	MinZones   int    `json:"min_zones"` // 0: as many as there are
+	MinZones   int    `json:"min_zones"` // 0 means as many zones as exist
 	Partitions int    `json:"partitions"`
-	Layout     uint64 `json:"layout_version"` // 0: none yet
-	Usable     uint64 `json:"usable_bytes"`   // replicas not counted
-	// Change is the progress of a migration; absent if there is none.
-	Change *LayoutChange `json:"layout_change,omitempty"`
-	// FeatureLevel says what nodes may store and send; granary upgrade finish raises it.
+	Layout     uint64 `json:"layout_version"` // 0 before the first layout
+	Usable     uint64 `json:"usable_bytes"`   // capacity after replication
+	// Migration is the progress of the current layout migration. It is absent if there is none.
+	Migration *MigrationProgress `json:"layout_change,omitempty"`
+	// FeatureLevel determines the formats that nodes may store and send. granary upgrade finish raises it.
 	FeatureLevel uint32 `json:"feature_level,omitempty"`
-	// NodesMissing is how many nodes must join a store of one node until it makes three copies.
+	// NodesMissing is the number of nodes that must still join a single-node store before it switches to
+	// three replicas.
 	NodesMissing *int `json:"nodes_missing,omitempty"`
-	// KeyMissing says that it does not make them, since its data is encrypted and a new node has no key.
+	// KeyMissing is set if the switch to three replicas is blocked because the data is encrypted and a new
+	// node has no encryption key.
 	KeyMissing bool `json:"key_missing,omitempty"`
 }
 
-// LayoutChange is the progress of the migration from one layout to the next.
-type LayoutChange struct {
-	From uint64 `json:"from"` // version
+// MigrationProgress is the progress of a migration from one layout version to the next.
+type MigrationProgress struct {
+	From uint64 `json:"from"` // layout version
 	To   uint64 `json:"to"`
-	// Parts counts the partitions, and one more for the global tables. Readable counts those that the new
-	// replicas serve. Retired counts those whose former replicas are not asked any more.
+	// Parts is the number of partitions, plus one for the global tables. Readable counts the parts that the
+	// new replicas serve, and Retired the parts that no longer use their former replicas.
 	Parts    int `json:"parts"`
 	Readable int `json:"readable"`
 	Retired  int `json:"retired"`
-	// Syncing are the nodes, by name, that are still copying data. Carrying are those that have not
-	// transferred their Paxos registers, and Closing those that have not fenced the former layout.
+	// Syncing names the nodes that are still copying data, Carrying the nodes that have not yet transferred
+	// their Paxos registers, and Closing the nodes that have not yet fenced the previous layout.
 	Syncing  []string `json:"syncing"`
 	Carrying []string `json:"carrying"`
 	Closing  []string `json:"closing"`
 }
 
-// Node is a member.
+// Node describes a cluster member as seen by the responding node.
 type Node struct {
 	ID         string `json:"id"`
 	Name       string `json:"name,omitempty"`
 	Address    string `json:"address,omitempty"`
 	Zone       string `json:"zone,omitempty"`
-	Capacity   uint64 `json:"capacity_bytes"` // 0: a gateway
+	Capacity   uint64 `json:"capacity_bytes"` // 0 for a gateway
 	Partitions int    `json:"partitions"`
 	Self       bool   `json:"self,omitempty"`
 	Connected  bool   `json:"connected"`
-	// Connecting says that the node that answers has just started, and is not connected with this one yet.
+	// Connecting is set if the responding node has just started and has not connected to this node yet.
 	Connecting bool    `json:"connecting,omitempty"`
 	RTTMillis  float64 `json:"rtt_ms,omitempty"`
 	Removed    bool    `json:"removed,omitempty"`
-	// Syncing says that the node does not hold all data of its role yet. Lost says that it is marked lost.
+	// Syncing is set if the node does not yet hold all the data assigned to it. Lost is set if the node is
+	// marked lost.
 	Syncing bool `json:"syncing,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
-	// Starts counts its starts, as far as the node that answers knows.
+	// Starts is the number of times that the node has started, as last seen by the responding node.
 	Starts uint64 `json:"starts,omitempty"`
-	// Disks is the state of its disks: full, failed, or both.
+	// Disks is the state of the node's disks: full, failed, both, or empty if they are healthy.
 	Disks string `json:"disks,omitempty"`
-	// Version is that of granary, when the node was heard last; absent if it is unknown.
+	// Version is the granary version that the node last reported. It is absent if unknown.
 	Version string `json:"version,omitempty"`
-	// Encrypted says that it encrypts what it stores.
+	// Encrypted is set if the node encrypts data at rest.
 	Encrypted bool `json:"encrypted,omitempty"`
 }
 
-// Removal says what became of the removal of a node that stored data.
-type Removal struct {
-	// Unheard are the members, by name, that were not told. They trust the node until they are back.
-	Unheard []string `json:"unheard"`
-	Layout  uint64   `json:"layout_version"`
-	// Waits says why the layout does not yet give the node's data to others; empty if it does.
-	Waits string `json:"waits,omitempty"`
+// RemovalResult is the outcome of the immediate removal of a node that stored data.
+type RemovalResult struct {
+	// NotNotified names the nodes that could not be informed. They keep trusting the removed node until they
+	// are back online.
+	NotNotified []string `json:"unheard"`
+	Layout      uint64   `json:"layout_version"`
+	// DelayReason explains why the layout has not yet reassigned the node's data. It is empty if it has.
+	DelayReason string `json:"waits,omitempty"`
 }
 
-// AcceptLoss asks to mark a node lost for good.
-type AcceptLoss struct {
-	// Yes confirms that data which only the node holds may be lost.
+// AcceptLossRequest is a request to mark a node as permanently lost.
+type AcceptLossRequest struct {
+	// Yes confirms that data held only by this node may be lost.
 	Yes bool `json:"yes"`
 }
 
@@ -260,67 +271,69 @@ type Bucket struct {
 	Owner   string    `json:"owner"`
 	Created time.Time `json:"created"`
 	Grants  []Grant   `json:"grants"`
-	// Consistency is the default of requests: read-after-write, monotonic or eventual.
+	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
 	CORS
 	// Policy is the S3 bucket policy; empty for none.
 	Policy json.RawMessage `json:"policy,omitempty"`
 	// Public is set if the policy grants access to everybody.
 	Public bool `json:"public,omitempty"`
-	// Lifecycle are the rules by which objects expire.
+	// Lifecycle holds the bucket's lifecycle expiration rules.
 	Lifecycle lifecycle.Rules `json:"lifecycle,omitempty"`
-	// Block is the public access block.
-	Block *policy.PublicAccessBlock `json:"public_access_block,omitempty"`
+	// PublicAccessBlock is the bucket's S3 Block Public Access configuration.
+	PublicAccessBlock *policy.PublicAccessBlock `json:"public_access_block,omitempty"`
 	Quota
 	// ObjectLock is set if the bucket has object lock.
 	ObjectLock bool `json:"object_lock,omitempty"`
 	// MaxRetentionDays is the bucket's own maximum retention; absent if only the cluster's applies.
 	MaxRetentionDays int `json:"max_retention_days,omitempty"`
-	// CopyTo is where it is copied to.
-	CopyTo *CopyTo `json:"copy_to,omitempty"`
+	// Replication is the bucket's replication target. It is absent if replication is disabled.
+	Replication *ReplicationTarget `json:"copy_to,omitempty"`
 	// ReadThrough is the source of an import, from which missing objects are read.
-	ReadThrough *Source `json:"read_through,omitempty"`
-	// Site is absent if the bucket is no web site.
-	Site *Site `json:"site,omitempty"`
-	// Usage is absent in lists, and if UsageError says why it is not known.
+	ReadThrough *ImportSource `json:"read_through,omitempty"`
+	// Website is absent unless static website hosting is enabled.
+	Website *Website `json:"site,omitempty"`
+	// Usage is absent in bucket lists, and when it is unknown. In the latter case UsageError gives the
+	// reason.
 	Usage      *Usage `json:"usage,omitempty"`
 	UsageError string `json:"usage_error,omitempty"`
 }
 
-// Policy sets a bucket's policy; an empty one removes it.
+// Policy is a request to set a bucket policy. An empty policy removes the current one.
 type Policy struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
 }
 
-// Access asks whether a request to a bucket would be allowed.
-type Access struct {
-	Key    string `json:"key,omitempty"` // empty: without a signature
-	Action string `json:"action"`        // s3:GetObject
+// AccessQuery describes a hypothetical S3 request to evaluate against a bucket's grants and policy.
+type AccessQuery struct {
+	Key    string `json:"key,omitempty"` // empty for an anonymous request
+	Action string `json:"action"`        // for example s3:GetObject
 	Object string `json:"object,omitempty"`
-	From   string `json:"from,omitempty"` // address
+	From   string `json:"from,omitempty"` // client IP address
 	TLS    bool   `json:"tls,omitempty"`
-	Prefix string `json:"prefix,omitempty"` // of a listing
+	Prefix string `json:"prefix,omitempty"` // prefix parameter of a listing
 }
 
-// Decision is whether a request is allowed, and by which rule.
-type Decision struct {
+// AccessDecision reports whether a request is allowed, and which rule decided it.
+type AccessDecision struct {
 	Allowed bool   `json:"allowed"`
 	Rule    string `json:"rule"`
-	// Warning says how a denied request can still succeed; empty if no such way is known.
+	// Warning describes how a denied request could still succeed. It is empty if no such way is known.
 	Warning string `json:"warning,omitempty"`
 }
 
-// Consistency is the default consistency of a bucket.
+// Consistency is a request to set the default consistency level of a bucket.
 type Consistency struct {
 	Level string `json:"level"`
 }
 
-// CORS has the CORS rules of a bucket, as the aws command line writes them.
+// CORS holds a bucket's CORS rules, in the JSON format of the AWS CLI.
 type CORS struct {
 	Rules cors.Rules `json:"CORSRules,omitempty"`
 }
 
-// Grant is the permissions of a key in a bucket; in allow and deny, those to add or remove.
+// Grant holds the permissions of an access key on a bucket. In allow and deny requests, it holds the
+// permissions to add or revoke.
 type Grant struct {
 	Key   string `json:"key"`
 	Read  bool   `json:"read"`
@@ -328,10 +341,10 @@ type Grant struct {
 	Owner bool   `json:"owner"`
 }
 
-// NewBucket asks to create a bucket.
+// NewBucket is a request to create a bucket.
 type NewBucket struct {
 	Name string `json:"name"`
-	// Owner is the owner's key. Empty: the only existing key.
+	// Owner is the ID or name of the owning access key. It may be empty if exactly one key exists.
 	Owner string `json:"owner,omitempty"`
 }
 
@@ -342,51 +355,54 @@ type Key struct {
 	Name          string    `json:"name,omitempty"`
 	CreateBuckets bool      `json:"create_buckets"`
 	Created       time.Time `json:"created"`
-	Expires       time.Time `json:"expires,omitzero"` // absent: never
-	// FormerSecretUntil is when the secret before the last rotation ends; absent: there is none.
+	Expires       time.Time `json:"expires,omitzero"` // absent if it never expires
+	// FormerSecretUntil is when the secret replaced by the last rotation expires. It is absent if no previous
+	// secret is valid.
 	FormerSecretUntil time.Time `json:"former_secret_until,omitzero"`
-	Buckets           []string  `json:"buckets,omitempty"` // those in which it has a grant
-	// QuotaBytes bounds all buckets that it owns together; 0: nothing does.
+	Buckets           []string  `json:"buckets,omitempty"` // buckets on which the key has a grant
+	// QuotaBytes limits the total size of the buckets that the key owns. 0 means no limit.
 	QuotaBytes int64 `json:"quota_bytes,omitempty"`
-	// EnableObjectLock is the right to enable object lock in a bucket.
+	// EnableObjectLock allows the key to enable object lock on a bucket.
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 }
 
-// Rotation asks for a new secret of an access key.
-type Rotation struct {
-	// OverlapSeconds is how long the present secret stays valid.
+// RotateKeyRequest is a request to replace the secret of an access key.
+type RotateKeyRequest struct {
+	// OverlapSeconds is how long the current secret stays valid.
 	OverlapSeconds int64 `json:"overlap_seconds"`
 }
 
-// NewKey asks to create an access key. ID and Secret are given only to import one.
+// NewKey is a request to create or import an access key. ID and Secret are set only for an import.
 type NewKey struct {
 	ID            string `json:"id,omitempty"`
 	Secret        string `json:"secret,omitempty"`
 	Name          string `json:"name,omitempty"`
 	CreateBuckets bool   `json:"create_buckets,omitempty"`
-	ValidSeconds  int64  `json:"valid_seconds,omitempty"` // 0: for ever
-	// EnableObjectLock is the right to enable object lock in a bucket.
+	ValidSeconds  int64  `json:"valid_seconds,omitempty"` // 0 means no expiry
+	// EnableObjectLock allows the key to enable object lock on a bucket.
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 }
 
 // Params are the parameters of a layout.
 type Params struct {
 	Replicas int `json:"replicas"`
-	MinZones int `json:"min_zones"` // 0: as many as there are
-	// MinRegions is the least number of regions, which are the parts of zone names before a slash. 0: any.
+	MinZones int `json:"min_zones"` // 0 means as many zones as exist
+	// MinRegions is the minimum number of regions, where a region is the part of a zone name before the
+	// slash. 0 means no constraint.
 	MinRegions int `json:"min_regions,omitempty"`
 	Partitions int `json:"partitions"`
-	// Tolerance is the share of capacity that may stay unused to move less data, in ten-thousandths.
+	// Tolerance is the fraction of capacity that may stay unused in order to move less data, in
+	// ten-thousandths.
 	Tolerance int `json:"tolerance"`
 }
 
 // Layout is the live layout, with the staged changes.
 type Layout struct {
-	Version uint64   `json:"version"` // 0: none yet
-	Params           // of the live version; before the first, the wanted ones
-	Usable  uint64   `json:"usable_bytes"`
-	Roles   []Role   `json:"roles"`  // of the live version
-	Staged  []Change `json:"staged"` // changes of the next version
+	Version uint64       `json:"version"` // 0 before the first layout
+	Params               // live parameters, or the requested ones before the first layout
+	Usable  uint64       `json:"usable_bytes"`
+	Roles   []Role       `json:"roles"`  // roles in the live version
+	Staged  []RoleChange `json:"staged"` // role changes staged for the next version
 	// StagedParams are the parameters of the next version, if they differ.
 	StagedParams *Params `json:"staged_params,omitempty"`
 	Missing      string  `json:"missing,omitempty"`
@@ -402,26 +418,26 @@ type Role struct {
 	Partitions int      `json:"partitions"`
 }
 
-// Change is one staged change of a role.
-type Change struct {
+// RoleChange is a change to one node's role between two layout versions.
+type RoleChange struct {
 	Node string `json:"node"`
 	Name string `json:"name,omitempty"`
-	From *Role  `json:"from,omitempty"` // absent: it had none
-	To   *Role  `json:"to,omitempty"`   // absent: it will have none
+	From *Role  `json:"from,omitempty"` // absent if the node had no role
+	To   *Role  `json:"to,omitempty"`   // absent if the role is removed
 }
 
-// Assign asks to stage a role.
-type Assign struct {
-	// Node is an id, a unique prefix of one with at least 4 characters, or a name.
+// AssignRequest is a request to stage a role for a node.
+type AssignRequest struct {
+	// Node is a node ID, a unique ID prefix of at least 4 characters, or a node name.
 	Node string   `json:"node"`
 	Zone string   `json:"zone"`
 	Tags []string `json:"tags,omitempty"`
-	// Capacity is in bytes; 0 only for a gateway.
+	// Capacity is in bytes. It must be 0 for a gateway; otherwise 0 keeps the node's current capacity.
 	Capacity uint64 `json:"capacity_bytes,omitempty"`
 	Gateway  bool   `json:"gateway,omitempty"`
 }
 
-// NewParams are parameters to stage. Absent ones stay unchanged.
+// NewParams is a request to stage layout parameters. Absent parameters stay unchanged.
 type NewParams struct {
 	Replicas   *int `json:"replicas,omitempty"`
 	MinZones   *int `json:"min_zones,omitempty"`
@@ -430,206 +446,207 @@ type NewParams struct {
 	Tolerance  *int `json:"tolerance,omitempty"` // ten-thousandths
 }
 
-// Retire asks to stage that a node has no role.
-type Retire struct {
-	// Node is as in Assign.
+// RetireRequest is a request to stage the removal of a node's role.
+type RetireRequest struct {
+	// Node identifies the node as in AssignRequest.
 	Node string `json:"node"`
 }
 
-// Revert asks to stage the roles and parameters of an earlier version.
-type Revert struct {
-	// To is its number. 0: the live one, which discards what is staged.
+// RevertRequest is a request to stage the roles and parameters of an earlier layout version.
+type RevertRequest struct {
+	// To is the version number. 0 means the live version, which discards all staged changes.
 	To uint64 `json:"to,omitempty"`
 }
 
-// Past is a version of the layout in its history.
-type Past struct {
+// LayoutHistoryEntry describes one version in the layout history.
+type LayoutHistoryEntry struct {
 	Version uint64    `json:"version"`
 	Hash    string    `json:"hash"`
 	Made    time.Time `json:"made"`
 	Live    bool      `json:"live"`
 	Params
-	Changes []Change `json:"changes"` // of roles since the previous version
-	Usable  uint64   `json:"usable_bytes"`
-	Moves   int      `json:"moves"` // moved replicas; all replicas in the first version
+	Changes []RoleChange `json:"changes"` // role changes since the previous version
+	Usable  uint64       `json:"usable_bytes"`
+	Moves   int          `json:"moves"` // moved replicas; all replicas in the first version
 }
 
-// Apply asks to make a layout version of what is staged.
-type Apply struct {
-	// Version is the expected number. 0: any.
+// ApplyRequest is a request to apply the staged changes as a new layout version.
+type ApplyRequest struct {
+	// Version is the expected number of the new version. 0 accepts any.
 	Version uint64 `json:"version,omitempty"`
 	Confirmation
 }
 
-// Confirmation confirms warnings about a layout.
+// Confirmation acknowledges the planner's warnings about a layout.
 type Confirmation struct {
-	Confirm []string `json:"confirm,omitempty"` // codes of notices
-	Yes     bool     `json:"yes,omitempty"`     // all of them
+	Confirm []string `json:"confirm,omitempty"` // codes of the confirmed warnings
+	Yes     bool     `json:"yes,omitempty"`     // confirms all warnings
 }
 
-// Plan is the next layout.
+// Plan is the planner's report on the next layout version.
 type Plan struct {
 	plan.Report
-	// Unchanged means that nothing is staged.
+	// Unchanged is set if no changes are staged.
 	Unchanged bool `json:"unchanged,omitempty"`
 }
 
-// Rebalance asks to place partitions again, more evenly.
-type Rebalance struct {
-	// Budget bounds the moved bytes, for a full cluster.
+// RebalanceRequest is a request to redistribute partitions more evenly.
+type RebalanceRequest struct {
+	// Budget limits the bytes to move, assuming that the cluster is full.
 	Budget uint64 `json:"budget_bytes"`
-	// DryRun asks only for the report.
+	// DryRun returns the report without applying the layout.
 	DryRun bool `json:"dry_run,omitempty"`
-	Apply
+	ApplyRequest
 }
 
-// Rebalanced is the answer of rebalance.
-type Rebalanced struct {
-	Applied              // Unchanged: there was nothing to gain
-	Report  *plan.Report `json:"report"`
+// RebalanceResult is the response to a RebalanceRequest.
+type RebalanceResult struct {
+	ApplyResult              // Unchanged means that no move would improve the layout
+	Report      *plan.Report `json:"report"`
 }
 
-// Buy asks for the cheapest capacity that reaches a usable size.
-type Buy struct {
+// PurchaseRequest asks for the cheapest additional capacity that reaches a target usable size.
+type PurchaseRequest struct {
 	Target uint64 `json:"target_bytes"`
-	// Prices are per terabyte of capacity, by zone. Zones without a price sell none.
+	// Prices holds the price per terabyte of capacity in each zone. No capacity is bought in zones without a
+	// price.
 	Prices map[string]float64 `json:"prices"`
-	// NodeMax bounds the capacity of an enlarged node. 0: no bound.
+	// NodeMax limits the capacity of an enlarged node. 0 means no limit.
 	NodeMax uint64 `json:"node_max_bytes,omitempty"`
-	// NewNodes bounds the nodes to add, by zone. A zone may be new.
+	// NewNodes limits the number of nodes to add in each zone. It may name new zones.
 	NewNodes map[string]int `json:"new_nodes,omitempty"`
-	// Unit is the smallest capacity for sale. 0: a gigabyte.
+	// Unit is the smallest capacity that can be bought. 0 means one gigabyte.
 	Unit uint64 `json:"unit_bytes,omitempty"`
-	// Staged starts from what is staged, instead of what is live.
+	// Staged starts from the staged layout instead of the live one.
 	Staged bool `json:"staged,omitempty"`
 }
 
-// Explained explains the live layout, or before the first the wanted one.
-type Explained struct {
+// LayoutExplanation explains the live layout, or the staged one if no layout has been applied yet.
+type LayoutExplanation struct {
 	Text string `json:"text"`
 	plan.Report
 }
 
-// Simulate asks for the layout after some changes.
-type Simulate struct {
-	// Staged starts from what is staged, instead of what is live.
-	Staged bool       `json:"staged,omitempty"`
-	Remove []string   `json:"remove,omitempty"` // nodes as in Assign
-	Add    []Imagined `json:"add,omitempty"`
-	Resize []Resized  `json:"resize,omitempty"`
+// SimulateRequest asks for the layout that would result from hypothetical changes.
+type SimulateRequest struct {
+	// Staged starts from the staged layout instead of the live one.
+	Staged bool               `json:"staged,omitempty"`
+	Remove []string           `json:"remove,omitempty"` // nodes, identified as in AssignRequest
+	Add    []HypotheticalNode `json:"add,omitempty"`
+	Resize []ResizedNode      `json:"resize,omitempty"`
 	NewParams
-	// Bandwidth is that of each node, in bytes per second. 0: unknown.
+	// Bandwidth is the bandwidth of each node in bytes per second, or 0 if unknown.
 	Bandwidth uint64 `json:"bandwidth,omitempty"`
 }
 
-// Imagined is a node to add in a simulation.
-type Imagined struct {
+// HypotheticalNode is a node to add in a layout simulation.
+type HypotheticalNode struct {
 	Name     string `json:"name"`
 	Zone     string `json:"zone"`
-	Capacity uint64 `json:"capacity_bytes"` // 0: a gateway
+	Capacity uint64 `json:"capacity_bytes"` // 0 for a gateway
 }
 
-// Resized is a node with another capacity in a simulation.
-type Resized struct {
-	Node     string `json:"node"` // as in Assign
+// ResizedNode gives a node a different capacity in a layout simulation.
+type ResizedNode struct {
+	Node     string `json:"node"` // identified as in AssignRequest
 	Capacity uint64 `json:"capacity_bytes"`
 }
 
-// Simulation is a simulated layout. Another simulation may follow it.
+// Simulation is the result of a layout simulation. It can be the starting point of another simulation.
 type Simulation struct {
-	Usable        uint64 `json:"usable"`         // bytes, replicas not counted
-	Bound         uint64 `json:"bound"`          // upper bound for any table in bytes, rounded down
+	Usable        uint64 `json:"usable"`         // capacity after replication, in bytes
+	Bound         uint64 `json:"bound"`          // upper bound on Usable for any assignment, rounded down
 	PartitionSize uint64 `json:"partition_size"` // bytes
-	// Limiting are the nodes, or the zones, whose capacity limits Usable.
+	// Limiting names the nodes or zones that limit Usable.
 	Limiting []string `json:"limiting"`
-	// Prices are the gain of Bound by one more byte on a node, by the node's name.
+	// Prices maps each node name to its shadow price: the increase in Bound per additional byte on that node.
 	Prices map[string]float64 `json:"prices"`
-	// Moves counts replicas that were on other nodes before; 0 without a former layout.
+	// Moves counts the replicas that move to another node. It is 0 if there is no previous layout.
 	Moves   int    `json:"moves"`
 	Version uint64 `json:"version"`
-	// Split is how often the partitions were doubled since the table was computed.
+	// Split is the number of times that the partition count was doubled since the table was computed.
 	Split uint8 `json:"split,omitempty"`
 	Params
-	Nodes []Described `json:"nodes"`
-	// Table has the names of the nodes of each partition.
+	Nodes []SimulatedNode `json:"nodes"`
+	// Table lists the node names of each partition's replicas.
 	Table  [][]string   `json:"table"`
 	Report *plan.Report `json:"report,omitempty"`
 }
 
-// Described is a node of a Simulation.
-type Described struct {
+// SimulatedNode describes a node in a Simulation.
+type SimulatedNode struct {
 	Name       string `json:"name"`
 	Zone       string `json:"zone"`
 	Capacity   uint64 `json:"capacity"` // bytes
 	Partitions int    `json:"partitions"`
 }
 
-// Applied is the answer of apply.
-type Applied struct {
+// ApplyResult is the response to an ApplyRequest.
+type ApplyResult struct {
 	Version uint64 `json:"version"`
-	// Unchanged means that nothing was staged, and Version was live before.
+	// Unchanged is set if no changes were staged, so that Version was already live.
 	Unchanged bool `json:"unchanged,omitempty"`
 }
 
-// Token is a token of this API.
+// Token is a bearer token for the admin API.
 type Token struct {
 	Name    string    `json:"name"`
 	Scope   string    `json:"scope"` // one of Scopes
 	Created time.Time `json:"created"`
-	Expires time.Time `json:"expires,omitzero"` // absent: never
-	Secret  string    `json:"secret,omitempty"` // only in the answer that creates it
+	Expires time.Time `json:"expires,omitzero"` // absent if it never expires
+	Secret  string    `json:"secret,omitempty"` // set only in the response that creates the token
 }
 
-// NewToken asks to create a token.
+// NewToken is a request to create an admin token.
 type NewToken struct {
 	Name         string `json:"name"`
 	Scope        string `json:"scope"`
-	ValidSeconds int64  `json:"valid_seconds,omitempty"` // 0: for ever
+	ValidSeconds int64  `json:"valid_seconds,omitempty"` // 0 means no expiry
 }
 
-// JoinToken is a token with which one more node can join.
+// JoinToken is a single-use token that lets a new node join the cluster.
 type JoinToken struct {
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires"`
 	Address string    `json:"address"` // address that the new node must be able to reach
 }
 
-// Init asks to found a cluster.
-type Init struct {
-	Params // zero: the usual ones
-	Offer
+// InitRequest is a request to create a new cluster on the responding node.
+type InitRequest struct {
+	Params // zero values select the defaults
+	RoleOffer
 }
 
-// Join asks to join a cluster.
-type Join struct {
+// JoinRequest is a request to make the responding node join an existing cluster.
+type JoinRequest struct {
 	Token string `json:"token"`
-	Offer
+	RoleOffer
 }
 
-// Offer is the role that a node offers to its cluster.
-type Offer struct {
-	// Zone is the node's place. Empty: the configured one.
+// RoleOffer is the role that a node proposes for itself when it creates or joins a cluster.
+type RoleOffer struct {
+	// Zone is the node's failure domain. If empty, the configured zone is used.
 	Zone string `json:"zone,omitempty"`
-	// Capacity is in bytes. 0: the configured one, or what the disk has.
+	// Capacity is in bytes. If 0, the configured capacity or the disk's size is used.
 	Capacity uint64 `json:"capacity_bytes,omitempty"`
-	// Gateway: the node stores nothing.
+	// Gateway makes the node serve requests without storing data.
 	Gateway bool `json:"gateway,omitempty"`
 }
 
-// Done is the empty answer.
-type Done struct{}
+// Empty is the response of operations that return no data.
+type Empty struct{}
 
-// Error is the answer of a failed request.
+// Error is the response body of a failed request.
 type Error struct {
 	Status  int    `json:"-"`
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`
-	// Notices are the objections to a layout.
+	// Notices holds the planner's reasons for rejecting a layout.
 	Notices []plan.Notice `json:"notices,omitempty"`
 }
 
-// Error returns message and hint.
+// Error returns the message, followed by the hint on a new line.
 func (e *Error) Error() string {
 	if e.Hint == "" {
 		return e.Message

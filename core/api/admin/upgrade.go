@@ -8,16 +8,16 @@ import (
 	"granary/core/cluster/membership"
 )
 
-// Upgraded is the feature level of the cluster before and after an upgrade was finished.
-type Upgraded struct {
+// UpgradeResult holds the cluster's feature level before and after finishing an upgrade.
+type UpgradeResult struct {
 	From uint32 `json:"from"`
 	To   uint32 `json:"to"`
 }
 
-func (h *Handler) finishUpgrade(r request, _ none) (Upgraded, error) {
+func (h *Handler) finishUpgrade(r request, _ noBody) (UpgradeResult, error) {
 	from := h.Cluster.Status().Level
 	to, err := h.Cluster.FinishUpgrade(r.ctx)
-	return Upgraded{uint32(from), uint32(to)}, err
+	return UpgradeResult{uint32(from), uint32(to)}, err
 }
 
 // versionOf returns the version of granary on a node; empty if it is unknown.
@@ -28,7 +28,8 @@ func versionOf(n membership.NodeStatus) string {
 	return n.Program.Version
 }
 
-// upgradeWarning says how far an upgrade has come, and what comes next; empty if none is going on.
+// upgradeWarning describes an unfinished upgrade and its next step. It returns "" if no upgrade is in
+// progress.
 func upgradeWarning(c membership.Status) string {
 	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
 		return n.Removed || n.Lost || n.Program == nil

@@ -8,7 +8,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// usageTimeout bounds the wait for the replicas' counts, since a status must come from broken clusters, too.
+// usageTimeout limits the wait for usage counts from replicas, so that a degraded cluster still reports its
+// status.
 const usageTimeout = 2 * time.Second
 
 func usageOf(u quota.Usage) *Usage {
@@ -17,7 +18,7 @@ func usageOf(u quota.Usage) *Usage {
 		MetadataBytes: u.Metadata + u.Items.Metadata, ChargedBytes: u.ChargedBytes()}
 }
 
-// withUsage adds to the description of a bucket how full it is.
+// withUsage returns the description of a bucket, including its usage.
 func (h *Handler) withUsage(ctx context.Context, b bucket.Bucket) Bucket {
 	out := bucketOf(b)
 	if h.Usage == nil {
@@ -34,14 +35,15 @@ func (h *Handler) withUsage(ctx context.Context, b bucket.Bucket) Bucket {
 	return out
 }
 
-// stored adds up all buckets. A status must not fail because of them.
-func (h *Handler) stored(ctx context.Context) *Stored {
+// totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
+// status request.
+func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 	if h.Usage == nil {
 		return nil
 	}
 	all, err := h.Buckets.All()
 	if err != nil {
-		return &Stored{Error: err.Error()}
+		return &TotalUsage{Error: err.Error()}
 	}
 	ids := make([]bucket.BucketID, len(all))
 	for i, b := range all {
@@ -51,12 +53,12 @@ func (h *Handler) stored(ctx context.Context) *Stored {
 	defer cancel()
 	sum, err := quota.Sum(ctx, h.Env, ids, h.Usage.Usage)
 	if err != nil {
-		return &Stored{Buckets: len(all), Error: err.Error()}
+		return &TotalUsage{Buckets: len(all), Error: err.Error()}
 	}
-	return &Stored{Buckets: len(all), Usage: usageOf(sum)}
+	return &TotalUsage{Buckets: len(all), Usage: usageOf(sum)}
 }
 
-// setQuota changes the given bounds of a bucket, and keeps the others.
+// setQuota changes the quota limits that are set in the request, and keeps the others.
 func (h *Handler) setQuota(r request, in NewQuota) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
@@ -80,7 +82,7 @@ func (h *Handler) setQuota(r request, in NewQuota) (Bucket, error) {
 }
 
 func (h *Handler) setKeyQuota(r request, in KeyQuota) (Key, error) {
-	id, err := h.keyID(r.http.PathValue("id"))
+	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err
 	}

@@ -19,7 +19,8 @@ func (f *fakeUsages) Usage(context.Context, bucket.BucketID) (quota.Usage, error
 	return quota.Usage{Usage: objects, Items: merkle.Usage{Count: 6, Bytes: 70, Metadata: 8000}}, f.err
 }
 
-// A bucket and the status tell how full they are. If the replicas do not answer, they say so, and the rest.
+// TestUsage checks that bucket details and the status include usage. If the replicas do not respond, they
+// report that error along with the other fields.
 func TestUsage(t *testing.T) {
 	w, usages := newWorld(), &fakeUsages{}
 	w.api.Usage = usages

@@ -8,97 +8,102 @@ import (
 	"granary/core/service/verify"
 )
 
-// Integrity answers whether everything is intact. It is the answer of GET /v1/verify, and part of a Status.
+// Integrity reports the health of the stored replicas. It is the response of GET /v1/verify and part of
+// Status.
 type Integrity struct {
-	// Degraded counts the partitions that have fewer whole copies than wanted, now.
+	// Degraded counts the partitions that currently have fewer complete replicas than configured.
 	Degraded   int `json:"degraded_partitions"`
 	Partitions int `json:"partitions"`
-	// Text says that in words. Verified says when objects were last read and compared, and the result.
+	// Text summarizes the replica counts for people. Verified gives the date and result of the last
+	// verification.
 	Text     string `json:"text"`
 	Verified string `json:"verified"`
-	// Last is the latest verification that ended on any node. Complete is the latest that read everything.
+	// Last is the latest verification that finished on any node. Complete is the latest verification of all
+	// data.
 	Last     *verify.Report `json:"last,omitempty"`
 	Complete *verify.Report `json:"last_complete,omitempty"`
-	// Spot and Full are the latest spot check and full verification of the node that answers, running or not.
+	// Spot and Full are the responding node's latest spot check and full verification, which may still be
+	// running.
 	Spot *verify.Report `json:"spot,omitempty"`
 	Full *verify.Report `json:"full,omitempty"`
 }
 
-// Verify asks to begin a verification: POST /v1/verify. The answer is its report so far.
-type Verify struct {
-	Bucket string `json:"bucket,omitempty"` // empty: all
-	// Full reads everything, however long it takes. Else it is a spot check, of less than a minute.
+// VerifyRequest starts a verification with POST /v1/verify. The response is the report so far.
+type VerifyRequest struct {
+	Bucket string `json:"bucket,omitempty"` // empty for all buckets
+	// Full reads all data, however long that takes. Otherwise a spot check runs for less than a minute.
 	Full bool `json:"full,omitempty"`
 }
 
-func (Verify) optional() {}
+func (VerifyRequest) optional() {}
 
-func (h *Handler) verifications(r request, _ none) (*Integrity, error) {
-	s, err := h.survey(r.ctx)
+func (h *Handler) getIntegrity(r request, _ noBody) (*Integrity, error) {
+	s, err := h.surveyHealth(r.ctx)
 	if err != nil {
 		return nil, err
 	}
-	return h.integrity(s), nil
+	return h.describeIntegrity(s), nil
 }
 
-func (h *Handler) beginVerification(r request, in Verify) (*verify.Report, error) {
+func (h *Handler) beginVerification(r request, in VerifyRequest) (*verify.Report, error) {
 	if h.Verifier == nil {
-		return nil, errAbsent("verifies nothing")
+		return nil, errNotAvailable("verifies nothing")
 	}
 	return h.Verifier.Begin(r.ctx, in.Bucket, in.Full)
 }
 
-func (h *Handler) cancelVerification(r request, _ none) (Done, error) {
+func (h *Handler) cancelVerification(r request, _ noBody) (Empty, error) {
 	if h.Verifier == nil {
-		return Done{}, errAbsent("verifies nothing")
+		return Empty{}, errNotAvailable("verifies nothing")
 	}
-	return Done{}, h.Verifier.Cancel(r.ctx)
+	return Empty{}, h.Verifier.Cancel(r.ctx)
 }
 
-func (h *Handler) integrity(s health.Survey) *Integrity {
+func (h *Handler) describeIntegrity(s health.Survey) *Integrity {
 	last, complete, err := h.Verifier.Latest()
-	out := &Integrity{Degraded: s.Degraded(), Text: degradedText(s), Last: last, Complete: complete,
+	out := &Integrity{Degraded: s.DegradedPartitions(), Text: degradedText(s), Last: last, Complete: complete,
 		Verified: verifiedText(last, complete)}
-	if err != nil { // a status must not fail for it
+	if err != nil { // must not fail the status request
 		out.Verified = "not known: " + err.Error()
 	}
-	for _, n := range s.Copies() {
+	for _, n := range s.PartitionsByCopies() {
 		out.Partitions += n
 	}
-	out.Spot, out.Full = h.Verifier.Here()
+	out.Spot, out.Full = h.Verifier.LocalReports()
 	return out
 }
 
-// warnings tells of objects that could not be read. A later verification of a part does not end that.
-func (i *Integrity) warnings() []string {
+// unreadableWarnings returns a warning if a verification found unreadable objects. A later partial
+// verification does not clear the warning of a complete one.
+func (i *Integrity) unreadableWarnings() []string {
 	for _, r := range []*verify.Report{i.Last, i.Complete} {
 		if r != nil && r.Verdict == verify.Unreadable {
 			return []string{fmt.Sprintf("on %s, %d of the objects had no whole copy in reach: see granary "+
-				"verify --last", r.Ended.Format(time.DateOnly), r.Below(1))}
+				"verify --last", r.Ended.Format(time.DateOnly), r.CountBelow(1))}
 		}
 	}
 	return nil
 }
 
 func degradedText(s health.Survey) string {
-	counts, fewest := s.Copies(), 0
-	wanted, degraded := len(counts)-1, s.Degraded()
+	counts, fewest := s.PartitionsByCopies(), 0
+	wanted, degraded := len(counts)-1, s.DegradedPartitions()
 	if degraded == 0 {
-		return fmt.Sprintf("all %d partitions have %s", counts[wanted], CopiesText(wanted))
+		return fmt.Sprintf("all %d partitions have %s", counts[wanted], FormatReplicas(wanted))
 	}
 	for counts[fewest] == 0 {
 		fewest++
 	}
 	text := fmt.Sprintf("%d of %d partitions have fewer than %s in reach; the worst have %s", degraded,
-		degraded+counts[wanted], CopiesText(wanted), CopiesText(fewest))
-	if names := namesWhere(s.Status(), s.Lacks); len(names) > 0 {
+		degraded+counts[wanted], FormatReplicas(wanted), FormatReplicas(fewest))
+	if names := namesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
 		text += "; blocks are missing on " + listNames(names)
 	}
 	return text
 }
 
-// CopiesText returns a number of copies in words.
-func CopiesText(n int) string {
+// FormatReplicas formats a replica count for messages, for example "1 replica" or "3 replicas".
+func FormatReplicas(n int) string {
 	switch n {
 	case 0:
 		return "no copy"

@@ -8,88 +8,92 @@ import (
 	"granary/core/rt"
 )
 
-// Bounds of a Recent.
+// Limits on the memory of a Recent.
 const (
-	refusalsMax = 100
-	minutesMax  = 60
-	textMax     = 200 // bytes of each text that a client chose
+	deniedMax  = 100
+	minutesMax = 60
+	textMax    = 200 // bytes kept of each client-supplied field
 )
 
-// Refusal is a request that was refused, or failed.
-type Refusal struct {
+// DeniedRequest is the audit log entry of a request that was denied or failed, with its time.
+type DeniedRequest struct {
 	Time time.Time `json:"time"`
 	Entry
 }
 
-// Minute counts the S3 and K2V requests that ended in one minute.
-type Minute struct {
+// MinuteStats counts the S3 and K2V requests that completed in one minute.
+type MinuteStats struct {
 	Requests int64 `json:"requests"`
-	Refused  int64 `json:"refused"` // for a fault of the client
-	Failed   int64 `json:"failed"`  // with a status from 500 on
+	Denied   int64 `json:"refused"` // client errors
+	Failed   int64 `json:"failed"`  // server errors (status 500 and above)
 	Received int64 `json:"received_bytes"`
 	Sent     int64 `json:"sent_bytes"`
 }
 
-// Recent keeps the latest refusals of a node, and the traffic of its last hour, in memory. Safe for
+// Recent keeps a node's latest denied requests and its traffic of the last hour in memory. It is safe for
 // concurrent use.
 type Recent struct {
-	env      rt.Env
-	lock     rt.Locker
-	refusals []Refusal          // the oldest first
-	minutes  [minutesMax]Minute // the oldest first
-	began    time.Duration      // of the last minute
+	env         rt.Env
+	lock        rt.Locker
+	denied      []DeniedRequest         // oldest first
+	minutes     [minutesMax]MinuteStats // oldest first
+	minuteStart time.Duration           // start of the current minute
 }
 
 // NewRecent returns an empty Recent.
-func NewRecent(env rt.Env) *Recent { return &Recent{env: env, lock: env.NewLock(), began: env.Now()} }
+func NewRecent(env rt.Env) *Recent {
+	return &Recent{env: env, lock: env.NewLock(), minuteStart: env.Now()}
+}
 
-// Add counts a request. It is a Sink. A missing object and a failed condition are answers, and no refusals.
+// Add records a request, and can be used as a Sink. Responses with status 404 or 412 are normal outcomes and
+// do not count as denied.
 func (r *Recent) Add(e Entry) {
 	if e.Batch {
 		return
 	}
-	refused := e.Status >= 400 && e.Status != http.StatusNotFound && e.Status != http.StatusPreconditionFailed
+	denied := e.Status >= 400 && e.Status != http.StatusNotFound && e.Status != http.StatusPreconditionFailed
 	r.lock.Lock()
 	defer r.lock.Unlock()
-	if refused {
-		e.Clip(textMax)
-		r.refusals = append(r.refusals[max(0, len(r.refusals)+1-refusalsMax):], Refusal{r.env.Wall(), e})
+	if denied {
+		e.Truncate(textMax)
+		r.denied = append(r.denied[max(0, len(r.denied)+1-deniedMax):], DeniedRequest{r.env.Wall(), e})
 	}
 	if e.API != "s3" && e.API != "k2v" {
 		return
 	}
-	r.advance()
+	r.advanceWindow()
 	m := &r.minutes[minutesMax-1]
 	m.Requests, m.Received, m.Sent = m.Requests+1, m.Received+e.Received, m.Sent+e.Sent
 	if e.Status >= 500 {
 		m.Failed++
-	} else if refused {
-		m.Refused++
+	} else if denied {
+		m.Denied++
 	}
 }
 
-// advance makes the present minute the last one.
-func (r *Recent) advance() {
-	if passed := (r.env.Now() - r.began) / time.Minute; passed > 0 {
-		r.began += passed * time.Minute
-		kept := copy(r.minutes[:], r.minutes[min(passed, minutesMax):])
+// advanceWindow shifts the per-minute counters so that the last one covers the current minute.
+func (r *Recent) advanceWindow() {
+	if elapsed := (r.env.Now() - r.minuteStart) / time.Minute; elapsed > 0 {
+		r.minuteStart += elapsed * time.Minute
+		kept := copy(r.minutes[:], r.minutes[min(elapsed, minutesMax):])
 		clear(r.minutes[kept:])
 	}
 }
 
-// Refusals returns the latest refusals, the newest first.
-func (r *Recent) Refusals() []Refusal {
+// Denied returns the latest denied or failed requests, newest first.
+func (r *Recent) Denied() []DeniedRequest {
 	r.lock.Lock()
 	defer r.lock.Unlock()
-	list := append([]Refusal{}, r.refusals...)
+	list := append([]DeniedRequest{}, r.denied...)
 	slices.Reverse(list)
 	return list
 }
 
-// Traffic returns the minutes of the last hour, the oldest first. The last one has not ended.
-func (r *Recent) Traffic() []Minute {
+// Traffic returns the per-minute counters of the last hour, oldest first. The last minute is still in
+// progress.
+func (r *Recent) Traffic() []MinuteStats {
 	r.lock.Lock()
 	defer r.lock.Unlock()
-	r.advance()
+	r.advanceWindow()
 	return slices.Clone(r.minutes[:])
 }

@@ -1,14 +1,15 @@
-// Package console has the pages with which operators use the admin API in a browser. They are ES modules and
-// CSS, served as they are written. They hold no data, and decide nothing.
+// Package console serves the web console, a browser front end for the admin API. It consists of ES modules
+// and CSS that are served without a build step. The console stores no data and leaves all decisions to the
+// API.
 //
-// The contract:
+// The security contract:
 //
-//  1. The console's origin serves these files and the admin API, and never content of a bucket. Objects go
-//     between the browser and the S3 endpoint, by presigned URLs.
-//  2. The pages run only these scripts, make no markup of text, and connect only to their own origin and to
-//     the S3 endpoint. The content security policy has the browser enforce that.
-//  3. There are no cookies, which browsers would send to the host's other ports, too. A page sends a bearer
-//     token, as any program does.
+//  1. The console's origin serves only these files and the admin API, never bucket contents. Objects are
+//     transferred directly between the browser and the S3 endpoint with presigned URLs.
+//  2. The pages run only their own scripts, never interpret text as markup, and connect only to their own
+//     origin and the S3 endpoint. A Content-Security-Policy makes the browser enforce this.
+//  3. The console uses no cookies, because browsers would also send them to the host's other ports. It sends
+//     a bearer token like any other client.
 package console
 
 import (
@@ -30,16 +31,16 @@ var static embed.FS
 var contentTypes = map[string]string{".html": "text/html", ".js": "text/javascript", ".css": "text/css",
 	".svg": "image/svg+xml"}
 
-type file struct {
+type staticFile struct {
 	name    string
 	content []byte
 }
 
-// files returns the files by their paths. All but the first page are in a folder that is named by a hash of
-// all. So browsers may keep them, and never mix two versions.
-func files() map[string]file {
+// loadFiles returns the embedded files by URL path. All files except the index page are under a directory
+// named after a hash of their contents, so browsers can cache them forever and never mix two versions.
+func loadFiles() map[string]staticFile {
 	entries, err := static.ReadDir("static")
-	list, hash := make([]file, len(entries)), sha256.New()
+	list, hash := make([]staticFile, len(entries)), sha256.New()
 	for i := 0; i < len(list) && err == nil; i++ {
 		list[i].name = entries[i].Name()
 		list[i].content, err = static.ReadFile("static/" + list[i].name)
@@ -48,21 +49,21 @@ func files() map[string]file {
 	if err != nil {
 		rt.Break("console: %v", err)
 	}
-	folder, byPath := fmt.Sprintf("/console/%.6x/", hash.Sum(nil)), map[string]file{}
+	dir, byPath := fmt.Sprintf("/console/%.6x/", hash.Sum(nil)), map[string]staticFile{}
 	for _, f := range list {
 		if f.name == "index.html" {
-			byPath["/"] = file{f.name, bytes.ReplaceAll(f.content, []byte(`"./`), []byte(`"`+folder))}
+			byPath["/"] = staticFile{f.name, bytes.ReplaceAll(f.content, []byte(`"./`), []byte(`"`+dir))}
 		} else {
-			byPath[folder+f.name] = f
+			byPath[dir+f.name] = f
 		}
 	}
 	return byPath
 }
 
-// Pages serves the console at /, and passes other requests to the admin API. s3 is the origin at which
-// browsers reach the S3 endpoint.
-func Pages(s3 string, api http.Handler) http.Handler {
-	all := files()
+// NewHandler returns a handler that serves the console at / and passes all other requests to the admin API.
+// s3 is the origin at which browsers reach the S3 endpoint.
+func NewHandler(s3 string, api http.Handler) http.Handler {
+	all := loadFiles()
 	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' " + s3 +
 		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 		"require-trusted-types-for 'script'; trusted-types 'none'"
@@ -86,18 +87,18 @@ func Pages(s3 string, api http.Handler) http.Handler {
 	})
 }
 
-// CrossOrigin lets the console at an origin use presigned URLs of an S3 endpoint, whatever the CORS rules of
-// the bucket are. The endpoint checks signature and permissions as always.
-func CrossOrigin(origin string, s3 http.Handler) http.Handler {
+// AllowOrigin wraps an S3 endpoint so that the console at the given origin can use presigned URLs regardless
+// of the bucket's CORS rules. The endpoint still checks signatures and permissions.
+func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 	alias := strings.Replace(origin, "//127.0.0.1:", "//localhost:", 1)
 	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "PUT", "DELETE"},
 		Headers: []string{"content-type", "range"}}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if cors.CrossOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
+		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
 			if r.Method == http.MethodOptions && rules.Preflight(w.Header(), r.Header) == nil {
 				return
 			}
-			rules.Answer(w.Header(), r.Header, r.Method)
+			rules.SetResponseHeaders(w.Header(), r.Header, r.Method)
 		}
 		s3.ServeHTTP(w, r)
 	})

@@ -1,6 +1,7 @@
-// Package intake bounds the memory of the documents that clients send, of all together. A document is what a
-// node reads whole before it acts: a list of parts or keys, settings, K2V batches and values. It also
-// bounds that of the answers which a node makes whole before it sends them.
+// Package intake limits the total memory that a node uses for buffered requests and responses. A document is
+// a request body that must be read completely before it is processed, such as a list of parts or keys, a
+// bucket setting, or a K2V batch or value. Responses that are built in memory before they are sent have a
+// separate budget.
 package intake
 
 import (
@@ -12,89 +13,96 @@ import (
 	"granary/core/rt"
 )
 
-// ErrFull means that the documents in hand take all the memory that there is for them, or those of this
-// client its share. It passes soon.
+// ErrFull is returned when the memory budget, or the client's share of it, is exhausted. The condition is
+// transient.
 var ErrFull = errors.New("too many documents are being read or sent")
 
 const (
-	// room is the memory for documents, in bytes.
-	room = 128 << 20
-	// answerRoom is the memory for answers, in bytes. Half of it holds the longest one.
-	answerRoom = 192 << 20
-	// small is how much of a document is not counted, in bytes. So small ones are read at any time.
-	small = 16 << 10
-	// step is how much memory is taken at a time, in bytes.
-	step = 64 << 10
+	// documentBudget is the total memory for request documents, in bytes.
+	documentBudget = 128 << 20
+	// responseBudget is the total memory for responses, in bytes. The largest response fits in half of it.
+	responseBudget = 192 << 20
+	// exemptSize is the number of bytes of each document or response that are not counted, so that small ones
+	// always succeed.
+	exemptSize = 16 << 10
+	// reserveStep is the increment in which a document reserves memory, in bytes.
+	reserveStep = 64 << 10
 )
 
-// Budget is a node's memory for documents and answers, which its clients share. Slow readers of answers take
-// none from documents.
-type Budget struct{ free, answers *limit.Semaphore }
+// Budget is a node's memory for request documents and responses, shared among its clients. The two are
+// accounted separately, so that clients that read responses slowly cannot block requests.
+type Budget struct{ documents, responses *limit.Semaphore }
 
-// NewBudget returns the budget of a node.
+// NewBudget returns a Budget. A node's endpoints should share one.
 func NewBudget(env rt.Env) *Budget {
-	return &Budget{limit.NewSemaphore(env, room), limit.NewSemaphore(env, answerRoom)}
+	return &Budget{limit.NewSemaphore(env, documentBudget), limit.NewSemaphore(env, responseBudget)}
 }
 
-// Answer is the memory of one answer. It belongs to one task.
-type Answer struct {
-	budget *Budget
-	client limit.Client
-	taken  int64
+// Response is the memory reservation for one response. It is owned by a single task.
+type Response struct {
+	budget   *Budget
+	client   limit.Client
+	reserved int64
 }
 
-// Answer returns an empty answer to the client of ctx. Release must follow when it is sent.
-func (b *Budget) Answer(ctx context.Context) Answer { return Answer{budget: b, client: limit.Of(ctx)} }
+// Response returns an empty reservation for the client of ctx. The caller must call Release after sending the
+// response.
+func (b *Budget) Response(ctx context.Context) Response {
+	return Response{budget: b, client: limit.ClientFrom(ctx)}
+}
 
-// Hold takes memory until the answer has so many bytes. It returns ErrFull if none is left for this client.
-func (a *Answer) Hold(bytes int) error {
-	if more := int64(bytes) - small - a.taken; more > 0 {
-		if !a.budget.answers.TryShare(a.client, more) {
+// Reserve grows the reservation to cover a response of the given size. It returns ErrFull if the client's
+// share of the budget is exhausted.
+func (a *Response) Reserve(bytes int) error {
+	if more := int64(bytes) - exemptSize - a.reserved; more > 0 {
+		if !a.budget.responses.TryAcquireShare(a.client, more) {
 			return ErrFull
 		}
-		a.taken += more
+		a.reserved += more
 	}
 	return nil
 }
 
-// Release gives the memory back.
-func (a *Answer) Release() {
-	if a.taken > 0 {
-		a.budget.answers.Release(a.client, a.taken)
-		a.taken = 0
+// Release returns the reserved memory to the budget.
+func (a *Response) Release() {
+	if a.reserved > 0 {
+		a.budget.responses.Release(a.client, a.reserved)
+		a.reserved = 0
 	}
 }
 
-// Document reads a document, and takes memory from a Budget as the bytes come. It belongs to one task.
+// Document reads a request body and reserves memory from a Budget as the bytes arrive. It is owned by a
+// single task.
 type Document struct {
-	budget *Budget
-	client limit.Client
-	src    io.Reader
-	size   int64 // bytes that were read
-	taken  int64
+	budget   *Budget
+	client   limit.Client
+	src      io.Reader
+	size     int64 // bytes read so far
+	reserved int64
 }
 
-// Document returns a reader of src, for the client of ctx. Release must follow when the request is over.
+// Document returns a reader for src that charges the client of ctx. The caller must call Release when the
+// request ends.
 func (b *Budget) Document(ctx context.Context, src io.Reader) *Document {
-	return &Document{budget: b, client: limit.Of(ctx), src: src}
+	return &Document{budget: b, client: limit.ClientFrom(ctx), src: src}
 }
 
-// Read implements io.Reader. It returns ErrFull when no memory is left for this client.
+// Read implements io.Reader. It returns ErrFull if the client's share of the budget is exhausted.
 func (d *Document) Read(p []byte) (int, error) {
 	n, err := d.src.Read(p)
-	for d.size += int64(n); d.size-small > d.taken; d.taken += step {
-		if !d.budget.free.TryShare(d.client, step) {
+	for d.size += int64(n); d.size-exemptSize > d.reserved; d.reserved += reserveStep {
+		if !d.budget.documents.TryAcquireShare(d.client, reserveStep) {
 			return 0, ErrFull
 		}
 	}
 	return n, err
 }
 
-// Size is the number of bytes that were read.
+// Size returns the number of bytes read so far.
 func (d *Document) Size() int64 { return d.size }
 
-// Release gives the memory back.
+// Release returns the reserved memory to the budget.
 func (d *Document) Release() {
-	d.budget.free.Release(d.client, d.taken)
-	d.taken = 0
+	d.budget.documents.Release(d.client, d.reserved)
+	d.reserved = 0
 }

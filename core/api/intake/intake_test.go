@@ -12,8 +12,8 @@ import (
 	"granary/sim/sched"
 )
 
-// TestBudget: large documents are refused while others take all the memory, and small ones are not. One
-// client alone does not take it all.
+// TestBudget checks that large documents, but not small ones, are rejected while the budget is exhausted, and
+// that a single client cannot exhaust it.
 func TestBudget(t *testing.T) {
 	s := sched.New(sched.Options{})
 	defer s.Stop()
@@ -27,11 +27,11 @@ func TestBudget(t *testing.T) {
 		return d, err
 	}
 	all := context.Background()
-	first, err := read(all, room)
+	first, err := read(all, documentBudget)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := read(all, small); err != nil {
+	if _, err := read(all, exemptSize); err != nil {
 		t.Errorf("a small document: %v", err)
 	}
 	second, err := read(all, 1<<20)
@@ -40,17 +40,17 @@ func TestBudget(t *testing.T) {
 	}
 	second.Release()
 	first.Release()
-	greedy, err := read(limit.With(all, limit.Client{Address: "192.0.2.1"}), room)
+	greedy, err := read(limit.WithClient(all, limit.Client{Address: "192.0.2.1"}), documentBudget)
 	if !errors.Is(err, ErrFull) {
 		t.Errorf("one client takes all: %v, want ErrFull", err)
 	}
-	if other, err := read(limit.With(all, limit.Client{Address: "192.0.2.2"}), room/4); err != nil {
+	if other, err := read(limit.WithClient(all, limit.Client{Address: "192.0.2.2"}), documentBudget/4); err != nil {
 		t.Errorf("a second client: %v", err)
 	} else {
 		other.Release()
 	}
 	greedy.Release()
-	if last, err := read(all, room); err != nil {
+	if last, err := read(all, documentBudget); err != nil {
 		t.Errorf("after all were released: %v", err)
 	} else {
 		last.Release()

@@ -7,7 +7,7 @@ import (
 	"granary/core/store/k2v"
 )
 
-// orNull is a text that JSON shows as null when it is empty.
+// orNull returns a pointer to s, or nil if s is empty, so that it encodes as JSON null.
 func orNull(s string) *string {
 	if s == "" {
 		return nil
@@ -15,19 +15,19 @@ func orNull(s string) *string {
 	return &s
 }
 
-// index is the answer of a ReadIndex. The parameters are echoed.
-type index struct {
-	Prefix        *string     `json:"prefix"`
-	Start         *string     `json:"start"`
-	End           *string     `json:"end"`
-	Limit         *int        `json:"limit"`
-	Reverse       bool        `json:"reverse"`
-	PartitionKeys []partition `json:"partitionKeys"`
-	More          bool        `json:"more"`
-	NextStart     *string     `json:"nextStart"`
+// indexResponse is the response of ReadIndex. It echoes the request's parameters.
+type indexResponse struct {
+	Prefix        *string      `json:"prefix"`
+	Start         *string      `json:"start"`
+	End           *string      `json:"end"`
+	Limit         *int         `json:"limit"`
+	Reverse       bool         `json:"reverse"`
+	PartitionKeys []indexEntry `json:"partitionKeys"`
+	More          bool         `json:"more"`
+	NextStart     *string      `json:"nextStart"`
 }
 
-type partition struct {
+type indexEntry struct {
 	PK        string `json:"pk"`
 	Entries   int64  `json:"entries"`
 	Conflicts int64  `json:"conflicts"`
@@ -37,11 +37,11 @@ type partition struct {
 
 func (c *call) readIndex() error {
 	p := c.params
-	limit, err := c.number("limit")
+	limit, err := c.intParam("limit")
 	if err != nil {
 		return err
 	}
-	reverse, err := c.flag("reverse")
+	reverse, err := c.boolParam("reverse")
 	if err != nil {
 		return err
 	}
@@ -51,19 +51,19 @@ func (c *call) readIndex() error {
 	if err != nil {
 		return err
 	}
-	out := index{Prefix: orNull(r.Prefix), Start: orNull(r.Start), End: orNull(r.End), Reverse: reverse,
-		PartitionKeys: make([]partition, len(page.Partitions)), More: page.More, NextStart: orNull(page.Next)}
+	out := indexResponse{Prefix: orNull(r.Prefix), Start: orNull(r.Start), End: orNull(r.End), Reverse: reverse,
+		PartitionKeys: make([]indexEntry, len(page.Partitions)), More: page.More, NextStart: orNull(page.Next)}
 	if limit > 0 {
 		out.Limit = &limit
 	}
 	for i, line := range page.Partitions {
 		n := line.Counts
-		out.PartitionKeys[i] = partition{line.PK, n.Entries, n.Conflicts, n.Values, n.Bytes}
+		out.PartitionKeys[i] = indexEntry{line.PK, n.Entries, n.Conflicts, n.Values, n.Bytes}
 	}
-	return c.answer(http.StatusOK, out)
+	return c.sendJSON(http.StatusOK, out)
 }
 
-// insertion is an element of an InsertBatch.
+// insertion is one element of an InsertBatch request.
 type insertion struct {
 	PK string  `json:"pk"`
 	SK string  `json:"sk"`
@@ -73,8 +73,8 @@ type insertion struct {
 
 func (c *call) insertBatch() error {
 	var writes []k2v.Write
-	err := elements(c, "writes", func(in insertion) error {
-		w, err := c.write(in)
+	err := decodeElements(c, "writes", func(in insertion) error {
+		w, err := c.toWrite(in)
 		writes = append(writes, w)
 		return err
 	})
@@ -89,13 +89,13 @@ func (c *call) insertBatch() error {
 	if err := c.Items.InsertBatch(c.ctx, writes); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// write turns an insertion into what the store takes.
-func (c *call) write(in insertion) (w k2v.Write, err error) {
+// toWrite validates an insertion and converts it to a write for the store.
+func (c *call) toWrite(in insertion) (w k2v.Write, err error) {
 	w.Key = k2v.Key{Bucket: c.bucket.ID, PK: in.PK, SK: in.SK}
-	if w.Value.Bytes, err = value("v", in.V); err != nil {
+	if w.Value.Bytes, err = decodeValue("v", in.V); err != nil {
 		return w, err
 	}
 	w.Value.Deleted = in.V == nil
@@ -113,7 +113,8 @@ func (c *call) write(in insertion) (w k2v.Write, err error) {
 	return w, err
 }
 
-// search is an element of a ReadBatch or DeleteBatch, and is echoed in its answer.
+// search is one element of a ReadBatch request, and is echoed in the response. DeleteBatch uses it for
+// validation.
 type search struct {
 	PartitionKey  string  `json:"partitionKey"`
 	Prefix        *string `json:"prefix"`
@@ -127,7 +128,7 @@ type search struct {
 	Nearest       bool    `json:"nearest,omitempty"`
 }
 
-// deletion is an element of a DeleteBatch.
+// deletion is one element of a DeleteBatch request.
 type deletion struct {
 	PartitionKey string  `json:"partitionKey"`
 	Prefix       *string `json:"prefix"`
@@ -136,18 +137,18 @@ type deletion struct {
 	SingleItem   bool    `json:"singleItem"`
 }
 
-func text(s *string) string {
+func derefString(s *string) string {
 	if s == nil {
 		return ""
 	}
 	return *s
 }
 
-// check turns a search into what the store takes.
-func (s search) check() (k2v.Search, error) {
+// toSearch validates a search and converts it to the store's type.
+func (s search) toSearch() (k2v.Search, error) {
 	q := k2v.Search{PK: s.PartitionKey, Single: s.SingleItem, ConflictsOnly: s.ConflictsOnly,
 		Tombstones: s.Tombstones, Nearest: s.Nearest,
-		Range: k2v.Range{Prefix: text(s.Prefix), Start: text(s.Start), End: text(s.End),
+		Range: k2v.Range{Prefix: derefString(s.Prefix), Start: derefString(s.Start), End: derefString(s.End),
 			Reverse: s.Reverse}}
 	if err := k2v.CheckKey("partitionKey", q.PK); err != nil {
 		return q, badRequest("%v", err)
@@ -164,24 +165,24 @@ func (s search) check() (k2v.Search, error) {
 	return q, q.Check()
 }
 
-// found is the answer to a search.
-type found struct {
+// searchResult is one element of a ReadBatch response.
+type searchResult struct {
 	search
-	Items     []foundItem `json:"items"`
-	More      bool        `json:"more"`
-	NextStart *string     `json:"nextStart"`
+	Items     []itemJSON `json:"items"`
+	More      bool       `json:"more"`
+	NextStart *string    `json:"nextStart"`
 }
 
-type foundItem struct {
+type itemJSON struct {
 	SK string    `json:"sk"`
 	CT string    `json:"ct"`
 	V  []*string `json:"v"`
 }
 
-func foundItems(items []k2v.Item) []foundItem {
-	list := make([]foundItem, len(items))
+func encodeItems(items []k2v.Item) []itemJSON {
+	list := make([]itemJSON, len(items))
 	for i, item := range items {
-		list[i] = foundItem{item.SortKey, k2v.Token(item.Context), encoded(item.Values)}
+		list[i] = itemJSON{item.SortKey, k2v.Token(item.Context), encodeValues(item.Values)}
 	}
 	return list
 }
@@ -189,8 +190,8 @@ func foundItems(items []k2v.Item) []foundItem {
 func (c *call) readBatch() error {
 	var list []search
 	var searches []k2v.Search
-	err := elements(c, "searches", func(s search) error {
-		q, err := s.check()
+	err := decodeElements(c, "searches", func(s search) error {
+		q, err := s.toSearch()
 		list, searches = append(list, s), append(searches, q)
 		return err
 	})
@@ -201,15 +202,15 @@ func (c *call) readBatch() error {
 	if err != nil {
 		return err
 	}
-	out := make([]found, len(list))
+	out := make([]searchResult, len(list))
 	for i, r := range results {
-		out[i] = found{list[i], foundItems(r.Items), r.More, orNull(r.Next)}
+		out[i] = searchResult{list[i], encodeItems(r.Items), r.More, orNull(r.Next)}
 	}
-	return c.answer(http.StatusOK, out)
+	return c.sendJSON(http.StatusOK, out)
 }
 
-// deleted is the answer to an element of a DeleteBatch.
-type deleted struct {
+// deletionResult is one element of a DeleteBatch response.
+type deletionResult struct {
 	deletion
 	DeletedItems int `json:"deletedItems"`
 }
@@ -217,10 +218,10 @@ type deleted struct {
 func (c *call) deleteBatch() error {
 	var list []deletion
 	var searches []k2v.Search
-	err := elements(c, "searches", func(d deletion) error {
+	err := decodeElements(c, "searches", func(d deletion) error {
 		s := search{PartitionKey: d.PartitionKey, Prefix: d.Prefix, Start: d.Start, End: d.End,
 			SingleItem: d.SingleItem}
-		q, err := s.check()
+		q, err := s.toSearch()
 		list, searches = append(list, d), append(searches, q)
 		return err
 	})
@@ -231,15 +232,15 @@ func (c *call) deleteBatch() error {
 	if err != nil {
 		return err
 	}
-	out := make([]deleted, len(list))
+	out := make([]deletionResult, len(list))
 	for i, n := range counts {
-		out[i] = deleted{list[i], n}
+		out[i] = deletionResult{list[i], n}
 	}
-	return c.answer(http.StatusOK, out)
+	return c.sendJSON(http.StatusOK, out)
 }
 
-// rangePoll is the body of a PollRange.
-type rangePoll struct {
+// pollRangeRequest is the body of a PollRange request.
+type pollRangeRequest struct {
 	Prefix     *string      `json:"prefix"`
 	Start      *string      `json:"start"`
 	End        *string      `json:"end"`
@@ -247,32 +248,33 @@ type rangePoll struct {
 	SeenMarker *string      `json:"seenMarker"`
 }
 
-// rangeNews is the answer.
-type rangeNews struct {
-	SeenMarker string      `json:"seenMarker"`
-	Items      []foundItem `json:"items"`
-	More       bool        `json:"more,omitempty"`
+// pollRangeResponse is the body of a PollRange response.
+type pollRangeResponse struct {
+	SeenMarker string     `json:"seenMarker"`
+	Items      []itemJSON `json:"items"`
+	More       bool       `json:"more,omitempty"`
 }
 
 func (c *call) pollRange() error {
-	var q rangePoll
-	if err := c.document(&q); err != nil {
+	var q pollRangeRequest
+	if err := c.decodeJSON(&q); err != nil {
 		return err
 	}
 	seconds := ""
 	if q.Timeout != nil {
 		seconds = q.Timeout.String()
 	}
-	limit, err := timeout(seconds)
+	limit, err := parseTimeout(seconds)
 	if seconds == "0" {
 		limit = k2v.PollNow
 	} else if err != nil {
 		return err
 	}
-	news, err := c.Items.PollRange(c.ctx, c.bucket.ID, c.pk,
-		k2v.Range{Prefix: text(q.Prefix), Start: text(q.Start), End: text(q.End)}, text(q.SeenMarker), limit)
+	changes, err := c.Items.PollRange(c.ctx, c.bucket.ID, c.pk,
+		k2v.Range{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End)},
+		derefString(q.SeenMarker), limit)
 	if err != nil {
 		return err
 	}
-	return c.answer(http.StatusOK, rangeNews{news.Marker, foundItems(news.Items), news.More})
+	return c.sendJSON(http.StatusOK, pollRangeResponse{changes.Marker, encodeItems(changes.Items), changes.More})
 }

@@ -9,8 +9,8 @@ import (
 	"granary/core/store/k2v"
 )
 
-// condition reads the condition of a write, nil if it has none, and its causality token.
-func (c *call) condition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
+// parseCondition returns the condition of a write, or nil if it is unconditional, and its causality token.
+func (c *call) parseCondition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
 	h := c.http.Header
 	match, absent := h.Values("If-Match"), h.Values("If-None-Match")
 	token = h.Get(TokenHeader)
@@ -30,21 +30,22 @@ func (c *call) condition(v k2v.Value) (condition *k2v.Condition, token string, e
 	return &k2v.Condition{Absent: len(absent) == 1, Request: id}, token, err
 }
 
-// requestID identifies the client's request, the same in each of its attempts. It is zero if the client sends
-// none: AWS SDKs do.
+// requestID derives an ID that is the same for all retries of a request from the Amz-Sdk-Invocation-Id
+// header, which AWS SDKs send. It returns the zero ID if the header is absent.
 func (c *call) requestID(token string, v k2v.Value) (id crdt.WriteID, err error) {
 	given := c.http.Header.Get("Amz-Sdk-Invocation-Id")
 	if given == "" {
 		return id, nil
 	}
-	text, err := json.Marshal([]any{given, c.verified.Key, c.key(), token, v})
+	text, err := json.Marshal([]any{given, c.verified.Key, c.itemKey(), token, v})
 	sum := sha256.Sum256(text)
 	copy(id[:], sum[:])
 	return id, err
 }
 
-// unconditional refuses a condition on a batch of writes. A client that relies on it would lose data.
-func (c *call) unconditional() error {
+// rejectBatchCondition rejects conditional headers on a batch write. Ignoring them could lose data for a
+// client that relies on the condition.
+func (c *call) rejectBatchCondition() error {
 	if h := c.http.Header; c.op.writes && c.pk == "" && len(h["If-Match"])+len(h["If-None-Match"]) > 0 {
 		return badRequest("headers: only InsertItem and DeleteItem have conditions")
 	}

@@ -8,32 +8,32 @@ import (
 	"granary/core/store/bucket"
 )
 
-// crossOrigin lets the page that made the request read the answer, if the bucket's rules say so. It comes
-// before the signature is looked at, so that a page can tell why it is refused.
-func (c *call) crossOrigin() {
-	if c.bucketName == "" || !cors.CrossOrigin(c.http.Header) {
+// setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
+// before authentication so that a web page can read the error of a denied request.
+func (c *call) setCORSHeaders() {
+	if c.bucketName == "" || !cors.HasOrigin(c.http.Header) {
 		return
 	}
 	rules, err := c.Buckets.CORS(c.ctx, c.bucketName)
-	if err == nil { // else the request itself meets the error, or one before it
-		rules.Answer(c.w.Header(), c.http.Header, c.http.Method)
+	if err == nil { // a later step reports any error
+		rules.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
 }
 
-// preflight answers a browser that asks whether it may let a page make a request. It is not signed: so that
-// it tells nobody which buckets there are, one without rules is answered as one that is not there.
-func (c *call) preflight() error {
+// handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
+// missing bucket gets the same response as a bucket without rules.
+func (c *call) handlePreflight() error {
 	rules, err := c.Buckets.CORS(c.ctx, c.bucketName)
 	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
 		return err
 	}
 	switch err := rules.Preflight(c.w.Header(), c.http.Header); {
-	case errors.Is(err, cors.ErrIncomplete):
+	case errors.Is(err, cors.ErrNotPreflight):
 		return badRequest("headers: a preflight request needs Origin and Access-Control-Request-Method")
 	case err != nil:
-		return refuse("AccessDenied", "no CORS rule allows this: the bucket has none for the origin, method "+
+		return newError("AccessDenied", "no CORS rule allows this: the bucket has none for the origin, method "+
 			"and headers, or is not there")
 	}
-	c.head(http.StatusOK, 0)
+	c.writeHeader(http.StatusOK, 0)
 	return nil
 }

@@ -20,14 +20,15 @@ type cutOffBuckets struct {
 	cancel context.CancelFunc // of the request; net/http calls it when the read deadline expires
 }
 
-func (b cutOffBuckets) Run(_ context.Context, u bucket.Use, _ func(context.Context) error) error {
-	u.Cut()
+func (b cutOffBuckets) Run(_ context.Context, u bucket.Authorization, _ func(context.Context) error) error {
+	u.Abort()
 	b.cancel()
 	return quorum.ErrUnavailable
 }
 
-// TestCutOffNodeAnswers: a request that the node ends gets 503, and its connection is not reused.
-func TestCutOffNodeAnswers(t *testing.T) {
+// TestCancelledRequestGets503 checks that a request cancelled by the node gets 503, and that its connection
+// is not reused.
+func TestCancelledRequestGets503(t *testing.T) {
 	w, rec := newSigned(), httptest.NewRecorder()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

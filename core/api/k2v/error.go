@@ -19,8 +19,8 @@ import (
 	"granary/core/store/k2v"
 )
 
-// statuses are those of the codes that are ever answered.
-var statuses = map[string]int{
+// statusByCode maps each K2V error code to its HTTP status.
+var statusByCode = map[string]int{
 	"AccessDenied": 403, "InvalidAccessKeyId": 403, "SignatureDoesNotMatch": 403, "RequestTimeTooSkewed": 403,
 	"PreconditionFailed": 412, "ConditionalRequestConflict": 409,
 	"InternalError": 500, "InvalidBucketName": 400, "InvalidRequest": 400, "ItemFull": 409,
@@ -29,24 +29,25 @@ var statuses = map[string]int{
 	"OutcomeUnknown": 503, "ServiceUnavailable": 503, "SlowDown": 503, "InsufficientStorage": 507,
 }
 
-// kinds maps the kinds of errors of the packages below to codes.
-var kinds = []struct {
+// errorKinds maps errors from lower layers to K2V error codes. The first match wins.
+var errorKinds = []struct {
 	kind error
 	code string
 }{
-	{quorum.ErrUnknown, "OutcomeUnknown"}, // first: why a replica refused does not tell what others did
+	// must come first: one replica's error does not reveal the outcome on the others
+	{quorum.ErrUnknown, "OutcomeUnknown"},
 	{k2v.ErrInvalid, "InvalidRequest"},
 	{k2v.ErrFull, "ItemFull"},
 	{quota.ErrExceeded, "QuotaExceeded"},
 	{k2v.ErrNoSuchItem, "NoSuchKey"},
 	{k2v.ErrPrecondition, "PreconditionFailed"},
 	{k2v.ErrConflict, "ConditionalRequestConflict"},
-	{k2v.ErrNothingNew, "NotModified"},
-	{k2v.ErrForgotten, "MarkerExpired"},
+	{k2v.ErrNoChanges, "NotModified"},
+	{k2v.ErrMarkerExpired, "MarkerExpired"},
 	{k2v.ErrTooManyPolls, "SlowDown"},
 	{bucket.ErrClosed, "OutcomeUnknown"},
 	{block.ErrDiskFull, "InsufficientStorage"},
-	{limit.ErrTooFast, "SlowDown"},
+	{limit.ErrRateExceeded, "SlowDown"},
 	{intake.ErrFull, "SlowDown"},
 	{rpc.ErrOverloaded, "SlowDown"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
@@ -55,40 +56,40 @@ var kinds = []struct {
 	{bucket.ErrInvalidName, "InvalidBucketName"},
 }
 
-// failure is what a request is refused with.
-type failure struct {
+// apiError is a K2V error response.
+type apiError struct {
 	code, message string
-	cause         error // for the log
+	cause         error // underlying error; only logged
 }
 
 // Error implements error.
-func (f *failure) Error() string { return f.code + ": " + f.message }
+func (f *apiError) Error() string { return f.code + ": " + f.message }
 
 // Unwrap returns the cause.
-func (f *failure) Unwrap() error { return f.cause }
+func (f *apiError) Unwrap() error { return f.cause }
 
-func (f *failure) status() int {
-	if s, ok := statuses[f.code]; ok {
+func (f *apiError) httpStatus() int {
+	if s, ok := statusByCode[f.code]; ok {
 		return s
 	}
-	return http.StatusBadRequest // codes of package auth
+	return http.StatusBadRequest // other codes from package auth
 }
 
-func refuse(code, format string, args ...any) *failure {
-	return &failure{code: code, message: fmt.Sprintf(format, args...)}
+func newError(code, format string, args ...any) *apiError {
+	return &apiError{code: code, message: fmt.Sprintf(format, args...)}
 }
 
-// badRequest refuses what a client sent; the text names the field.
-func badRequest(format string, args ...any) *failure {
-	return refuse("InvalidRequest", format, args...)
+// badRequest returns an InvalidRequest error. The message should begin with the name of the offending field.
+func badRequest(format string, args ...any) *apiError {
+	return newError("InvalidRequest", format, args...)
 }
 
-// mayHaveHappened is added to what is told of a failed write.
-const mayHaveHappened = "; the write may have happened, or may yet: read before writing again"
+// unknownOutcomeSuffix is appended to the error message of a write with an unknown outcome.
+const unknownOutcomeSuffix = "; the write may have happened, or may yet: read before writing again"
 
-// classify turns any error into a failure. writes says whether the request may have changed something.
-func classify(err error, writes bool) *failure {
-	var f *failure
+// toAPIError converts any error to a K2V error. writes must be set if the request may have modified data.
+func toAPIError(err error, writes bool) *apiError {
+	var f *apiError
 	if errors.As(err, &f) {
 		return f
 	}
@@ -101,58 +102,59 @@ func classify(err error, writes bool) *failure {
 		if a.Hint != "" {
 			message += " (" + a.Hint + ")"
 		}
-		return &failure{code: a.Code(), message: message, cause: err}
+		return &apiError{code: a.Code(), message: message, cause: err}
 	}
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) && (writes || k.code != "OutcomeUnknown") {
-			return &failure{code: k.code, message: err.Error(), cause: err}
+			return &apiError{code: k.code, message: err.Error(), cause: err}
 		}
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		f := &failure{code: "ServiceUnavailable", message: "the request took longer than its deadline",
+		f := &apiError{code: "ServiceUnavailable", message: "the request took longer than its deadline",
 			cause: err}
 		if writes {
-			f.code, f.message = "OutcomeUnknown", f.message+mayHaveHappened
+			f.code, f.message = "OutcomeUnknown", f.message+unknownOutcomeSuffix
 		}
 		return f
 	}
-	f = &failure{code: "InternalError", message: "the server failed; its log tells more", cause: err}
+	f = &apiError{code: "InternalError", message: "the server failed; its log tells more", cause: err}
 	if writes {
-		f.message += mayHaveHappened
+		f.message += unknownOutcomeSuffix
 	}
 	return f
 }
 
-// fail answers with an error, and logs it.
-func (c *call) fail(err error) error {
-	f := classify(err, c.op != nil && c.op.writes)
-	status := f.status()
-	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.cutter.WasCut() {
-		c.status = 499 // as nginx counts it
+// sendError logs an error and sends it as the response. It returns errAborted if the response has already
+// begun or the client has disconnected.
+func (c *call) sendError(err error) error {
+	f := toAPIError(err, c.op != nil && c.op.writes)
+	status := f.httpStatus()
+	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.cutter.Interrupted() {
+		c.status = 499 // client closed the request, as in nginx
 		return errAborted
 	}
 	if c.status != 0 {
 		return errAborted
 	}
 	if status == http.StatusNotModified {
-		return c.empty(status)
+		return c.sendEmpty(status)
 	}
 	write := c.Env.Info
 	if status >= 500 {
 		write = c.Env.Warn
 	}
-	if status != http.StatusNotFound { // an answer, and no failure
-		write("k2v request failed", "operation", c.name(), "status", status, "code", f.code, "bucket",
+	if status != http.StatusNotFound { // a missing item is a normal outcome
+		write("k2v request failed", "operation", c.opName(), "status", status, "code", f.code, "bucket",
 			c.bucketName, "signer", string(c.verified.Key), "error", err.Error())
 	}
 	if status == http.StatusServiceUnavailable {
 		wait := 2
-		if fast := (*limit.TooFast)(nil); errors.As(err, &fast) {
+		if fast := (*limit.RateError)(nil); errors.As(err, &fast) {
 			wait = fast.RetryAfter()
 		}
 		c.w.Header().Set("Retry-After", strconv.Itoa(wait))
 	}
 	path, _ := requestLine(c.http)
-	return c.answer(status, map[string]string{"code": f.code, "message": f.message, "region": c.Region,
+	return c.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": c.Region,
 		"path": path})
 }

@@ -56,12 +56,12 @@ func (n nothing) InsertBatch(_ context.Context, writes []k2v.Write) error {
 	return nil
 }
 
-func (n nothing) ReadBatch(_ context.Context, _ bucket.BucketID, searches []k2v.Search) ([]k2v.Found, error) {
+func (n nothing) ReadBatch(_ context.Context, _ bucket.BucketID, searches []k2v.Search) ([]k2v.SearchResult, error) {
 	for _, s := range searches {
 		n.check(s.Check())
 		n.check(k2v.CheckKey("pk", s.PK))
 	}
-	return make([]k2v.Found, len(searches)), nil
+	return make([]k2v.SearchResult, len(searches)), nil
 }
 
 func (n nothing) DeleteBatch(_ context.Context, b bucket.BucketID, searches []k2v.Search) ([]int, error) {
@@ -77,22 +77,22 @@ func (n nothing) PollItem(_ context.Context, _ k2v.Key, _ crdt.Context, d time.D
 	if d != 0 && (d < k2v.PollMin || d > k2v.PollMax) {
 		n.t.Errorf("a poll of %v", d)
 	}
-	return k2v.Item{}, k2v.ErrNothingNew
+	return k2v.Item{}, k2v.ErrNoChanges
 }
 
 func (n nothing) PollRange(_ context.Context, _ bucket.BucketID, _ string, r k2v.Range, _ string,
-	d time.Duration) (k2v.News, error) {
+	d time.Duration) (k2v.Changes, error) {
 	if d == k2v.PollNow {
-		return k2v.News{}, nil
+		return k2v.Changes{}, nil
 	}
 	_, err := n.PollItem(context.Background(), k2v.Key{}, nil, d)
-	return k2v.News{}, err
+	return k2v.Changes{}, err
 }
 
 func (n nothing) ValueMax() int { return 1 << 10 }
 
-// Again implements Buckets.
-func (n nothing) Again(context.Context, bucket.Bucket) error { return nil }
+// Revalidate implements Buckets.
+func (n nothing) Revalidate(context.Context, bucket.Bucket) error { return nil }
 
 // ByName implements Buckets.
 func (n nothing) ByName(_ context.Context, name string) (bucket.Bucket, error) {
@@ -109,7 +109,7 @@ func (n nothing) Secrets(context.Context, bucket.KeyID) (bucket.Key, []string, e
 	return bucket.Key{ID: "GK", Secret: "secret"}, []string{"secret"}, nil
 }
 
-func (n nothing) Run(ctx context.Context, _ bucket.Use, f func(context.Context) error) error {
+func (n nothing) Run(ctx context.Context, _ bucket.Authorization, f func(context.Context) error) error {
 	return f(ctx)
 }
 
@@ -194,8 +194,8 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// TestDocumentMemory: a large batch is refused while others take all the memory for documents, and a request
-// gives back what it took.
+// TestDocumentMemory checks that a large batch is rejected while the memory budget is exhausted, and that
+// requests release their memory.
 func TestDocumentMemory(t *testing.T) {
 	w := newSigned()
 	const item = `{"pk":"a","sk":"b","v":null}`
@@ -215,15 +215,15 @@ func TestDocumentMemory(t *testing.T) {
 	}
 }
 
-// TestAnswerMemory: a long answer is refused while others take all the memory for answers, and a request
-// gives back what it took.
-func TestAnswerMemory(t *testing.T) {
+// TestResponseMemory checks that a long response is rejected while the response memory budget is exhausted,
+// and that requests release their memory.
+func TestResponseMemory(t *testing.T) {
 	w := newSigned()
 	const search = `{"partitionKey":"a"}`
 	batch := []byte("[" + strings.Repeat(search+",", 1000) + search + "]")
 	for range 2 {
-		others := w.documents.Answer(context.Background())
-		if err := others.Hold(192 << 20); err != nil {
+		others := w.documents.Response(context.Background())
+		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}
 		if rec := w.ask(t, "POST", "/b", "search", batch); rec.Code != 503 {

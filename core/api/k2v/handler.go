@@ -22,80 +22,83 @@ import (
 	"granary/core/store/k2v"
 )
 
-// Service is the name of the service that requests are signed for.
+// Service is the service name in the signatures of K2V requests.
 const Service = "k2v"
 
-// TokenHeader carries causality tokens, both ways.
+// TokenHeader carries the causality token in both requests and responses.
 const TokenHeader = "X-Garage-Causality-Token"
 
-// documentMax bounds a body that is a document, in bytes.
+// documentMax is the maximum size of a JSON request body, in bytes.
 const documentMax = 32 << 20
 
-// Items is what the endpoint needs of items, a *k2v.Store. Errors are of the kinds of packages k2v and
-// quorum.
+// Items provides the item operations behind the K2V API. *k2v.Store implements it. Errors are those of
+// packages k2v and quorum.
 type Items interface {
-	// Read returns an item.
+	// Read returns the values of an item.
 	Read(ctx context.Context, k k2v.Key) (k2v.Item, error)
-	// Insert writes a value; the context is nil if there are others in the item.
+	// Insert writes a value and returns its causal context, or nil if concurrent values remain.
 	Insert(ctx context.Context, w k2v.Write) (crdt.Context, error)
-	// InsertIf writes a value under a condition.
+	// InsertIf writes a value if the condition holds.
 	InsertIf(ctx context.Context, w k2v.Write, c k2v.Condition) (crdt.Context, error)
-	// InsertBatch writes values.
+	// InsertBatch writes several values.
 	InsertBatch(ctx context.Context, writes []k2v.Write) error
-	// ReadBatch makes searches.
-	ReadBatch(ctx context.Context, b bucket.BucketID, searches []k2v.Search) ([]k2v.Found, error)
-	// DeleteBatch deletes what searches find, and counts it.
+	// ReadBatch runs several searches.
+	ReadBatch(ctx context.Context, b bucket.BucketID, searches []k2v.Search) ([]k2v.SearchResult, error)
+	// DeleteBatch deletes the items that the searches match, and returns the count for each search.
 	DeleteBatch(ctx context.Context, b bucket.BucketID, searches []k2v.Search) ([]int, error)
 	// ReadIndex lists partition keys.
 	ReadIndex(ctx context.Context, b bucket.BucketID, r k2v.Range) (k2v.PartitionPage, error)
 	// PollItem waits for an item to change.
 	PollItem(ctx context.Context, k k2v.Key, seen crdt.Context, limit time.Duration) (k2v.Item, error)
-	// PollRange waits for a range to change.
+	// PollRange waits for an item in a range of sort keys to change.
 	PollRange(ctx context.Context, b bucket.BucketID, pk string, r k2v.Range, seen string,
-		limit time.Duration) (k2v.News, error)
-	// ValueMax is the longest value in bytes.
+		limit time.Duration) (k2v.Changes, error)
+	// ValueMax returns the maximum size of a value, in bytes.
 	ValueMax() int
 }
 
-// Buckets is what the endpoint needs of buckets and access keys. Errors are of the kinds of package bucket.
+// Buckets provides the bucket and access key operations behind the K2V API. Errors are those of package
+// bucket.
 type Buckets interface {
-	// ByName finds a bucket.
+	// ByName looks up a bucket by name.
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
-	// CORS returns a bucket's rules for the pages of other origins, to a request that has proved nothing.
+	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
-	// Again resolves a bucket's name once more after a write was refused with bucket.ErrClosed: nil if it is
-	// still this bucket.
-	Again(ctx context.Context, b bucket.Bucket) error
-	// Run calls f, whose context ends when the request is no longer allowed.
-	Run(ctx context.Context, u bucket.Use, f func(context.Context) error) error
+	// Revalidate looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
+	// the name still refers to the same bucket.
+	Revalidate(ctx context.Context, b bucket.Bucket) error
+	// Run calls f with a context that is cancelled if the request's access is revoked.
+	Run(ctx context.Context, u bucket.Authorization, f func(context.Context) error) error
 	signer.Keys
 }
 
-// Config says what a Handler stands on. Env, Items, Buckets and Region must be set.
+// Config holds the dependencies and settings of a Handler. Env, Items, Buckets and Region are required.
 type Config struct {
 	Env     rt.Env
 	Items   Items
 	Buckets Buckets
-	Region  string // the only one that signatures may name
-	// Ready returns why requests cannot be served yet. Nil is always ready.
+	Region  string // the only region accepted in signatures
+	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
-	// Documents is the memory for documents, which other endpoints may share; nil: one of its own.
+	// Documents is the memory budget for request and response bodies, which may be shared with other
+	// endpoints. If nil, the handler creates its own.
 	Documents *intake.Budget
-	// Rates limits the requests and bytes of each client, which other endpoints may share; nil: nothing does.
-	Rates *limit.Rates
-	// Audit takes an entry for each request; nil: nobody does.
+	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
+	// there are no limits.
+	Rates *limit.ClientRates
+	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
-	// Quotas admits the values that are written; nil admits all.
-	Quotas *quota.Keeper
+	// Quotas checks writes against quotas. If nil, all writes are admitted.
+	Quotas *quota.Enforcer
 }
 
-// Handler is the K2V endpoint of one node.
+// Handler serves the K2V API on one node.
 type Handler struct {
 	Config
 	verifier auth.Verifier
 }
 
-// New returns a Handler. It panics when a field that must be set is not.
+// New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
 	if c.Env == nil || c.Items == nil || c.Buckets == nil || c.Region == "" {
 		rt.Break("k2v: Env, Items, Buckets and Region must be set; region is %q", c.Region)
@@ -110,62 +113,62 @@ func New(c Config) *Handler {
 		Lock: c.Env.NewLock()}}
 }
 
-// call is one request on its way through the gates. It belongs to the request's task.
+// call holds the state of one K2V request. It is owned by the request's task.
 type call struct {
 	*Handler
 	http     *http.Request
 	w        http.ResponseWriter
 	ctx      context.Context
-	request                // what it asks for
-	verified auth.Verified // who asks
+	request                // parsed operation and arguments
+	verified auth.Verified // result of authentication
 	signer   bucket.Key
 	bucket   bucket.Bucket
-	received *intake.Document // the body; nil: none was read
-	memory   intake.Answer
-	cutter   signer.Cutter
-	status   int // 0 until the head of the answer is sent
-	sent     int // bytes of the answer's body
+	received *intake.Document // request body; nil if none was read
+	memory   intake.Response
+	cutter   signer.Interrupter
+	status   int // 0 until the response header is sent
+	sent     int // size of the response body in bytes
 }
 
-// errAborted means that the answer could not be sent whole.
+// errAborted indicates that the response could not be sent completely.
 var errAborted = errors.New("the answer was cut off")
 
-// ServeHTTP answers one request. It panics with http.ErrAbortHandler when an answer cannot be ended.
+// ServeHTTP handles one K2V request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, ctx: limit.Arrived(r)}
-	c.w, c.http = h.Rates.Paced(w, r, &c.ctx)
-	began := h.Env.Now()
+	c := &call{Handler: h, ctx: limit.RequestContext(r)}
+	c.w, c.http = h.Rates.Throttle(w, r, &c.ctx)
+	start := h.Env.Now()
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
 	err := rt.Guard(h.Env, "k2v request", c.serve)
 	if errors.Is(err, bucket.ErrClosed) {
-		if gone := h.Buckets.Again(c.ctx, c.bucket); gone != nil {
-			err = gone
+		if changed := h.Buckets.Revalidate(c.ctx, c.bucket); changed != nil {
+			err = changed
 		}
 	}
 	if err != nil {
-		err = c.fail(err)
+		err = c.sendError(err)
 	}
 	if c.received != nil {
 		c.received.Release()
 	}
 	if h.Audit != nil {
-		h.Audit(c.entry())
+		h.Audit(c.auditEntry())
 	}
-	h.Env.Count("k2v_requests_total", 1, "operation", c.name(), "status", strconv.Itoa(c.status))
-	if !c.waits() {
-		h.Env.Observe("k2v_request_seconds", (h.Env.Now() - began).Seconds(), "operation", c.name())
+	h.Env.Count("k2v_requests_total", 1, "operation", c.opName(), "status", strconv.Itoa(c.status))
+	if !c.isLongPoll() {
+		h.Env.Observe("k2v_request_seconds", (h.Env.Now() - start).Seconds(), "operation", c.opName())
 	}
 	if errors.Is(err, errAborted) {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// entry is what the audit hears of the request.
-func (c *call) entry() audit.Entry {
-	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.name(),
+// auditEntry returns the audit log entry for the request.
+func (c *call) auditEntry() audit.Entry {
+	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.opName(),
 		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent)}
-	e.SignedBy(c.verified.Key, c.signed())
+	e.SetSigner(c.verified.Key, c.authRequest())
 	if c.received != nil {
 		e.Received = c.received.Size()
 	}
@@ -174,91 +177,91 @@ func (c *call) entry() audit.Entry {
 
 func (c *call) serve() error {
 	if err := c.Ready(); err != nil {
-		return refuse("ServiceUnavailable", "%v", err)
+		return newError("ServiceUnavailable", "%v", err)
 	}
 	var err error
-	c.request, err = parse(c.http)
-	c.crossOrigin()
+	c.request, err = parseRequest(c.http)
+	c.setCORSHeaders()
 	if err != nil {
 		return err
 	}
-	if err := c.Rates.Enter(c.ctx); err != nil {
+	if err := c.Rates.AdmitByAddress(c.ctx); err != nil {
 		return err
 	}
 	if c.op == opPreflight {
-		return c.preflight()
+		return c.handlePreflight()
 	}
-	if err := cmp.Or(c.authenticate(), c.unconditional()); err != nil {
+	if err := cmp.Or(c.authenticate(), c.rejectBatchCondition()); err != nil {
 		return err
 	}
 	return c.run()
 }
 
-// authenticate verifies the signature, and what its key may do in the bucket.
+// authenticate verifies the signature, looks up the bucket and checks the access key's permission on it.
 func (c *call) authenticate() error {
-	r := c.signed()
+	r := c.authRequest()
 	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.Lookup(c.ctx, c.Buckets, &c.signer))
 	switch {
 	case err != nil:
 		return err
 	case v.Mechanism == auth.Anonymous:
-		return refuse("AccessDenied",
+		return newError("AccessDenied",
 			"anonymous access is not possible: sign the request for the service k2v")
 	}
 	c.verified = v
-	if c.ctx, err = c.Rates.Identify(c.ctx, v.Credential()); err != nil {
+	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, v.Credential()); err != nil {
 		return err
 	}
 	if c.bucket, err = c.Buckets.ByName(c.ctx, c.bucketName); err != nil {
 		return err
 	}
-	if !cors.CrossOrigin(c.http.Header) { // else it is done
-		c.bucket.CORS.Answer(c.w.Header(), c.http.Header, c.http.Method)
+	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
+		c.bucket.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
-	return c.mayEnter(&c.bucket)
+	return c.checkPermission(&c.bucket)
 }
 
-// mayEnter checks what the signer's key may do in the bucket.
-func (c *call) mayEnter(b *bucket.Bucket) error {
+// checkPermission checks that the access key has the read or write permission that the operation requires.
+func (c *call) checkPermission(b *bucket.Bucket) error {
 	switch g, _ := b.Grant(c.signer.ID); {
 	case c.op.writes && !g.Write:
-		return refuse("AccessDenied", "this key lacks the write permission in bucket %s", b.Name)
+		return newError("AccessDenied", "this key lacks the write permission in bucket %s", b.Name)
 	case !c.op.writes && !g.Read:
-		return refuse("AccessDenied", "this key lacks the read permission in bucket %s", b.Name)
+		return newError("AccessDenied", "this key lacks the read permission in bucket %s", b.Name)
 	}
 	return nil
 }
 
-// run runs the operation, as long as it is allowed.
+// run executes the operation, and cancels it if the request's access is revoked.
 func (c *call) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
-	return c.Buckets.Run(outer, bucket.Use{Key: c.signer.ID, Secret: string(c.verified.Secret),
-		Bucket: c.bucket, Writes: c.op.writes, Cut: c.cutter.Func(c.w, c.http, c.op.writes || c.op.waits),
-		Allowed: func(b *bucket.Bucket) bool { return c.mayEnter(b) == nil }},
+	return c.Buckets.Run(outer, bucket.Authorization{Key: c.signer.ID, Secret: string(c.verified.Secret),
+		Bucket: c.bucket, Writes: c.op.writes, Abort: c.cutter.Func(c.w, c.http, c.op.writes || c.op.longPoll),
+		Allowed: func(b *bucket.Bucket) bool { return c.checkPermission(b) == nil }},
 		func(ctx context.Context) error {
-			c.memory = c.Documents.Answer(ctx)
+			c.memory = c.Documents.Response(ctx)
 			defer c.memory.Release()
-			c.ctx = k2v.WithHold(ctx, c.memory.Hold)
+			c.ctx = k2v.WithMemoryReservation(ctx, c.memory.Reserve)
 			return c.op.run(c)
 		})
 }
 
-// signed returns the request as the signature covers it.
-func (c *call) signed() auth.Request {
+// authRequest returns the parts of the request that the signature covers.
+func (c *call) authRequest() auth.Request {
 	path, query := requestLine(c.http)
 	return auth.Request{Method: c.http.Method, Path: path, Query: query, Host: c.http.Host,
 		Header:        c.http.Header,
 		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding}
 }
 
-// key names the item that the request is about.
-func (c *call) key() k2v.Key {
+// itemKey returns the key of the item that the request addresses.
+func (c *call) itemKey() k2v.Key {
 	return k2v.Key{Bucket: c.bucket.ID, PK: c.pk, SK: c.params.Get("sort_key")}
 }
 
-// head sends the head of the answer; length is that of the body, -1 for none.
-func (c *call) head(status int, length int) {
+// writeHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
+func (c *call) writeHeader(status int, length int) {
 	if length >= 0 {
 		c.w.Header().Set("Content-Length", strconv.Itoa(length))
 	}
@@ -267,15 +270,15 @@ func (c *call) head(status int, length int) {
 	c.w.WriteHeader(status)
 }
 
-// send answers with a body.
-func (c *call) send(status int, contentType string, body []byte) error {
-	if status == http.StatusOK && !c.op.writes { // the answer to a write must not be refused
-		if err := c.memory.Hold(len(body)); err != nil {
+// sendBody sends a response with a body. Successful reads are charged to the response memory budget.
+func (c *call) sendBody(status int, contentType string, body []byte) error {
+	if status == http.StatusOK && !c.op.writes { // a completed write must not fail here
+		if err := c.memory.Reserve(len(body)); err != nil {
 			return err
 		}
 	}
 	c.w.Header().Set("Content-Type", contentType)
-	c.head(status, len(body))
+	c.writeHeader(status, len(body))
 	if c.http.Method == http.MethodHead {
 		return nil
 	}
@@ -286,17 +289,17 @@ func (c *call) send(status int, contentType string, body []byte) error {
 	return nil
 }
 
-// answer sends a document.
-func (c *call) answer(status int, v any) error {
+// sendJSON sends v as a JSON response.
+func (c *call) sendJSON(status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return c.send(status, "application/json", b)
+	return c.sendBody(status, "application/json", b)
 }
 
-// empty answers without a body.
-func (c *call) empty(status int) error {
-	c.head(status, -1)
+// sendEmpty sends a response without a body.
+func (c *call) sendEmpty(status int) error {
+	c.writeHeader(status, -1)
 	return nil
 }

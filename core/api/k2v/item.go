@@ -10,16 +10,16 @@ import (
 	"granary/core/store/k2v"
 )
 
-// form is how an item may be answered.
-type form struct{ raw, json bool }
+// acceptedFormats records the representations of an item that the client accepts.
+type acceptedFormats struct{ raw, json bool }
 
-// accepted reads the Accept header.
-func accepted(h http.Header) (form, error) {
+// parseAccept parses the Accept header. Without the header, the client accepts only JSON.
+func parseAccept(h http.Header) (acceptedFormats, error) {
 	values := h.Values("Accept")
 	if len(values) == 0 {
-		return form{json: true}, nil
+		return acceptedFormats{json: true}, nil
 	}
-	var f form
+	var f acceptedFormats
 	for piece := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		name, _, _ := strings.Cut(piece, ";")
 		switch strings.ToLower(strings.TrimSpace(name)) {
@@ -31,26 +31,26 @@ func accepted(h http.Header) (form, error) {
 			f.raw, f.json = true, true
 		}
 	}
-	if f == (form{}) {
-		return f, refuse("NotAcceptable", "Accept: want application/json, application/octet-stream or both")
+	if f == (acceptedFormats{}) {
+		return f, newError("NotAcceptable", "Accept: want application/json, application/octet-stream or both")
 	}
 	return f, nil
 }
 
 func (c *call) readItem() error {
-	f, err := accepted(c.http.Header)
+	f, err := parseAccept(c.http.Header)
 	if err != nil {
 		return err
 	}
-	item, err := c.Items.Read(c.ctx, c.key())
+	item, err := c.Items.Read(c.ctx, c.itemKey())
 	if err != nil {
 		return err
 	}
-	return c.item(f, item)
+	return c.sendItem(f, item)
 }
 
 func (c *call) pollItem() error {
-	f, err := accepted(c.http.Header)
+	f, err := parseAccept(c.http.Header)
 	if err != nil {
 		return err
 	}
@@ -58,34 +58,34 @@ func (c *call) pollItem() error {
 	if err != nil {
 		return err
 	}
-	limit, err := timeout(c.params.Get("timeout"))
+	limit, err := parseTimeout(c.params.Get("timeout"))
 	if err != nil {
 		return err
 	}
-	item, err := c.Items.PollItem(c.ctx, c.key(), seen, limit)
+	item, err := c.Items.PollItem(c.ctx, c.itemKey(), seen, limit)
 	if err != nil {
 		return err
 	}
-	return c.item(f, item)
+	return c.sendItem(f, item)
 }
 
-// item answers with the values of an item, in the form that the client accepts.
-func (c *call) item(f form, item k2v.Item) error {
-	c.token(item.Context)
+// sendItem responds with an item's values in a format that the client accepts.
+func (c *call) sendItem(f acceptedFormats, item k2v.Item) error {
+	c.setTokenHeader(item.Context)
 	switch one := len(item.Values) == 1; {
 	case f.raw && one && item.Values[0].Deleted:
-		return c.empty(http.StatusNoContent)
+		return c.sendEmpty(http.StatusNoContent)
 	case f.raw && one:
-		return c.send(http.StatusOK, "application/octet-stream", item.Values[0].Bytes)
+		return c.sendBody(http.StatusOK, "application/octet-stream", item.Values[0].Bytes)
 	case !f.json:
-		c.head(http.StatusConflict, 0)
+		c.writeHeader(http.StatusConflict, 0)
 		return nil
 	}
-	return c.answer(http.StatusOK, encoded(item.Values))
+	return c.sendJSON(http.StatusOK, encodeValues(item.Values))
 }
 
-// encoded returns values as JSON has them: in base64, null for a deletion.
-func encoded(values []k2v.Value) []*string {
+// encodeValues returns the JSON representation of values: base64, or null for a tombstone.
+func encodeValues(values []k2v.Value) []*string {
 	list := make([]*string, len(values))
 	for i, v := range values {
 		if !v.Deleted {
@@ -96,28 +96,28 @@ func encoded(values []k2v.Value) []*string {
 	return list
 }
 
-func (c *call) token(seen crdt.Context) { c.w.Header().Set(TokenHeader, k2v.Token(seen)) }
+func (c *call) setTokenHeader(seen crdt.Context) { c.w.Header().Set(TokenHeader, k2v.Token(seen)) }
 
 func (c *call) insertItem() error {
-	b, err := c.whole("value", c.Items.ValueMax())
+	b, err := c.readBody("value", c.Items.ValueMax())
 	if err != nil {
 		return err
 	}
-	return c.insert(k2v.Value{Bytes: b})
+	return c.writeValue(k2v.Value{Bytes: b})
 }
 
 func (c *call) deleteItem() error {
-	if _, err := c.whole("body of a DeleteItem", 0); err != nil {
+	if _, err := c.readBody("body of a DeleteItem", 0); err != nil {
 		return err
 	}
-	return c.insert(k2v.Value{Deleted: true})
+	return c.writeValue(k2v.Value{Deleted: true})
 }
 
-// insert writes a value with the token of the request, under its condition if it has one. The answer has a
-// token if nothing stands beside the value, or if the condition does not hold.
-func (c *call) insert(v k2v.Value) error {
-	w := k2v.Write{Key: c.key(), Value: v}
-	condition, token, err := c.condition(v)
+// writeValue writes a value with the request's causality token and condition, if any. The response includes a
+// token if no concurrent values remain, or if the condition failed.
+func (c *call) writeValue(v k2v.Value) error {
+	w := k2v.Write{Key: c.itemKey(), Value: v}
+	condition, token, err := c.parseCondition(v)
 	if err != nil {
 		return err
 	}
@@ -141,10 +141,10 @@ func (c *call) insert(v k2v.Value) error {
 		seen = failed.Seen
 	}
 	if seen != nil {
-		c.token(seen)
+		c.setTokenHeader(seen)
 	}
 	if err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }

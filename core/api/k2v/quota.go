@@ -5,8 +5,8 @@ import (
 	"granary/core/store/k2v"
 )
 
-// admitWrites denies writes that exceed a quota. Otherwise they count until done is called. A request that
-// only deletes does not consult the quotas.
+// admitWrites rejects writes that would exceed a quota, or reserves their size until done is called. Requests
+// that only delete are always admitted.
 func (c *call) admitWrites(writes ...k2v.Write) (done func(), err error) {
 	var size quota.Size
 	for _, w := range writes {

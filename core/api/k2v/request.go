@@ -19,19 +19,19 @@ import (
 	"granary/core/store/k2v"
 )
 
-// operation is one row of the API.
+// operation describes a K2V operation and its handler.
 type operation struct {
-	name   string
-	writes bool // needs the write permission, else the read permission
-	waits  bool // may take as long as the client wants
-	params []string
-	run    func(*call) error
+	name     string
+	writes   bool // requires the write permission instead of the read permission
+	longPoll bool // blocks for as long as the client requests
+	params   []string
+	run      func(*call) error
 }
 
-// The operations. params are the query parameters that each knows.
+// The K2V operations. For writes, params lists the allowed query parameters.
 var (
 	opReadItem   = &operation{name: "ReadItem", params: []string{"sort_key"}, run: (*call).readItem}
-	opPollItem   = &operation{name: "PollItem", waits: true, run: (*call).pollItem}
+	opPollItem   = &operation{name: "PollItem", longPoll: true, run: (*call).pollItem}
 	opInsertItem = &operation{name: "InsertItem", writes: true, params: []string{"sort_key"},
 		run: (*call).insertItem}
 	opDeleteItem = &operation{name: "DeleteItem", writes: true, params: []string{"sort_key"},
@@ -41,28 +41,28 @@ var (
 	opReadBatch   = &operation{name: "ReadBatch", run: (*call).readBatch}
 	opDeleteBatch = &operation{name: "DeleteBatch", writes: true, params: []string{"delete"},
 		run: (*call).deleteBatch}
-	opPollRange = &operation{name: "PollRange", waits: true, run: (*call).pollRange}
-	opPreflight = &operation{name: "Preflight", run: (*call).preflight} // by a browser, and not signed
+	opPollRange = &operation{name: "PollRange", longPoll: true, run: (*call).pollRange}
+	opPreflight = &operation{name: "Preflight", run: (*call).handlePreflight} // sent by browsers, unsigned
 )
 
-// request is what a request asks for.
+// request is the parsed operation and arguments of a K2V request.
 type request struct {
 	op         *operation
 	bucketName string
-	pk         string // empty: of the bucket
+	pk         string // partition key; empty for operations on the whole bucket
 	params     url.Values
 }
 
-func (r *request) name() string {
+func (r *request) opName() string {
 	if r.op == nil {
 		return "Unknown"
 	}
 	return r.op.name
 }
 
-func (r *request) waits() bool { return r.op != nil && r.op.waits }
+func (r *request) isLongPoll() bool { return r.op != nil && r.op.longPoll }
 
-// requestLine returns path and query as they stood on the request line.
+// requestLine returns the raw path and query from the HTTP request line.
 func requestLine(r *http.Request) (path, query string) {
 	if strings.HasPrefix(r.RequestURI, "/") {
 		path, query, _ = strings.Cut(r.RequestURI, "?")
@@ -71,8 +71,8 @@ func requestLine(r *http.Request) (path, query string) {
 	return r.URL.EscapedPath(), r.URL.RawQuery
 }
 
-// parse finds out what a request asks for.
-func parse(h *http.Request) (r request, err error) {
+// parseRequest parses the bucket, partition key, parameters and operation of an HTTP request.
+func parseRequest(h *http.Request) (r request, err error) {
 	path, query := requestLine(h)
 	name, pk, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if r.bucketName, err = url.PathUnescape(name); err != nil {
@@ -84,7 +84,7 @@ func parse(h *http.Request) (r request, err error) {
 	if r.params, err = url.ParseQuery(query); err != nil {
 		return r, badRequest("query: %v", err)
 	}
-	if r.op, err = route(h.Method, &r); err != nil {
+	if r.op, err = selectOperation(h.Method, &r); err != nil {
 		return r, err
 	}
 	if r.bucketName == "" {
@@ -102,8 +102,8 @@ func parse(h *http.Request) (r request, err error) {
 	return r, nil
 }
 
-// route finds the operation.
-func route(method string, r *request) (*operation, error) {
+// selectOperation determines the K2V operation from the method, path and parameters.
+func selectOperation(method string, r *request) (*operation, error) {
 	p, item := r.params, r.pk != ""
 	switch {
 	case method == http.MethodOptions:
@@ -127,28 +127,29 @@ func route(method string, r *request) (*operation, error) {
 	case !item && method == http.MethodPost:
 		return opInsertBatch, nil
 	}
-	return nil, refuse("MethodNotAllowed",
+	return nil, newError("MethodNotAllowed",
 		"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", method)
 }
 
-// body is the body of a request, of which a limited number of bytes is read.
-type body struct {
-	src  io.Reader
-	what string // names it in errors
-	most int
-	left int
+// limitedBody reads a request body and fails if it exceeds a size limit.
+type limitedBody struct {
+	src       io.Reader
+	name      string // describes the body in error messages
+	maxBytes  int
+	remaining int
 }
 
-// body returns the request's body, of up to most bytes. Its errors are failures, or of package auth.
-func (c *call) body(what string, most int) (*body, error) {
-	r := c.signed()
+// openBody returns a reader for a request body of at most maxBytes. Read errors are of type *apiError or
+// *auth.Error, or intake.ErrFull.
+func (c *call) openBody(name string, maxBytes int) (*limitedBody, error) {
+	r := c.authRequest()
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	if err != nil {
 		return nil, err
 	}
-	b := &body{what: what, most: most, left: most, src: http.NoBody}
-	if spec.Length > int64(most) {
-		return nil, b.tooLong()
+	b := &limitedBody{name: name, maxBytes: maxBytes, remaining: maxBytes, src: http.NoBody}
+	if spec.Length > int64(maxBytes) {
+		return nil, b.errTooLong()
 	}
 	spec.SkipMD5 = true
 	if c.http.Body != nil {
@@ -159,39 +160,41 @@ func (c *call) body(what string, most int) (*body, error) {
 	return b, nil
 }
 
-func (b *body) tooLong() error { return badRequest("%s: more than %d bytes", b.what, b.most) }
+func (b *limitedBody) errTooLong() error {
+	return badRequest("%s: more than %d bytes", b.name, b.maxBytes)
+}
 
 // Read implements io.Reader.
-func (b *body) Read(p []byte) (n int, err error) {
+func (b *limitedBody) Read(p []byte) (n int, err error) {
 	n, err = b.src.Read(p)
-	switch b.left -= n; {
-	case b.left < 0:
-		return 0, b.tooLong()
-	case err != nil && err != io.EOF && !explained(err):
-		return n, badRequest("%s: it did not arrive whole: %v", b.what, err)
+	switch b.remaining -= n; {
+	case b.remaining < 0:
+		return 0, b.errTooLong()
+	case err != nil && err != io.EOF && !isClassified(err):
+		return n, badRequest("%s: it did not arrive whole: %v", b.name, err)
 	}
 	return n, err
 }
 
-// explained reports whether classify finds the right code for an error of reading a body.
-func explained(err error) bool {
-	var f *failure
+// isClassified reports whether toAPIError already maps a body read error to the right code.
+func isClassified(err error) bool {
+	var f *apiError
 	var a *auth.Error
 	return errors.As(err, &f) || errors.As(err, &a) || errors.Is(err, intake.ErrFull)
 }
 
-// whole reads the request's body, of up to most bytes; what names it in errors.
-func (c *call) whole(what string, most int) ([]byte, error) {
-	b, err := c.body(what, most)
+// readBody reads a complete request body of at most maxBytes. name describes the body in error messages.
+func (c *call) readBody(name string, maxBytes int) ([]byte, error) {
+	b, err := c.openBody(name, maxBytes)
 	if err != nil {
 		return nil, err
 	}
 	return io.ReadAll(b)
 }
 
-// decoder returns a decoder of the request's body, which must have no fields that are not decoded.
-func (c *call) decoder() (*json.Decoder, error) {
-	b, err := c.body("body", documentMax)
+// newDecoder returns a JSON decoder for the request body that rejects unknown fields.
+func (c *call) newDecoder() (*json.Decoder, error) {
+	b, err := c.openBody("body", documentMax)
 	if err != nil {
 		return nil, err
 	}
@@ -200,11 +203,12 @@ func (c *call) decoder() (*json.Decoder, error) {
 	return d, nil
 }
 
-// malformed turns an error of a decoder into a failure, unless reading the body failed.
-func malformed(err error) error {
+// decodeError converts a JSON decoding error to an InvalidRequest error. Errors from reading the body are
+// returned unchanged.
+func decodeError(err error) error {
 	var wrong *json.UnmarshalTypeError
 	switch {
-	case err == nil || explained(err):
+	case err == nil || isClassified(err):
 		return err
 	case errors.As(err, &wrong) && wrong.Field == "":
 		return badRequest("body: unexpected %s; see docs/reference/k2v.md", wrong.Value)
@@ -214,62 +218,64 @@ func malformed(err error) error {
 	return badRequest("body: %s", strings.TrimPrefix(err.Error(), "json: "))
 }
 
-// ended checks that nothing follows a document. Only then the digests of the body are verified.
-func ended(d *json.Decoder) error {
+// expectEOF checks that no data follows the JSON document. Reading to EOF is also what verifies the body's
+// digests.
+func expectEOF(d *json.Decoder) error {
 	_, err := d.Token()
 	switch {
 	case err == io.EOF:
 		return nil
 	case err != nil:
-		return malformed(err)
+		return decodeError(err)
 	}
 	return badRequest("body: something follows the document")
 }
 
-// document decodes the request's body.
-func (c *call) document(v any) error {
-	d, err := c.decoder()
+// decodeJSON decodes the request body into v.
+func (c *call) decodeJSON(v any) error {
+	d, err := c.newDecoder()
 	if err == nil {
-		err = malformed(d.Decode(v))
+		err = decodeError(d.Decode(v))
 	}
 	if err != nil {
 		return err
 	}
-	return ended(d)
+	return expectEOF(d)
 }
 
-// elements decodes the request's body, which is a list, and calls f for each element. It holds one element at
-// a time, and stops when there are too many for a batch. of names the elements in errors.
-func elements[T any](c *call, of string, f func(v T) error) error {
-	d, err := c.decoder()
+// decodeElements decodes a request body that is a JSON array, and calls f for each element. It holds one
+// element in memory at a time, and fails if there are more than k2v.BatchMax. noun names the elements in
+// error messages.
+func decodeElements[T any](c *call, noun string, f func(v T) error) error {
+	d, err := c.newDecoder()
 	if err != nil {
 		return err
 	}
 	if start, err := d.Token(); err != nil {
-		return malformed(err)
+		return decodeError(err)
 	} else if start != json.Delim('[') {
 		return badRequest("body: expected a list; see docs/reference/k2v.md")
 	}
 	for i := 0; d.More(); i++ {
 		if i == k2v.BatchMax {
-			return badRequest("body: more than %d %s", k2v.BatchMax, of)
+			return badRequest("body: more than %d %s", k2v.BatchMax, noun)
 		}
 		var v T
-		if err := malformed(d.Decode(&v)); err != nil {
+		if err := decodeError(d.Decode(&v)); err != nil {
 			return err
 		}
-		if err := at(i, f(v)); err != nil {
+		if err := withElementIndex(i, f(v)); err != nil {
 			return err
 		}
 	}
-	if _, err := d.Token(); err != nil { // the end of the list
-		return malformed(err)
+	if _, err := d.Token(); err != nil { // the closing bracket
+		return decodeError(err)
 	}
-	return ended(d)
+	return expectEOF(d)
 }
 
-// value decodes a value in base64; nil is a deletion.
-func value(field string, text *string) ([]byte, error) {
+// decodeValue decodes a base64 value. A nil text, which is a deletion, yields nil.
+func decodeValue(field string, text *string) ([]byte, error) {
 	if text == nil {
 		return nil, nil
 	}
@@ -280,8 +286,8 @@ func value(field string, text *string) ([]byte, error) {
 	return b, nil
 }
 
-// timeout reads a number of seconds.
-func timeout(text string) (time.Duration, error) {
+// parseTimeout parses a poll timeout of 1 to 600 seconds. It returns 0 for empty text.
+func parseTimeout(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -292,8 +298,8 @@ func timeout(text string) (time.Duration, error) {
 	return time.Duration(s * float64(time.Second)), nil
 }
 
-// flag and number read parameters of a query.
-func (r *request) flag(name string) (bool, error) {
+// boolParam parses a boolean query parameter, which defaults to false.
+func (r *request) boolParam(name string) (bool, error) {
 	switch v := r.params.Get(name); v {
 	case "", "false":
 		return false, nil
@@ -304,7 +310,7 @@ func (r *request) flag(name string) (bool, error) {
 	}
 }
 
-func (r *request) number(name string) (int, error) {
+func (r *request) intParam(name string) (int, error) {
 	v := r.params.Get(name)
 	if v == "" {
 		return 0, nil
@@ -316,11 +322,11 @@ func (r *request) number(name string) (int, error) {
 	return n, nil
 }
 
-// at names an element of a batch in errors.
-func at(i int, err error) error {
+// withElementIndex prefixes an error message with the index of the batch element that caused it.
+func withElementIndex(i int, err error) error {
 	if err == nil {
 		return nil
 	}
-	f := classify(err, true)
-	return &failure{code: f.code, message: fmt.Sprintf("[%d].%s", i, f.message), cause: err}
+	f := toAPIError(err, true)
+	return &apiError{code: f.code, message: fmt.Sprintf("[%d].%s", i, f.message), cause: err}
 }

@@ -16,8 +16,8 @@ import (
 	"granary/core/store/table"
 )
 
-// signed returns the request as the signature covers it.
-func (c *call) signed() auth.Request {
+// authRequest returns the parts of the request that the signature covers.
+func (c *call) authRequest() auth.Request {
 	return auth.Request{
 		Method: c.http.Method, Path: c.path, Query: c.query, Host: c.http.Host, Header: c.http.Header,
 		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding,
@@ -25,14 +25,14 @@ func (c *call) signed() auth.Request {
 	}
 }
 
-// authenticate verifies the signature and finds the signer.
+// authenticate verifies the request's signature and looks up the access key that signed it.
 func (c *call) authenticate() error {
-	v, err := c.verify()
+	v, err := c.verifySignature()
 	if err != nil {
-		if a, f := (*auth.Error)(nil), (*failure)(nil); errors.As(err, &a) || errors.As(err, &f) {
+		if a, f := (*auth.Error)(nil), (*apiError)(nil); errors.As(err, &a) || errors.As(err, &f) {
 			return err
 		}
-		f := classify(err, false) // the store failed; an unverified client is not told why
+		f := toAPIError(err, false) // the key lookup failed; do not reveal the cause to an unauthenticated client
 		f.message = ""
 		return f
 	}
@@ -40,53 +40,57 @@ func (c *call) authenticate() error {
 	return nil
 }
 
-// identify gives the client its name wherever clients share something, and counts the request.
-func (c *call) identify() (err error) {
-	c.ctx, err = c.h.rates.Identify(c.ctx, c.verified.Credential())
+// identifyClient attaches the client's identity to the context for fair sharing, and counts the request
+// against the client's rate limit.
+func (c *call) identifyClient() (err error) {
+	c.ctx, err = c.h.rates.AdmitByCredential(c.ctx, c.verified.Credential())
 	return err
 }
 
-// verify verifies the signature, of the request or of the form in its body.
-func (c *call) verify() (auth.Verified, error) {
+// verifySignature verifies the signature of the request or, for PostObject, of the form in its body.
+func (c *call) verifySignature() (auth.Verified, error) {
 	if c.opID == opPostObject {
 		return c.verifyForm()
 	}
-	r := c.signed()
+	r := c.authRequest()
 	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.Lookup(c.ctx, c.h.buckets, &c.signer))
 }
 
-// anonymous reports whether the request has no signature.
-func (c *call) anonymous() bool { return c.verified.Mechanism == auth.Anonymous }
+// isAnonymous reports whether the request is unsigned.
+func (c *call) isAnonymous() bool { return c.verified.Mechanism == auth.Anonymous }
 
-// errUnsigned refuses a request without a signature. It does not reveal whether the bucket exists.
-func errUnsigned() error {
-	return refuse("AccessDenied",
+// errAnonymousDenied returns the error for a denied anonymous request. It does not reveal whether the bucket
+// exists.
+func errAnonymousDenied() error {
+	return newError("AccessDenied",
 		"This is not public: sign the request, or have the owner allow it to everybody.")
 }
 
-// enterBucket finds the bucket and checks access to it.
-func (c *call) enterBucket() error {
+// authorizeBucket looks up the request's bucket, authorizes the request, and applies the bucket's versioning
+// and consistency settings.
+func (c *call) authorizeBucket() error {
 	if c.op.action.Permissions() == 0 {
-		return c.enterNone()
+		return c.authorizeWithoutBucket()
 	}
 	b, err := c.findBucket()
 	if err != nil {
 		return err
 	}
-	if c.opID == opCopyObject && !c.replacesTags() { // the copy has the source's, so no policy counts these
-		c.fields = maps.Clone(c.fields)
-		delete(c.fields, object.HeaderTagging)
+	// the copy keeps the source's tags, so the policy must not see the tagging header
+	if c.opID == opCopyObject && !c.replacesTags() {
+		c.headers = maps.Clone(c.headers)
+		delete(c.headers, object.HeaderTagging)
 	}
-	c.judged = c.tags(&b, c.key, versionIn(&b, c.params.get("versionId")))
-	if err := c.mayEnter(&b, c.judged); err != nil {
+	c.policyTags = c.lazyTagsOf(&b, c.key, normalizeVersion(&b, c.params.get("versionId")))
+	if err := c.checkBucketAccess(&b, c.policyTags); err != nil {
 		return err
 	}
-	if err := c.expectOwner(b, "X-Amz-Expected-Bucket-Owner"); err != nil {
+	if err := c.checkExpectedOwner(b, "X-Amz-Expected-Bucket-Owner"); err != nil {
 		return err
 	}
 	c.bucket = b
-	if !cors.CrossOrigin(c.http.Header) { // else it is done
-		b.CORS.Answer(c.w.Header(), c.http.Header, c.http.Method)
+	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
+		b.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
 	if err := c.checkACL(); err != nil {
 		return err
@@ -94,69 +98,71 @@ func (c *call) enterBucket() error {
 	if err := c.checkReadThroughOff(); err != nil {
 		return err
 	}
-	if err := c.takeVersion(); err != nil {
+	if err := c.parseVersionID(); err != nil {
 		return err
 	}
 	return c.setConsistency()
 }
 
-// mayEnter checks access to the bucket of the request.
-func (c *call) mayEnter(b *bucket.Bucket, tags *judgedTags) (err error) {
-	// The keys of a DeleteObjects, the tags of a PutObjectTagging and the date of a PutObjectRetention are in
-	// the body. Only a policy can distinguish them.
+// checkBucketAccess checks that the bucket's grants and policy allow the request's operation.
+func (c *call) checkBucketAccess(b *bucket.Bucket, tags *lazyTags) (err error) {
+	// The keys of DeleteObjects, the tags of PutObjectTagging and the date of PutObjectRetention are in the
+	// body. If the bucket has a policy, which may depend on them, these operations are authorized after the
+	// body is read.
 	inBody := c.opID == opDeleteObjects || c.opID == opPutObjectTagging ||
-		c.opID == opPutObjectRetention && b.ObjectLock != nil && !c.anonymous()
+		c.opID == opPutObjectRetention && b.ObjectLock != nil && !c.isAnonymous()
 	if !inBody || b.Policy == nil {
-		action := actionOn(c.op.action, versionIn(b, c.params.get("versionId")))
-		err = c.judge(b, action, c.key, c.fields, tags)
+		action := actionOn(c.op.action, normalizeVersion(b, c.params.get("versionId")))
+		err = c.evaluatePolicy(b, action, c.key, c.headers, tags)
 	}
-	if err != nil && c.opID == opHeadBucket { // it reveals no more than the location does
-		err = c.allow(b, "s3:GetBucketLocation", "")
+	if err != nil && c.opID == opHeadBucket { // HeadBucket reveals no more than GetBucketLocation
+		err = c.checkAction(b, "s3:GetBucketLocation", "")
 	}
 	return err
 }
 
-// enterNone checks a request that needs no existing bucket.
-func (c *call) enterNone() error {
+// authorizeWithoutBucket authorizes an operation that needs no existing bucket: ListBuckets or CreateBucket.
+func (c *call) authorizeWithoutBucket() error {
 	switch {
-	case c.anonymous():
-		return errUnsigned()
+	case c.isAnonymous():
+		return errAnonymousDenied()
 	case c.op.action == policy.CreateBucket && !c.signer.CreateBuckets:
-		return refuse("AccessDenied", "This key may not create buckets.")
+		return newError("AccessDenied", "This key may not create buckets.")
 	}
 	c.bucket.Name = c.bucketName
 	return c.checkACL()
 }
 
-// findBucket finds the bucket of the request. Without a signature it uses only this node's rows, so that
-// refusing needs no round trip.
+// findBucket looks up the request's bucket. For anonymous requests it reads only local state, so that denying
+// them costs no round trip.
 func (c *call) findBucket() (bucket.Bucket, error) {
-	if !c.anonymous() {
+	if !c.isAnonymous() {
 		return c.h.buckets.ByName(c.ctx, c.bucketName)
 	}
-	if c.opID == opDeleteObjects || c.opID == opPutObjectTagging { // a body that may be refused as a whole
-		return bucket.Bucket{}, errUnsigned()
+	if c.opID == opDeleteObjects || c.opID == opPutObjectTagging { // do not read a body that may be denied entirely
+		return bucket.Bucket{}, errAnonymousDenied()
 	}
 	if website.IsValidationKey(string(c.key)) && c.hostBucket() != "" {
-		return bucket.Bucket{}, errUnsigned()
+		return bucket.Bucket{}, errAnonymousDenied()
 	}
-	b, err := c.h.buckets.Local(c.ctx, c.bucketName)
+	b, err := c.h.buckets.ByNameLocal(c.ctx, c.bucketName)
 	if errors.Is(err, bucket.ErrNoSuchBucket) {
-		err = errUnsigned()
+		err = errAnonymousDenied()
 	}
 	return b, err
 }
 
-// headerConsistency is the header with the consistency of one request. Its default is the bucket's.
+// headerConsistency selects the consistency level of one request. The default is the bucket's level.
 const headerConsistency = "X-Granary-Consistency"
 
-// setConsistency sets the consistency of the request. Writes never depend on an eventual read.
+// setConsistency sets the consistency level of the request. Writes are upgraded from eventual to
+// read-after-write, so that they never depend on a stale read.
 func (c *call) setConsistency() error {
 	level := c.bucket.Consistency
-	if values := c.fields[headerConsistency]; len(values) > 0 {
+	if values := c.headers[headerConsistency]; len(values) > 0 {
 		var err error
 		if level, err = table.ParseConsistency(values[0]); err != nil {
-			return invalidArgument(headerConsistency, printable(values[0]), sentence(err.Error()))
+			return invalidArgument(headerConsistency, sanitizeForMessage(values[0]), toSentence(err.Error()))
 		}
 	}
 	if level == table.Eventual && c.op.writes {
@@ -166,86 +172,94 @@ func (c *call) setConsistency() error {
 	return nil
 }
 
-// allow checks access to a bucket, or to an object if key is not empty.
-func (c *call) allow(b *bucket.Bucket, action policy.Action, key object.Key) error {
-	return c.judge(b, action, key, c.fields, c.tags(b, key, ""))
+// checkAction checks that the request may perform an action on a bucket or, if key is not empty, on an
+// object.
+func (c *call) checkAction(b *bucket.Bucket, action policy.Action, key object.Key) error {
+	return c.evaluatePolicy(b, action, key, c.headers, c.lazyTagsOf(b, key, ""))
 }
 
-// need is an action that a request needs beside that of its operation, such as that for tags in a header.
-type need struct {
+// requiredAction is a policy action that a request needs in addition to its operation's action, such as
+// s3:PutObjectTagging for tags in a header. The actions of a request form a linked list.
+type requiredAction struct {
 	action policy.Action
 	fields http.Header
-	tags   *judgedTags
-	next   *need
+	tags   *lazyTags
+	next   *requiredAction
 }
 
-// require checks a further action on the request's object, now and while the request runs.
-func (c *call) require(action policy.Action) error { return c.requireWith(action, c.fields) }
+// requireAction checks an additional action on the request's object, and records it so that stillAllowed
+// rechecks it while the request runs.
+func (c *call) requireAction(action policy.Action) error {
+	return c.requireActionWith(action, c.headers)
+}
 
-// requireWith is require for a request with other headers.
-func (c *call) requireWith(action policy.Action, fields http.Header) error {
-	tags := c.tags(&c.bucket, c.key, "")
-	if err := c.judge(&c.bucket, action, c.key, fields, tags); err != nil {
+// requireActionWith is like requireAction, but evaluates the policy against the given headers.
+func (c *call) requireActionWith(action policy.Action, fields http.Header) error {
+	tags := c.lazyTagsOf(&c.bucket, c.key, "")
+	if err := c.evaluatePolicy(&c.bucket, action, c.key, fields, tags); err != nil {
 		return err
 	}
-	c.needs.Store(&need{action, fields, tags, c.needs.Load()})
+	c.requiredActions.Store(&requiredAction{action, fields, tags, c.requiredActions.Load()})
 	return nil
 }
 
-// stillAllowed reports whether a bucket's present grants and policy allow the running request. Another task
-// calls it.
+// stillAllowed reports whether a bucket's current grants and policy still allow the running request. It is
+// called from another task.
 func (c *call) stillAllowed(b *bucket.Bucket) bool {
-	for n := c.needs.Load(); n != nil; n = n.next {
-		if c.judge(b, n.action, c.key, n.fields, n.tags.known()) != nil {
+	for n := c.requiredActions.Load(); n != nil; n = n.next {
+		if c.evaluatePolicy(b, n.action, c.key, n.fields, n.tags.snapshot()) != nil {
 			return false
 		}
 	}
-	return c.mayEnter(b, c.judged.known()) == nil
+	return c.checkBucketAccess(b, c.policyTags.snapshot()) == nil
 }
 
-// renewRights takes the present grants and policy of the bucket, or without one the rights of the key. What a
-// body asks for is judged by them, since the client chooses when its body ends.
-func (c *call) renewRights() error {
+// refreshPermissions reloads the bucket's grants and policy or, if there is no bucket yet, the access key's
+// permissions. Actions in a request body are authorized against these fresh values, because the client can
+// delay the end of the body arbitrarily.
+func (c *call) refreshPermissions() error {
 	if c.bucket.ID == (bucket.BucketID{}) {
 		k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
-		gone := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyEnded)
-		if gone || err == nil && !k.CreateBuckets {
-			return refuse("AccessDenied", "This key may not create buckets any more.")
+		revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
+		if revoked || err == nil && !k.CreateBuckets {
+			return newError("AccessDenied", "This key may not create buckets any more.")
 		}
 		return err
 	}
 	b, err := c.findBucket()
 	if err == nil && b.ID == c.bucket.ID {
-		c.bucket.Grants, c.bucket.Policy, c.bucket.Block = b.Grants, b.Policy, b.Block
+		c.bucket.Grants, c.bucket.Policy, c.bucket.PublicAccessBlock = b.Grants, b.Policy, b.PublicAccessBlock
 	}
 	return err
 }
 
-// allowVersion is allow for a version of an object in the request's bucket; empty: the object as it is.
-func (c *call) allowVersion(action policy.Action, key object.Key, version string) error {
-	return c.judge(&c.bucket, actionOn(action, version), key, c.fields, c.tags(&c.bucket, key, version))
+// checkVersionAction is like checkAction for an object version in the request's bucket. An empty version
+// means the current version.
+func (c *call) checkVersionAction(action policy.Action, key object.Key, version string) error {
+	return c.evaluatePolicy(&c.bucket, actionOn(action, version), key, c.headers, c.lazyTagsOf(&c.bucket, key, version))
 }
 
-// judge is allow for a request with these headers, on an object with these tags.
-func (c *call) judge(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
-	tags *judgedTags) error {
+// evaluatePolicy checks an action against a bucket's grants and policy, given the request headers and the
+// object's tags. It returns AccessDenied if the action is not allowed.
+func (c *call) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
+	tags *lazyTags) error {
 	d := b.Decide(policy.Request{Key: string(c.signer.ID), Action: action, Object: string(key),
-		Peer: peer(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
+		Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
 		Param: c.params.lookup, Tags: tags.get})
 	switch {
 	case tags.err != nil:
 		return tags.err
 	case d.Allowed:
 		return nil
-	case c.anonymous():
-		return errUnsigned()
+	case c.isAnonymous():
+		return errAnonymousDenied()
 	}
-	return refuse("AccessDenied",
+	return newError("AccessDenied",
 		"This key may not do "+string(action)+" here in bucket "+b.Name+": "+d.Rule+".")
 }
 
-// peer returns the client's address, the zero one if it is unknown.
-func peer(r *http.Request) netip.Addr {
+// clientAddr returns the client's IP address, or the zero Addr if it is unknown.
+func clientAddr(r *http.Request) netip.Addr {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
 		return netip.Addr{}
@@ -253,11 +267,11 @@ func peer(r *http.Request) netip.Addr {
 	return from.Addr().Unmap().WithZone("")
 }
 
-// expectOwner compares a bucket's owner with the one in a header.
-func (c *call) expectOwner(b bucket.Bucket, header string) error {
-	for _, want := range c.fields[header] {
+// checkExpectedOwner checks that the bucket's owner matches the given expected-owner header, if present.
+func (c *call) checkExpectedOwner(b bucket.Bucket, header string) error {
+	for _, want := range c.headers[header] {
 		if bucket.KeyID(want) != b.Owner {
-			return refuse("AccessDenied", "The bucket "+b.Name+" has another owner than expected.")
+			return newError("AccessDenied", "The bucket "+b.Name+" has another owner than expected.")
 		}
 	}
 	return nil

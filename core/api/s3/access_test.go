@@ -32,9 +32,9 @@ func allowed(effect, principal, action, resource string) string {
 
 const everything = `{"Effect":"Allow","Principal":"*","Action":"*","Resource":"*"}`
 
-// TestUnsigned: without a signature a client can do what the policy allows to everybody. It cannot find out
-// which objects and buckets exist.
-func TestUnsigned(t *testing.T) {
+// TestAnonymousAccess checks that anonymous clients can do what the policy allows to everyone, and cannot
+// discover which objects and buckets exist.
+func TestAnonymousAccess(t *testing.T) {
 	w := newWorld(t)
 	w.put("web/a", "hello")
 	w.put("b", "secret")
@@ -60,9 +60,9 @@ func TestUnsigned(t *testing.T) {
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/web/a", body: "x", key: "-"})
 }
 
-// TestUnsignedNeverOwns: with a policy that allows everything to everybody, strangers can read and write, but
-// not take the bucket over.
-func TestUnsignedNeverOwns(t *testing.T) {
+// TestAnonymousCannotAdministerBucket checks that a policy that allows everything lets anonymous clients read
+// and write, but not take over the bucket.
+func TestAnonymousCannotAdministerBucket(t *testing.T) {
 	w := newWorld(t)
 	w.setPolicy(everything)
 	w.must(200, ask{method: "PUT", target: "/bucket/a", body: "x", key: "-"})
@@ -79,9 +79,9 @@ func TestUnsignedNeverOwns(t *testing.T) {
 	}
 }
 
-// TestUnsignedBudget: requests without a signature beyond their limit get SlowDown, and signed ones are
-// served.
-func TestUnsignedBudget(t *testing.T) {
+// TestAnonymousConcurrencyLimit checks that anonymous requests beyond the limit get SlowDown while signed
+// requests are served.
+func TestAnonymousConcurrencyLimit(t *testing.T) {
 	w := newWorld(t)
 	w.setPolicy(everything)
 	w.put("a", "x")
@@ -99,8 +99,9 @@ func TestUnsignedBudget(t *testing.T) {
 	w.must(200, get) // the first has given its place back
 }
 
-// TestPolicyOfKeys: a policy gives a key one folder, and takes from another what its grant allows.
-func TestPolicyOfKeys(t *testing.T) {
+// TestPolicyForAccessKeys checks that a policy can give one key access to a prefix, and deny another key what
+// its grant allows.
+func TestPolicyForAccessKeys(t *testing.T) {
 	w := newWorld(t)
 	w.put("home/a", "x")
 	w.put("b", "y")
@@ -165,8 +166,8 @@ func TestPolicyConditions(t *testing.T) {
 	}
 }
 
-// TestPolicyOperations: the owner puts, reads and deletes a policy, whatever it denies; what is not
-// understood is refused by name.
+// TestPolicyOperations checks that the owner can put, get and delete a policy regardless of its Deny
+// statements, and that errors name unsupported elements.
 func TestPolicyOperations(t *testing.T) {
 	w := newWorld(t)
 	on := func(method, sub, body string) ask {
@@ -197,7 +198,8 @@ func TestPolicyOperations(t *testing.T) {
 	w.refused(404, "NoSuchBucketPolicy", on("GET", "policy", ""))
 }
 
-// TestPublicAccessBlock: a block refuses new public policies and lists, and disables existing ones.
+// TestPublicAccessBlock checks that a public access block rejects new public policies and ACLs, and disables
+// existing ones.
 func TestPublicAccessBlock(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
@@ -228,7 +230,8 @@ func TestPublicAccessBlock(t *testing.T) {
 	w.must(200, get)
 }
 
-// TestACL: access control lists say what grants and policy allow, and are accepted where they ask for that.
+// TestACL checks that ACLs reflect the grants and policy, and are accepted only if they request existing
+// permissions.
 func TestACL(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")

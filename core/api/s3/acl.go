@@ -9,15 +9,15 @@ import (
 	"granary/core/store/object"
 )
 
-// everybody is the group of requests without a signature, in access control lists.
-const everybody = "http://acs.amazonaws.com/groups/global/AllUsers"
+// allUsersGroup is the ACL grantee that stands for anonymous requests.
+const allUsersGroup = "http://acs.amazonaws.com/groups/global/AllUsers"
 
-// aclGrant is an entry of an access control list: the permissions of a key, or of everybody.
+// aclGrant is an ACL entry: one permission of an access key or of allUsersGroup.
 type aclGrant struct{ grantee, permission string }
 
-// acl returns the access control list of the request's bucket or object: keys by their grants, and everybody
-// by the policy.
-func (c *call) acl() (list []aclGrant) {
+// effectiveACL derives the ACL of the request's bucket or object. Entries for access keys come from the
+// bucket's grants, and entries for allUsersGroup from its policy.
+func (c *call) effectiveACL() (list []aclGrant) {
 	for _, g := range c.bucket.Grants {
 		if g.Read && g.Write && g.Owner {
 			list = append(list, aclGrant{string(g.Key), "FULL_CONTROL"})
@@ -33,46 +33,47 @@ func (c *call) acl() (list []aclGrant) {
 			list = append(list, aclGrant{string(g.Key), "READ_ACP"}, aclGrant{string(g.Key), "WRITE_ACP"})
 		}
 	}
-	if c.publicRead() {
-		list = append(list, aclGrant{everybody, "READ"})
+	if c.isPublicRead() {
+		list = append(list, aclGrant{allUsersGroup, "READ"})
 	}
-	if c.key == "" && c.public("s3:PutObject", anyKey) {
-		list = append(list, aclGrant{everybody, "WRITE"})
+	if c.key == "" && c.isPublic("s3:PutObject", anyKey) {
+		list = append(list, aclGrant{allUsersGroup, "WRITE"})
 	}
 	return list
 }
 
-// anyKey stands for any object.
+// anyKey is a placeholder object key for testing whether a policy allows an action on arbitrary objects.
 const anyKey object.Key = "any"
 
-// public reports whether everybody has any access to the bucket.
-func (c *call) public(action policy.Action, key object.Key) bool {
+// isPublic reports whether the bucket allows anonymous requests to perform the action on the key.
+func (c *call) isPublic(action policy.Action, key object.Key) bool {
 	return c.bucket.Decide(policy.Request{Action: action, Object: string(key), Time: c.h.env.Wall()}).Allowed
 }
 
-// publicRead reports whether everybody may read the object that the request is about, or list the bucket.
-func (c *call) publicRead() bool {
+// isPublicRead reports whether anonymous requests may read the request's object or, if there is none, list
+// the bucket.
+func (c *call) isPublicRead() bool {
 	if c.key != "" {
-		return c.public("s3:GetObject", c.key)
+		return c.isPublic("s3:GetObject", c.key)
 	}
-	return c.public("s3:ListBucket", "")
+	return c.isPublic("s3:ListBucket", "")
 }
 
-// getACL answers GetBucketAcl and GetObjectAcl.
+// getACL handles GetBucketAcl and GetObjectAcl.
 func (c *call) getACL() error {
 	if c.key != "" {
 		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
 			return err
 		}
 	}
-	return c.document(func(d *doc) {
-		d.begin("AccessControlPolicy")
-		d.owner("Owner", string(c.bucket.Owner))
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("AccessControlPolicy")
+		d.writeOwner("Owner", string(c.bucket.Owner))
 		d.open("AccessControlList")
-		for _, g := range c.acl() {
+		for _, g := range c.effectiveACL() {
 			d.open("Grant")
-			d.grantee(g.grantee)
-			d.text("Permission", g.permission)
+			d.writeGrantee(g.grantee)
+			d.writeText("Permission", g.permission)
 			d.close("Grant")
 		}
 		d.close("AccessControlList")
@@ -80,19 +81,19 @@ func (c *call) getACL() error {
 	})
 }
 
-// grantee adds a Grantee, whose type is an attribute.
-func (d *doc) grantee(who string) {
+// writeGrantee appends a Grantee element with its xsi:type attribute.
+func (d *xmlWriter) writeGrantee(grantee string) {
 	typ, name := "CanonicalUser", "ID"
-	if who == everybody {
+	if grantee == allUsersGroup {
 		typ, name = "Group", "URI"
 	}
 	d.b = append(d.b, `<Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="`+typ+`">`...)
-	d.text(name, who)
+	d.writeText(name, grantee)
 	d.close("Grantee")
 }
 
-// putACL answers PutBucketAcl and PutObjectAcl: it accepts only what holds already. A list by the header
-// x-amz-acl was checked before.
+// putACL handles PutBucketAcl and PutObjectAcl. It changes nothing, and accepts only grants that are already
+// in effect. checkACL has already validated the x-amz-acl header.
 func (c *call) putACL() error {
 	b, err := c.readDocument(createMax, digestsChecked)
 	if err != nil {
@@ -108,10 +109,10 @@ func (c *call) putACL() error {
 			return err
 		}
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// checkACLDocument refuses a list with grants that do not hold.
+// checkACLDocument rejects an ACL document that contains grants that are not already in effect.
 func (c *call) checkACLDocument(b []byte) error {
 	var x struct {
 		Grant []struct {
@@ -120,55 +121,56 @@ func (c *call) checkACLDocument(b []byte) error {
 			Permission string
 		} `xml:"AccessControlList>Grant"`
 	}
-	if err := unmarshal(b, "AccessControlPolicy", &x); err != nil {
+	if err := unmarshalXML(b, "AccessControlPolicy", &x); err != nil {
 		return err
 	}
-	now := c.acl()
+	effective := c.effectiveACL()
 	for _, g := range x.Grant {
-		who := strings.TrimSpace(g.ID + g.URI)
-		want := aclGrant{who, strings.TrimSpace(g.Permission)}
-		if !slices.Contains(now, want) && !slices.Contains(now, aclGrant{who, "FULL_CONTROL"}) {
-			return c.refuseACL(printable(want.permission)+" for "+printable(who), who == everybody)
+		grantee := strings.TrimSpace(g.ID + g.URI)
+		want := aclGrant{grantee, strings.TrimSpace(g.Permission)}
+		if !slices.Contains(effective, want) && !slices.Contains(effective, aclGrant{grantee, "FULL_CONTROL"}) {
+			return c.errACLNotSupported(sanitizeForMessage(want.permission)+" for "+sanitizeForMessage(grantee),
+				grantee == allUsersGroup)
 		}
 	}
 	return nil
 }
 
-// checkACL checks the header x-amz-acl. A private list grants nothing, and removes nothing that the policy
-// allows, as at S3.
+// checkACL validates the canned ACL in the x-amz-acl header. As in S3, a private ACL grants nothing and does
+// not revoke access that the policy allows.
 func (c *call) checkACL() error {
-	value := strings.TrimSpace(c.fields.Get("X-Amz-Acl"))
-	if !headerIndex.uses("X-Amz-Acl", c.opID) {
+	value := strings.TrimSpace(c.headers.Get("X-Amz-Acl"))
+	if !headerIndex.isUsed("X-Amz-Acl", c.opID) {
 		return nil
 	}
 	switch value {
 	case "", "private", "bucket-owner-read", "bucket-owner-full-control":
 		return nil
 	case "public-read", "authenticated-read":
-		if c.publicRead() {
+		if c.isPublicRead() {
 			return nil
 		}
 	case "public-read-write":
-		if c.publicRead() && (c.key != "" || c.public("s3:PutObject", anyKey)) {
+		if c.isPublicRead() && (c.key != "" || c.isPublic("s3:PutObject", anyKey)) {
 			return nil
 		}
 	default:
-		return c.refuseACL(printable(value), false)
+		return c.errACLNotSupported(sanitizeForMessage(value), false)
 	}
-	return c.refuseACL(value, true)
+	return c.errACLNotSupported(value, true)
 }
 
-// refuseACL refuses an access control list, and names the request that has its effect.
-func (c *call) refuseACL(what string, public bool) error {
-	if public && c.bucket.Block != nil && c.bucket.Block.BlockPublicAcls {
-		return refuse("AccessDenied",
-			"The public access block of the bucket (BlockPublicAcls) refuses "+what+".")
+// errACLNotSupported returns the error for a rejected ACL, with advice on how to achieve the same effect.
+func (c *call) errACLNotSupported(acl string, public bool) error {
+	if public && c.bucket.PublicAccessBlock != nil && c.bucket.PublicAccessBlock.BlockPublicAcls {
+		return newError("AccessDenied",
+			"The public access block of the bucket (BlockPublicAcls) refuses "+acl+".")
 	}
 	remedy := "use grants (granary bucket allow) or PutBucketPolicy"
 	if public {
 		remedy = "make the bucket or a folder of it public first: granary bucket public " + c.bucketName +
 			" --prefix FOLDER/, or PutBucketPolicy"
 	}
-	return refuse("AccessControlListNotSupported", "Access control lists change nothing here, and "+what+
+	return newError("AccessControlListNotSupported", "Access control lists change nothing here, and "+acl+
 		" is not so: "+remedy+".")
 }

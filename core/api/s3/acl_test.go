@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestLongPermission: the refusal of a grant repeats only the beginning of its permission.
-func TestLongPermission(t *testing.T) {
+// TestACLErrorTruncatesPermission checks that the error for an ACL grant echoes only the start of a long
+// permission.
+func TestACLErrorTruncatesPermission(t *testing.T) {
 	said := text(newWorld(t).do(ask{method: "PUT", target: "/bucket?acl",
 		body: "<AccessControlPolicy><AccessControlList><Grant><Permission>" + strings.Repeat("x", 5000) +
 			"</Permission></Grant></AccessControlList></AccessControlPolicy>"}))

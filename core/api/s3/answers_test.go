@@ -45,8 +45,8 @@ func (s *transcript) ask(a ask) *http.Response {
 		fmt.Fprintf(&s.b, "%s: %s\n", name, strings.Join(resp.Header[name], " / "))
 	}
 	body := text(resp)
-	if strings.HasPrefix(body, xmlHead) {
-		body = strings.TrimPrefix(strings.ReplaceAll(body, "><", ">\n<"), xmlHead)
+	if strings.HasPrefix(body, xmlDeclaration) {
+		body = strings.TrimPrefix(strings.ReplaceAll(body, "><", ">\n<"), xmlDeclaration)
 		body = emptyElement.ReplaceAllString(body, "<$1></")
 	}
 	if body != "" {
@@ -58,7 +58,7 @@ func (s *transcript) ask(a ask) *http.Response {
 
 var emptyElement = regexp.MustCompile(`<(\w+)>\n</`)
 
-// TestAnswers compares every kind of answer, byte for byte, with testdata/answers.txt.
+// TestAnswers compares every kind of response, byte for byte, with testdata/answers.txt.
 func TestAnswers(t *testing.T) {
 	w := newWorld(t)
 	s := &transcript{w: w}

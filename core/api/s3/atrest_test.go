@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestAtRest: encryption at rest is accepted and reported if all nodes have it, and refused if not. Keys of
-// AWS are refused always.
-func TestAtRest(t *testing.T) {
+// TestEncryptionAtRest checks that server-side encryption is accepted and reported only if all nodes encrypt,
+// and that AWS KMS keys are always rejected.
+func TestEncryptionAtRest(t *testing.T) {
 	w := newWorld(t)
 	encrypted := false
 	w.h.encrypted = func() bool { return encrypted }

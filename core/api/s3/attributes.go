@@ -7,82 +7,82 @@ import (
 	"granary/core/store/object"
 )
 
-// attributes are what a GetObjectAttributes may ask for.
-var attributes = []string{"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
+// objectAttributeNames lists the attributes that GetObjectAttributes can return.
+var objectAttributeNames = []string{"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
 
-// wantedAttributes reads the requested attributes from the headers.
-func (c *call) wantedAttributes() ([]string, error) {
+// requestedAttributes parses the x-amz-object-attributes header.
+func (c *call) requestedAttributes() ([]string, error) {
 	var wanted []string
-	for _, value := range c.fields["X-Amz-Object-Attributes"] {
+	for _, value := range c.headers["X-Amz-Object-Attributes"] {
 		for name := range strings.SplitSeq(value, ",") {
 			wanted = append(wanted, strings.TrimSpace(name))
 		}
 	}
-	unknown := func(name string) bool { return !slices.Contains(attributes, name) }
+	unknown := func(name string) bool { return !slices.Contains(objectAttributeNames, name) }
 	if len(wanted) == 0 || slices.ContainsFunc(wanted, unknown) {
-		return nil, invalidArgument("x-amz-object-attributes", printable(strings.Join(wanted, ",")),
-			"Give one or several of "+strings.Join(attributes, ", ")+".")
+		return nil, invalidArgument("x-amz-object-attributes", sanitizeForMessage(strings.Join(wanted, ",")),
+			"Give one or several of "+strings.Join(objectAttributeNames, ", ")+".")
 	}
 	return wanted, nil
 }
 
-// objectAttributes answers GetObjectAttributes.
-func (c *call) objectAttributes() error {
-	wanted, err := c.wantedAttributes()
+// getObjectAttributes handles the S3 GetObjectAttributes operation.
+func (c *call) getObjectAttributes() error {
+	wanted, err := c.requestedAttributes()
 	if err != nil {
 		return err
 	}
-	most, err := parseNumber("x-amz-max-parts", c.fields.Get("X-Amz-Max-Parts"), object.PageMax, maxOffset)
+	maxParts, err := parseNumber("x-amz-max-parts", c.headers.Get("X-Amz-Max-Parts"), object.PageMax, maxOffset)
 	if err != nil {
 		return err
 	}
-	after, err := parseNumber("x-amz-part-number-marker", c.fields.Get("X-Amz-Part-Number-Marker"), 0,
+	after, err := parseNumber("x-amz-part-number-marker", c.headers.Get("X-Amz-Part-Number-Marker"), 0,
 		object.PartMax)
 	if err != nil {
 		return err
 	}
-	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.unread())
+	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions())
 	if err != nil {
 		return err
 	}
 	defer o.Close()
 	info := o.Info()
-	if err := c.seen(&c.bucket, actionOn(c.op.action, c.version), &info, c.judged); err != nil {
+	if err := c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), &info, c.policyTags); err != nil {
 		return err
 	}
 	if err := c.checkConditions(&info); err != nil {
 		return err
 	}
-	c.set("Last-Modified", httpTime(info.Modified()))
-	c.tellVersion(info.VersionName)
-	return c.document(func(d *doc) {
-		d.begin("GetObjectAttributesResponse")
-		for _, name := range attributes {
+	c.setHeader("Last-Modified", httpTime(info.Modified()))
+	c.setVersionHeader(info.VersionName)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("GetObjectAttributesResponse")
+		for _, name := range objectAttributeNames {
 			if !slices.Contains(wanted, name) {
 				continue
 			}
 			switch name {
 			case "ETag":
-				d.text("ETag", info.ETag)
+				d.writeText("ETag", info.ETag)
 			case "Checksum":
-				d.wholeChecksum(info.Checksums)
+				d.writeObjectChecksum(info.Checksums)
 			case "ObjectParts":
 				if info.Parts > 0 {
-					d.objectParts(o.Parts(), after, min(most, object.PageMax))
+					d.writeObjectParts(o.Parts(), after, min(maxParts, object.PageMax))
 				}
 			case "StorageClass":
-				d.text("StorageClass", object.ClassOf(info.Headers))
+				d.writeText("StorageClass", object.ClassOf(info.Headers))
 			case "ObjectSize":
-				d.int("ObjectSize", info.Size)
+				d.writeInt("ObjectSize", info.Size)
 			}
 		}
 		d.close("GetObjectAttributesResponse")
 	})
 }
 
-// wholeChecksum adds the checksums of an object, composite ones without the number of parts, as S3 has it
-// here.
-func (d *doc) wholeChecksum(sums []object.Checksum) {
+// writeObjectChecksum appends the Checksum element of GetObjectAttributes. As in S3, composite checksums omit
+// the part count here.
+func (d *xmlWriter) writeObjectChecksum(sums []object.Checksum) {
 	if len(sums) == 0 {
 		return
 	}
@@ -91,30 +91,30 @@ func (d *doc) wholeChecksum(sums []object.Checksum) {
 		plain[i].Value, _, _ = strings.Cut(plain[i].Value, "-")
 	}
 	d.open("Checksum")
-	d.checksumElements(plain)
+	d.writeChecksums(plain)
 	d.close("Checksum")
 }
 
-// objectParts adds up to most parts with numbers above after. S3 lists only those of objects with a composite
-// checksum.
-func (d *doc) objectParts(parts []object.PartInfo, after, most int64) {
+// writeObjectParts appends the ObjectParts element with up to maxParts parts numbered above after. S3 itself
+// lists parts only for objects with a composite checksum.
+func (d *xmlWriter) writeObjectParts(parts []object.PartInfo, after, maxParts int64) {
 	d.open("ObjectParts")
-	d.int("PartsCount", int64(len(parts)))
-	d.int("PartNumberMarker", after)
-	d.int("MaxParts", most)
+	d.writeInt("PartsCount", int64(len(parts)))
+	d.writeInt("PartNumberMarker", after)
+	d.writeInt("MaxParts", maxParts)
 	for len(parts) > 0 && int64(parts[0].Number) <= after {
 		parts = parts[1:]
 	}
-	page := parts[:min(int64(len(parts)), most)]
-	d.bool("IsTruncated", most > 0 && len(page) < len(parts))
+	page := parts[:min(int64(len(parts)), maxParts)]
+	d.writeBool("IsTruncated", maxParts > 0 && len(page) < len(parts))
 	if len(page) > 0 {
-		d.int("NextPartNumberMarker", int64(page[len(page)-1].Number))
+		d.writeInt("NextPartNumberMarker", int64(page[len(page)-1].Number))
 	}
 	for _, p := range page {
 		d.open("Part")
-		d.int("PartNumber", int64(p.Number))
-		d.int("Size", p.Size)
-		d.partChecksums(p.Checksums)
+		d.writeInt("PartNumber", int64(p.Number))
+		d.writeInt("Size", p.Size)
+		d.writePartChecksums(p.Checksums)
 		d.close("Part")
 	}
 	d.close("ObjectParts")

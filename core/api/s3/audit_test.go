@@ -9,9 +9,9 @@ import (
 	"granary/core/api/audit"
 )
 
-// TestAuditNamesAll: the audit has the source of a copy, each object of a DeleteObjects, and the key that a
-// form claims.
-func TestAuditNamesAll(t *testing.T) {
+// TestAuditRecordsAllObjects checks that the audit log records the source of a copy, each object of
+// DeleteObjects, and the key named in a form.
+func TestAuditRecordsAllObjects(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "hello")
 	w.setPolicy(allowed("Deny", adminKey, "s3:DeleteObject", "/b"))
@@ -38,9 +38,9 @@ func TestAuditNamesAll(t *testing.T) {
 	}
 }
 
-// TestAuditNamesChanges: the audit log has the versions that a request deletes, whether it asks to bypass
-// retention, and the policy that it stores.
-func TestAuditNamesChanges(t *testing.T) {
+// TestAuditRecordsChanges checks that the audit log records deleted versions, requests to bypass retention,
+// and stored policies.
+func TestAuditRecordsChanges(t *testing.T) {
 	w := newWorld(t)
 	var got []string
 	w.h.audit = func(e audit.Entry) {

@@ -8,9 +8,9 @@ import (
 	"granary/core/store/object"
 )
 
-// TestActiveContent: a browser takes an object for what its type says, and runs scripts in it only as a page
-// of an origin of its own. What it cannot run has no such policy: browsers do not show a PDF with one.
-func TestActiveContent(t *testing.T) {
+// TestActiveContentIsSandboxed checks that objects are served with nosniff, and that scriptable types get a
+// sandbox policy. Passive types get none, because browsers do not display a sandboxed PDF.
+func TestActiveContentIsSandboxed(t *testing.T) {
 	for typ, active := range map[string]bool{
 		"text/html": true, "Text/HTML; charset=utf-8": true, "application/xhtml+xml": true,
 		"image/svg+xml": true, "text/xml": true, "image/png,text/html": true, "text/xsl": true,
@@ -44,7 +44,8 @@ func TestActiveContent(t *testing.T) {
 	}
 }
 
-// TestExpiredKey: a key that has expired is refused as one that does not exist, and the message tells which.
+// TestExpiredKey checks that an expired key gets the same error code as an unknown key, with a message that
+// distinguishes the two.
 func TestExpiredKey(t *testing.T) {
 	w := newWorld(t)
 	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret", Expires: epoch}
@@ -56,7 +57,8 @@ func TestExpiredKey(t *testing.T) {
 	}
 }
 
-// TestValidationPaths: a public bucket cannot answer a certificate authority under its host name.
+// TestValidationPaths checks that a public bucket cannot serve certificate authority validation paths under
+// its host name.
 func TestValidationPaths(t *testing.T) {
 	const key, host = ".well-known/acme-challenge/token", "bucket.s3.example.org"
 	w := newWorld(t)

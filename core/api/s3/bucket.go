@@ -10,41 +10,42 @@ import (
 	"granary/core/store/bucket"
 )
 
-// listBuckets answers ListBuckets: the buckets in which the signer has a grant.
+// listBuckets handles ListBuckets. It lists the buckets on which the access key has a grant.
 func (c *call) listBuckets() error {
 	all, err := c.h.buckets.Visible(c.ctx, c.signer.ID)
 	if err != nil {
 		return err
 	}
-	most, err := c.number("max-buckets", bucketsPageMax, bucketsPageMax)
+	maxBuckets, err := c.parseNumberParam("max-buckets", bucketsPageMax, bucketsPageMax)
 	if err != nil {
 		return err
 	}
-	if most == 0 {
+	if maxBuckets == 0 {
 		return invalidArgument("max-buckets", "0", "Give 1 to 10000.")
 	}
 	prefix, after := c.params.get("prefix"), c.params.get("continuation-token")
-	page, next := c.bucketPage(all, prefix, after, int(most))
-	return c.document(func(d *doc) {
-		d.begin("ListAllMyBucketsResult")
-		d.owner("Owner", string(c.signer.ID))
+	page, next := c.bucketPage(all, prefix, after, int(maxBuckets))
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("ListAllMyBucketsResult")
+		d.writeOwner("Owner", string(c.signer.ID))
 		d.open("Buckets")
 		for _, b := range page {
 			d.open("Bucket")
-			d.text("Name", b.Name)
-			d.time("CreationDate", b.Created)
-			d.text("BucketRegion", c.h.region)
+			d.writeText("Name", b.Name)
+			d.writeTime("CreationDate", b.Created)
+			d.writeText("BucketRegion", c.h.region)
 			d.close("Bucket")
 		}
 		d.close("Buckets")
-		d.some("Prefix", prefix)
-		d.some("ContinuationToken", next)
+		d.writeOptional("Prefix", prefix)
+		d.writeOptional("ContinuationToken", next)
 		d.close("ListAllMyBucketsResult")
 	})
 }
 
-// bucketPage returns up to most buckets after a name, and the name to go on after if there are more.
-func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, most int) (page []bucket.Bucket,
+// bucketPage returns up to maxBuckets buckets with names greater than after, and the continuation token if
+// there are more.
+func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, maxBuckets int) (page []bucket.Bucket,
 	next string) {
 	if region := c.params.get("bucket-region"); region != "" && region != c.h.region {
 		return nil, ""
@@ -53,17 +54,17 @@ func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, most int) (
 		if b.Name <= after || !strings.HasPrefix(b.Name, prefix) {
 			continue
 		}
-		if len(page) == most {
-			return page, page[most-1].Name
+		if len(page) == maxBuckets {
+			return page, page[maxBuckets-1].Name
 		}
 		page = append(page, b)
 	}
 	return page, ""
 }
 
-// mayOwnAnother refuses the creation of a bucket if the signer owns as many as it may. It may be
-// creating others at this node.
-func (c *call) mayOwnAnother(others int) error {
+// checkBucketLimit rejects CreateBucket if the access key already owns the maximum number of buckets.
+// inFlight is the number of other buckets that the key is currently creating on this node.
+func (c *call) checkBucketLimit(inFlight int) error {
 	if c.h.bucketsMax == 0 {
 		return nil
 	}
@@ -77,22 +78,23 @@ func (c *call) mayOwnAnother(others int) error {
 			continue
 		}
 		if own++; b.Name == c.bucketName {
-			return nil // it exists, which the client is told
+			return nil // the bucket exists, and Create reports that
 		}
 	}
 	if own >= c.h.bucketsMax {
-		return refuse("TooManyBuckets", "")
+		return newError("TooManyBuckets", "")
 	}
-	if own+others >= c.h.bucketsMax {
-		return refuse("SlowDown", "This key is creating its last buckets: try again when that has ended.")
+	if own+inFlight >= c.h.bucketsMax {
+		return newError("SlowDown", "This key is creating its last buckets: try again when that has ended.")
 	}
 	return nil
 }
 
-// firstRegion is the region in which the owner may create a bucket again, for old clients.
-const firstRegion = "us-east-1"
+// legacyRegion is the region in which, as in S3, creating a bucket that the caller already owns succeeds. Old
+// clients rely on this.
+const legacyRegion = "us-east-1"
 
-// createBucket answers CreateBucket.
+// createBucket handles the S3 CreateBucket operation.
 func (c *call) createBucket() error {
 	b, err := c.readDocument(createMax, digestsChecked)
 	if err != nil {
@@ -103,39 +105,39 @@ func (c *call) createBucket() error {
 		return err
 	}
 	if region != "" && region != c.h.region {
-		return refuse("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
-			with("LocationConstraint", printable(region))
+		return newError("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
+			withDetail("LocationConstraint", sanitizeForMessage(region))
 	}
 	owner := limit.Client{Credential: string(c.signer.ID)}
 	c.h.creating.TryAcquire(owner)
 	defer c.h.creating.Release(owner, 1)
-	if err := c.mayOwnAnother(int(c.h.creating.Held(owner) - 1)); err != nil {
+	if err := c.checkBucketLimit(int(c.h.creating.Held(owner) - 1)); err != nil {
 		return err
 	}
-	value := c.fields.Get("X-Amz-Bucket-Object-Lock-Enabled")
+	value := c.headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
 	lock := strings.EqualFold(value, "true")
 	if value != "" && !lock && !strings.EqualFold(value, "false") {
-		return invalidArgument("x-amz-bucket-object-lock-enabled", printable(value), "Give true or false.")
+		return invalidArgument("x-amz-bucket-object-lock-enabled", sanitizeForMessage(value), "Give true or false.")
 	}
 	if lock {
-		if err := c.requireLockRight(); err != nil {
+		if err := c.requireLockPermission(); err != nil {
 			return err
 		}
 	}
-	made, err := c.h.buckets.Create(c.ctx, c.bucketName, c.signer.ID)
+	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.signer.ID)
 	if err == nil && lock {
-		err = c.lockNew(made)
+		err = c.enableLockOnNewBucket(created)
 	}
-	if err != nil && (lock || c.h.region != firstRegion || !errors.Is(err, bucket.ErrBucketOwned)) {
+	if err != nil && (lock || c.h.region != legacyRegion || !errors.Is(err, bucket.ErrBucketOwned)) {
 		return err
 	}
-	c.set("Location", "/"+c.bucketName)
-	return c.empty(http.StatusOK)
+	c.setHeader("Location", "/"+c.bucketName)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// lockNew enables the object lock of a bucket that was just created. If that fails, the bucket must not stay
-// without: its owner might trust it.
-func (c *call) lockNew(b bucket.Bucket) error {
+// enableLockOnNewBucket enables versioning and object lock on a newly created bucket. On failure it deletes
+// the bucket, because the owner might otherwise rely on a lock that is not there.
+func (c *call) enableLockOnNewBucket(b bucket.Bucket) error {
 	err := c.h.buckets.SetVersioning(c.ctx, b, bucket.Versioned)
 	if err == nil {
 		err = c.h.buckets.SetObjectLock(c.ctx, b, bucket.ObjectLock{})
@@ -146,25 +148,25 @@ func (c *call) lockNew(b bucket.Bucket) error {
 	return err
 }
 
-// headBucket answers HeadBucket.
+// headBucket handles the S3 HeadBucket operation.
 func (c *call) headBucket() error {
-	c.set("X-Amz-Bucket-Region", c.h.region)
-	return c.empty(http.StatusOK)
+	c.setHeader("X-Amz-Bucket-Region", c.h.region)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteBucket answers DeleteBucket.
+// deleteBucket handles the S3 DeleteBucket operation.
 func (c *call) deleteBucket() error {
 	if err := c.h.buckets.Delete(c.ctx, c.bucket); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// bucketLocation answers GetBucketLocation; the answer for us-east-1 is empty.
-func (c *call) bucketLocation() error {
-	return c.document(func(d *doc) {
-		d.begin("LocationConstraint")
-		if c.h.region != firstRegion {
+// getBucketLocation handles GetBucketLocation. The location constraint of us-east-1 is empty.
+func (c *call) getBucketLocation() error {
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("LocationConstraint")
+		if c.h.region != legacyRegion {
 			d.b = appendText(d.b, c.h.region)
 		}
 		d.close("LocationConstraint")

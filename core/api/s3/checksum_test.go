@@ -40,27 +40,27 @@ func (w *world) whole(key, data string, a auth.Algorithm) {
 	}
 }
 
-// TestDefaultChecksum: an object has a checksum of its whole content when its client asked for none, whatever
-// its parts had.
+// TestDefaultChecksum checks that an object gets a full-object checksum if the client requests none,
+// regardless of its parts' checksums.
 func TestDefaultChecksum(t *testing.T) {
 	w := newWorld(t)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x"})
-	if got := resp.Header.Get(defaultSum.Header()); got != checksum(defaultSum, "x") {
+	if got := resp.Header.Get(defaultChecksum.Header()); got != checksum(defaultChecksum, "x") {
 		t.Errorf("a PUT answered %q", got)
 	}
-	w.whole("plain", "x", defaultSum)
+	w.whole("plain", "x", defaultChecksum)
 	w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x",
 		headers: []string{"X-Amz-Checksum-Algorithm: SHA1"}})
 	w.whole("plain", "x", auth.SHA1)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for _, sent := range []auth.Algorithm{auth.NoAlgorithm, auth.CRC32, auth.CRC64NVME, auth.SHA256} {
 		w.upload("parts", sent, []int{1, 2}, parts)
-		w.whole("parts", parts[0]+parts[1], defaultSum)
+		w.whole("parts", parts[0]+parts[1], defaultChecksum)
 	}
 }
 
-// TestCopiedChecksum: a copy has the checksum of its whole content, also where that of its source was made of
-// those of its parts.
+// TestCopiedChecksum checks that a copy gets a full-object checksum even if its source has a composite
+// checksum.
 func TestCopiedChecksum(t *testing.T) {
 	w := newWorld(t)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}

@@ -184,8 +184,8 @@ func TestClientLists(t *testing.T) {
 	}
 }
 
-// TestClientRest covers presigned URLs, unfinished uploads and refusals.
-func TestClientRest(t *testing.T) {
+// TestClientPresignAndErrors covers presigned URLs, incomplete uploads and errors with minio-go.
+func TestClientPresignAndErrors(t *testing.T) {
 	c := newClient(t, minio.Options{})
 	u, err := c.PresignedPutObject(c.ctx, "bucket", "k", time.Hour)
 	c.ok(err)
@@ -232,8 +232,8 @@ func TestClientRest(t *testing.T) {
 	}
 }
 
-// TestClientKeepsConnection checks that an early refusal of a small body keeps the connection, and that a
-// large one does not hang; and that a cut-off answer is an error of the client's.
+// TestClientKeepsConnection checks that rejecting a small body early keeps the connection open, that
+// rejecting a large body does not hang, and that the client reports a truncated response as an error.
 func TestClientKeepsConnection(t *testing.T) {
 	c := newClient(t, minio.Options{})
 	for _, size := range []int{100, 8 << 20} {

@@ -20,7 +20,7 @@ func checkAction(t *testing.T, o *operation) {
 	}
 }
 
-func TestTablesAreWhole(t *testing.T) {
+func TestTablesAreComplete(t *testing.T) {
 	for id := opNone + 1; id < opCount; id++ {
 		o := &operations[id]
 		if o.name == "" || o.run == nil || o.method == "" {
@@ -41,9 +41,9 @@ func TestTablesAreWhole(t *testing.T) {
 			switch {
 			case r.ops == 0 || r.ops&^everyOp != 0:
 				t.Errorf("%s: operations %b", r.name, r.ops)
-			case (r.verdict == fixed) != (len(r.values) > 0):
-				t.Errorf("%s: %v with values %q", r.name, r.verdict, r.values)
-			case r.code != "" && codeOf[r.code] == nil:
+			case (r.handling == fixed) != (len(r.values) > 0):
+				t.Errorf("%s: %v with values %q", r.name, r.handling, r.values)
+			case r.code != "" && errorCodeByName[r.code] == nil:
 				t.Errorf("%s: no such code: %s", r.name, r.code)
 			}
 			earlier := func(b rule) bool { return b.name == r.name && b.ops|r.ops == b.ops }
@@ -60,12 +60,12 @@ func TestTablesAreWhole(t *testing.T) {
 			t.Errorf("selector %s contradicts the operation %s", s.param, operations[s.op].name)
 		}
 	}
-	for _, k := range kinds {
-		if codeOf[k.code] == nil {
+	for _, k := range errorKinds {
+		if errorCodeByName[k.code] == nil {
 			t.Errorf("kind %v has the unknown code %s", k.kind, k.code)
 		}
 	}
-	if !slices.IsSortedFunc(codes, func(a, b code) int { return strings.Compare(a.name, b.name) }) {
+	if !slices.IsSortedFunc(errorCodes, func(a, b s3ErrorCode) int { return strings.Compare(a.name, b.name) }) {
 		t.Error("codes are not sorted")
 	}
 }

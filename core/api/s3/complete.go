@@ -12,30 +12,30 @@ import (
 	"granary/core/store/object"
 )
 
-// completeUpload answers CompleteMultipartUpload.
+// completeUpload handles the S3 CompleteMultipartUpload operation.
 func (c *call) completeUpload() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
 	}
-	whole, err := c.wholeSum()
+	whole, err := c.parseObjectChecksum()
 	if err != nil {
 		return err
 	}
-	whole.keyed = c.ssec != nil
+	whole.hasSSECKey = c.ssec != nil
 	o := object.CompleteOptions{Size: -1, SSEC: c.ssec, Condition: c.write.Condition}
 	o.Combine = func(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
 		if up.Lock.Mode != bucket.NoRetention { // the maximum may have been lowered since the upload began
-			if err := c.h.buckets.CheckRetention(&c.bucket, up.Lock.Date()); err != nil {
+			if err := c.h.buckets.CheckRetention(&c.bucket, up.Lock.RetainUntil()); err != nil {
 				return object.Sums{}, err
 			}
 		}
-		return whole.combine(up, parts)
+		return whole.combineParts(up, parts)
 	}
-	if value := c.fields.Get("X-Amz-Mp-Object-Size"); value != "" {
+	if value := c.headers.Get("X-Amz-Mp-Object-Size"); value != "" {
 		size, ok := parseOffset(value)
 		if !ok || size > object.ObjectMax {
-			return invalidArgument("x-amz-mp-object-size", printable(value),
+			return invalidArgument("x-amz-mp-object-size", sanitizeForMessage(value),
 				"Give the object's size in bytes.")
 		}
 		o.Size = size
@@ -47,32 +47,32 @@ func (c *call) completeUpload() error {
 	if o.Parts, err = parseComplete(b); err != nil {
 		return err
 	}
-	if err := c.admit(c.key, 1, 0); err != nil { // its parts count already
+	if err := c.reserveQuota(c.key, 1, 0); err != nil { // the parts are already charged to the quota
 		return err
 	}
 	var info object.Info
 	err = c.keepAlive(func() (err error) {
-		info, err = c.h.objects.Complete(c.ctx, &c.bucket, c.key, id, o)
+		info, err = c.h.objects.CompleteUpload(c.ctx, &c.bucket, c.key, id, o)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	c.expiration(&info)
-	c.tellVersion(info.VersionName)
-	return c.document(func(d *doc) {
-		d.begin("CompleteMultipartUploadResult")
-		d.text("Location", c.location())
-		d.text("Bucket", c.bucket.Name)
-		d.text("Key", string(c.key))
-		d.etag(info.ETag)
-		d.checksumElements(info.Checksums)
+	c.setExpirationHeader(&info)
+	c.setVersionHeader(info.VersionName)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("CompleteMultipartUploadResult")
+		d.writeText("Location", c.objectURL())
+		d.writeText("Bucket", c.bucket.Name)
+		d.writeText("Key", string(c.key))
+		d.writeETag(info.ETag)
+		d.writeChecksums(info.Checksums)
 		d.close("CompleteMultipartUploadResult")
 	})
 }
 
-// location returns the URL of the object as the client addressed it.
-func (c *call) location() string {
+// objectURL returns the URL of the object as the client addressed it.
+func (c *call) objectURL() string {
 	scheme := "http://"
 	if c.http.TLS != nil {
 		scheme = "https://"
@@ -80,26 +80,26 @@ func (c *call) location() string {
 	return scheme + c.http.Host + c.path
 }
 
-// errPartETag means that a part has an ETag that is no MD5.
+// errPartETag is returned if the ETag of a part is not an MD5 digest.
 var errPartETag = errors.New("the ETag of a part is not an MD5")
 
-// wholeSum is the checksum of the whole object in a CompleteMultipartUpload.
-type wholeSum struct {
-	algo  auth.Algorithm    // none: the client sent no value
-	value string            // base64, a composite one with or without "-N"
-	typ   auth.ChecksumType // unset: the client did not say
-	keyed bool              // the customer's key came with the request
+// objectChecksum is the checksum of the whole object that a client sends with CompleteMultipartUpload.
+type objectChecksum struct {
+	algo       auth.Algorithm    // NoAlgorithm if the client sent no checksum
+	value      string            // base64; the "-N" suffix of a composite checksum is optional
+	typ        auth.ChecksumType // UnsetType if the client sent no type
+	hasSSECKey bool              // the request includes the SSE-C key
 }
 
-// wholeSum reads the checksum of the whole object from the headers of a CompleteMultipartUpload.
-func (c *call) wholeSum() (w wholeSum, err error) {
+// parseObjectChecksum parses the checksum headers of a CompleteMultipartUpload request.
+func (c *call) parseObjectChecksum() (w objectChecksum, err error) {
 	for a := range auth.Algorithms {
-		values := c.fields[a.Header()]
+		values := c.headers[a.Header()]
 		if len(values) == 0 {
 			continue
 		}
 		if w.algo != auth.NoAlgorithm || len(values) > 1 {
-			return w, refuse("InvalidRequest", "Send one checksum.")
+			return w, newError("InvalidRequest", "Send one checksum.")
 		}
 		w.value, w.algo = values[0], a
 		plain, _, _ := strings.Cut(w.value, "-")
@@ -107,52 +107,53 @@ func (c *call) wholeSum() (w wholeSum, err error) {
 			return w, err
 		}
 	}
-	switch typ := c.fields.Get("X-Amz-Checksum-Type"); typ {
+	switch typ := c.headers.Get("X-Amz-Checksum-Type"); typ {
 	case "":
 	case auth.FullObject.String():
 		w.typ = auth.FullObject
 	case auth.Composite.String():
 		w.typ = auth.Composite
 	default:
-		return w, invalidArgument("x-amz-checksum-type", printable(typ), "Give FULL_OBJECT or COMPOSITE.")
+		return w, invalidArgument("x-amz-checksum-type", sanitizeForMessage(typ), "Give FULL_OBJECT or COMPOSITE.")
 	}
 	return w, nil
 }
 
-// combine returns ETag and checksum of the object made of parts, and compares the checksum with the client's.
+// combineParts computes the ETag and checksum of a multipart object from its parts, and verifies the checksum
+// against the client's value.
 //
-// Source: "Checking object integrity" in the S3 user guide; an ETag is the MD5 of the parts' MD5s and their
-// number.
-func (w *wholeSum) combine(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
+// Source: "Checking object integrity" in the S3 user guide. The ETag is the MD5 of the parts' MD5s, followed
+// by the part count.
+func (w *objectChecksum) combineParts(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
 	etag, err := combineETags(parts)
 	if err != nil {
 		return object.Sums{}, err
 	}
-	if up.Encrypted && !w.keyed {
+	if up.Encrypted && !w.hasSSECKey {
 		if w.value != "" {
-			err = refuse("InvalidRequest", "The checksum of an encrypted upload cannot be checked without "+
+			err = newError("InvalidRequest", "The checksum of an encrypted upload cannot be checked without "+
 				"the customer's key: send it, or no checksum.")
 		}
 		return object.Sums{ETag: etag}, err
 	}
-	algo, typ, err := w.kind(up)
+	algo, typ, err := w.chooseAlgorithm(up)
 	if err != nil {
 		return object.Sums{ETag: etag}, err
 	}
-	text, err := combineSums(algo, typ, parts)
+	text, err := combineChecksums(algo, typ, parts)
 	if err != nil {
 		return object.Sums{}, err
 	}
 	if w.value != "" && w.value != text && !(typ == auth.Composite && strings.HasPrefix(text, w.value+"-")) {
-		return object.Sums{}, refuse("BadDigest", "The checksum of the whole object differs: it is "+text+".")
+		return object.Sums{}, newError("BadDigest", "The checksum of the whole object differs: it is "+text+".")
 	}
 	sum := object.Checksum{Algo: algo.String(), Value: text, Type: typ.String()}
 	return object.Sums{ETag: etag, Checksums: []object.Checksum{sum}}, nil
 }
 
-// kind chooses the checksum of the object: the upload's, else the one of which the client sent a value, else
-// the default one.
-func (w *wholeSum) kind(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType, error) {
+// chooseAlgorithm returns the checksum algorithm and type of the object: the upload's if it has one,
+// otherwise the client's, otherwise the default.
+func (w *objectChecksum) chooseAlgorithm(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType, error) {
 	algo, err := auth.ParseAlgorithm(up.Algo)
 	if err != nil {
 		return 0, 0, err
@@ -162,7 +163,7 @@ func (w *wholeSum) kind(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType
 		if typ == "" && w.algo != auth.NoAlgorithm && !strings.Contains(w.value, "-") && w.algo < auth.SHA1 {
 			typ = fullObject
 		}
-		algo = cmp.Or(w.algo, defaultSum)
+		algo = cmp.Or(w.algo, defaultChecksum)
 		t, err := auth.ParseChecksumType(typ, algo)
 		return algo, t, err
 	}
@@ -171,7 +172,7 @@ func (w *wholeSum) kind(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType
 	case err != nil:
 		return 0, 0, err
 	case w.algo != auth.NoAlgorithm && w.algo != algo, w.typ != auth.UnsetType && w.typ != typ:
-		return 0, 0, refuse("InvalidRequest", "The upload was created for "+algo.String()+", "+typ.String()+
+		return 0, 0, newError("InvalidRequest", "The upload was created for "+algo.String()+", "+typ.String()+
 			": send that checksum or none.")
 	}
 	return algo, typ, nil
@@ -183,15 +184,15 @@ func combineETags(parts []object.PartInfo) (string, error) {
 	for i := range parts {
 		raw, err := hex.DecodeString(parts[i].ETag)
 		if err != nil || len(raw) != md5.Size {
-			return "", refuseCause("InvalidPart", "", errPartETag)
+			return "", wrapError("InvalidPart", "", errPartETag)
 		}
 		h.Write(raw)
 	}
 	return hex.EncodeToString(h.Sum(nil)) + "-" + itoa(int64(len(parts))), nil
 }
 
-// combineSums returns the checksum of a multipart object as S3 shows it.
-func combineSums(algo auth.Algorithm, typ auth.ChecksumType, parts []object.PartInfo) (string, error) {
+// combineChecksums returns the checksum of a multipart object in S3's text format.
+func combineChecksums(algo auth.Algorithm, typ auth.ChecksumType, parts []object.PartInfo) (string, error) {
 	sums := make([]auth.Checksum, len(parts))
 	sized := make([]auth.PartSum, len(parts))
 	for i := range parts {
@@ -207,7 +208,7 @@ func combineSums(algo auth.Algorithm, typ auth.ChecksumType, parts []object.Part
 			found = true
 		}
 		if !found {
-			return "", refuse("InvalidRequest", "Part "+itoa(int64(parts[i].Number))+" was uploaded without "+
+			return "", newError("InvalidRequest", "Part "+itoa(int64(parts[i].Number))+" was uploaded without "+
 				algo.String()+" checksum.")
 		}
 		sized[i] = auth.PartSum{Checksum: sums[i], Size: parts[i].Size}

@@ -15,25 +15,25 @@ import (
 	"granary/core/store/object"
 )
 
-// content is the content to store, from the body of a request or a copy. It verifies while it is read, and
-// remembers the error of a failed read.
-type content struct {
+// contentReader reads the object data to store, from a request body or a copy source. It verifies the data as
+// it is read, and remembers the first read error.
+type contentReader struct {
 	env  rt.Env
-	work []rt.Work // computation for every byte, for the simulator's clock
+	work []rt.Work // per-byte CPU work to charge to the simulator's clock
 	body *auth.Body
-	size int64 // announced
+	size int64 // declared length
 	typ  string
-	ssec *ssec.Key // the customer's key
-	// copied content comes from the store: a failed read is not the client's fault.
-	copied bool
-	read   int64
-	err    error // of Read, other than io.EOF
-	// spare are checksums that the client did not send, but that its upload may need.
+	ssec *ssec.Key // SSE-C key, or nil
+	// fromCopy is set if the data comes from the store, so that a read error is not the client's fault.
+	fromCopy bool
+	read     int64
+	err      error // error from Read, other than io.EOF
+	// spare computes checksums that the client did not send, but that its multipart upload may need.
 	spare []*auth.Hasher
 }
 
-// Read reads content; see auth.Body.
-func (b *content) Read(p []byte) (int, error) {
+// Read implements io.Reader. See auth.Body for the verification.
+func (b *contentReader) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	b.read += int64(n)
 	for _, h := range b.spare {
@@ -43,22 +43,22 @@ func (b *content) Read(p []byte) (int, error) {
 		b.env.Charge(w, n)
 	}
 	if err != nil && err != io.EOF {
-		if !b.copied {
-			err = bodyFailure(err)
+		if !b.fromCopy {
+			err = bodyReadError(err)
 		}
 		b.err = err
 	}
 	return n, err
 }
 
-// Sums returns the digests once all was read.
-func (b *content) Sums() (object.Sums, error) {
+// Sums returns the ETag and checksums. It must be called after all data has been read.
+func (b *contentReader) Sums() (object.Sums, error) {
 	if b.err != nil {
 		return object.Sums{}, b.err
 	}
 	s := b.body.Sums()
 	sums := object.Sums{ETag: hex.EncodeToString(s.MD5[:])}
-	if b.ssec != nil { // an MD5 would reveal the content
+	if b.ssec != nil { // an MD5 ETag would leak information about the plaintext
 		sums.ETag = hex.EncodeToString(b.env.Secret(md5.Size))
 	}
 	if s.Checksum.Algorithm != auth.NoAlgorithm {
@@ -68,91 +68,93 @@ func (b *content) Sums() (object.Sums, error) {
 	}
 	for _, h := range b.spare {
 		sum := h.Sums().Checksum
-		sums.Spare = append(sums.Spare, object.Checksum{Algo: sum.Algorithm.String(), Value: sum.String()})
+		sums.Computed = append(sums.Computed, object.Checksum{Algo: sum.Algorithm.String(), Value: sum.String()})
 	}
 	return sums, nil
 }
 
 // SSEC implements object.Body.
-func (b *content) SSEC() *ssec.Key { return b.ssec }
+func (b *contentReader) SSEC() *ssec.Key { return b.ssec }
 
-// blame returns the error of a write. If the body could not be read, that error takes precedence.
-func (b *content) blame(err error) error {
+// preferReadError returns the error to report for a write that failed with err. An error from reading the
+// body takes precedence.
+func (b *contentReader) preferReadError(err error) error {
 	if b.err != nil && err != nil {
 		return b.err
 	}
 	return err
 }
 
-// bodyFailure turns an error of reading a body into a failure.
-func bodyFailure(err error) error {
+// bodyReadError converts an error from reading a request body to an S3 error.
+func bodyReadError(err error) error {
 	var a *auth.Error
 	if errors.As(err, &a) {
 		return err
 	}
 	var t interface{ Timeout() bool }
 	if errors.As(err, &t) && t.Timeout() {
-		return refuseCause("RequestTimeout", "", err)
+		return wrapError("RequestTimeout", "", err)
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		return refuseCause("EntityTooLarge", "", err)
+		return wrapError("EntityTooLarge", "", err)
 	}
-	return refuseCause("IncompleteBody", "", err)
+	return wrapError("IncompleteBody", "", err)
 }
 
-// content prepares to read the request's body as content. Typ is the type its checksum is stored with, empty
-// for a part.
+// newContentReader prepares to read the request body as object data. typ is the checksum type to store, or
+// empty for a part.
 //
-// What describes the body is read from real headers only: SDKs that presign a URL put the checksum of an
-// empty body into its query.
-func (c *call) content(typ string) (*content, error) {
-	r := c.signed()
+// The body's length and digests are taken only from real headers, because SDKs that presign a URL put the
+// checksum of an empty body into the query.
+func (c *call) newContentReader(typ string) (*contentReader, error) {
+	r := c.authRequest()
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	switch {
 	case err != nil:
 		return nil, err
 	case spec.Length < 0:
-		return nil, refuse("MissingContentLength", "")
+		return nil, newError("MissingContentLength", "")
 	case spec.Length > object.PutMax:
-		return nil, refuse("EntityTooLarge", "").with("ProposedSize", itoa(spec.Length)).
-			with("MaxSizeAllowed", itoa(object.PutMax))
+		return nil, newError("EntityTooLarge", "").withDetail("ProposedSize", itoa(spec.Length)).
+			withDetail("MaxSizeAllowed", itoa(object.PutMax))
 	}
 	sent := spec.Checksum.Algorithm
 	if typ != "" {
-		if spec.Checksum.Algorithm, err = c.keptSum(sent); err != nil {
+		if spec.Checksum.Algorithm, err = c.storedChecksumAlgorithm(sent); err != nil {
 			return nil, err
 		}
 	}
 	spec.SkipMD5 = c.ssec != nil
-	c.body = &content{env: c.h.env, work: work(spec, c.verified.Payload.Mode), ssec: c.ssec,
-		body: auth.NewBody(c.source(), c.verified.Payload, spec), size: spec.Length, typ: typ}
+	c.body = &contentReader{env: c.h.env, work: hashingWork(spec, c.verified.Payload.Mode), ssec: c.ssec,
+		body: auth.NewBody(c.rawBody(), c.verified.Payload, spec), size: spec.Length, typ: typ}
 	if typ == "" {
 		c.body.spare = spareHashers(sent)
 	}
 	return c.body, nil
 }
 
-// keptSum returns the algorithm of an object's checksum: that of the sent value, else the requested one, else
-// the default one.
-func (c *call) keptSum(sent auth.Algorithm) (auth.Algorithm, error) {
-	named, err := auth.ParseAlgorithm(c.fields.Get("X-Amz-Checksum-Algorithm"))
-	return cmp.Or(sent, named, defaultSum), err
+// storedChecksumAlgorithm returns the checksum algorithm to store with an object: the algorithm of the
+// checksum that was sent, otherwise the requested one, otherwise the default.
+func (c *call) storedChecksumAlgorithm(sent auth.Algorithm) (auth.Algorithm, error) {
+	named, err := auth.ParseAlgorithm(c.headers.Get("X-Amz-Checksum-Algorithm"))
+	return cmp.Or(sent, named, defaultChecksum), err
 }
 
-// spareHashers compute checksums that the upload of a part may need besides the sent one: the default one,
-// and any CRC if there was none.
+// spareHashers returns hashers for the checksums that a part may need besides the one that was sent: the
+// default checksum, and every CRC if none was sent.
 func spareHashers(sent auth.Algorithm) (all []*auth.Hasher) {
 	for a := auth.CRC32; a <= auth.CRC64NVME; a++ {
-		if sent == auth.NoAlgorithm || a == defaultSum && a != sent {
+		if sent == auth.NoAlgorithm || a == defaultChecksum && a != sent {
 			all = append(all, auth.NewHasher(auth.HasherOptions{SkipMD5: true, Algorithm: a}))
 		}
 	}
 	return all
 }
 
-// work is the computation for a body's digests and signatures. CRCs are negligible.
-func work(spec auth.BodySpec, mode auth.Mode) (kinds []rt.Work) {
+// hashingWork returns the hash computations that a body's digests and signatures require. CRCs are negligible
+// and omitted.
+func hashingWork(spec auth.BodySpec, mode auth.PayloadMode) (kinds []rt.Work) {
 	if !spec.SkipMD5 || spec.HasMD5 {
 		kinds = append(kinds, rt.MD5)
 	}
@@ -163,55 +165,56 @@ func work(spec auth.BodySpec, mode auth.Mode) (kinds []rt.Work) {
 	return kinds
 }
 
-// source returns the body as it comes over the wire.
-func (c *call) source() io.Reader {
+// rawBody returns the undecoded request body. It is never nil.
+func (c *call) rawBody() io.Reader {
 	if c.http.Body == nil {
 		return http.NoBody
 	}
 	return c.http.Body
 }
 
-// digests says what the digest headers of a request with a document cover.
-type digests uint8
+// digestMode specifies how to treat the digest headers of a request with an XML body.
+type digestMode uint8
 
 const (
-	digestsChecked  digests = iota // the document
-	digestsRequired                // the document, and one must be there: Content-MD5 or a signed hash
-	digestsOfObject                // the checksums cover an object
+	digestsChecked  digestMode = iota // verify digests against the document, if present
+	digestsRequired                   // likewise, but Content-MD5, a checksum or a signed hash is required
+	digestsOfObject                   // the checksum headers describe an object, not the document
 )
 
-// readDocument reads a body that is an XML document of up to most bytes.
-func (c *call) readDocument(most int64, about digests) ([]byte, error) {
-	r := c.signed()
-	if about == digestsOfObject {
+// readDocument reads and verifies a request body of at most maxBytes, and then refreshes the request's
+// permissions.
+func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
+	r := c.authRequest()
+	if mode == digestsOfObject {
 		r.Header = withoutChecksums(r.Header)
 	}
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	if err != nil {
 		return nil, err
 	}
-	if spec.Length > most {
-		return nil, refuse("MaxMessageLengthExceeded", "").with("MaxMessageLengthBytes", itoa(most))
+	if spec.Length > maxBytes {
+		return nil, newError("MaxMessageLengthExceeded", "").withDetail("MaxMessageLengthBytes", itoa(maxBytes))
 	}
-	if about == digestsRequired && !spec.HasMD5 && !spec.HasChecksum && !spec.InTrailer &&
+	if mode == digestsRequired && !spec.HasMD5 && !spec.HasChecksum && !spec.InTrailer &&
 		c.verified.Payload.Mode == auth.Unsigned {
-		return nil, refuse("InvalidRequest",
+		return nil, newError("InvalidRequest",
 			"Content-MD5 or an x-amz-checksum header is needed for this request.")
 	}
 	spec.SkipMD5 = true
-	c.body = &content{body: auth.NewBody(c.source(), c.verified.Payload, spec), size: spec.Length}
+	c.body = &contentReader{body: auth.NewBody(c.rawBody(), c.verified.Payload, spec), size: spec.Length}
 	c.received = c.h.documents.Document(c.ctx, c.body)
-	b, err := io.ReadAll(io.LimitReader(c.received, most+1))
+	b, err := io.ReadAll(io.LimitReader(c.received, maxBytes+1))
 	switch {
 	case err != nil:
 		return nil, err
-	case int64(len(b)) > most:
-		return nil, refuse("MaxMessageLengthExceeded", "").with("MaxMessageLengthBytes", itoa(most))
+	case int64(len(b)) > maxBytes:
+		return nil, newError("MaxMessageLengthExceeded", "").withDetail("MaxMessageLengthBytes", itoa(maxBytes))
 	}
-	return b, c.renewRights()
+	return b, c.refreshPermissions()
 }
 
-// withoutChecksums returns the headers without those of a body's checksum.
+// withoutChecksums returns a copy of the headers without the checksum headers.
 func withoutChecksums(h http.Header) http.Header {
 	out := maps.Clone(h)
 	for a := range auth.Algorithms {

@@ -15,16 +15,17 @@ import (
 // cutOffBuckets ends every running request, as a node does that has lost its lease.
 type cutOffBuckets struct{ fakeBuckets }
 
-func (cutOffBuckets) Run(ctx context.Context, u bucket.Use, _ func(context.Context) error) error {
-	if u.Cut(); u.Writes {
+func (cutOffBuckets) Run(ctx context.Context, u bucket.Authorization, _ func(context.Context) error) error {
+	if u.Abort(); u.Writes {
 		<-ctx.Done() // net/http takes the expired read deadline for a disconnect
 	}
 	return quorum.ErrUnavailable
 }
 
-// TestCutOffNodeAnswers: over real connections, a request that the node ends gets 503 and is not counted as
-// abandoned by its client. A connection whose context net/http has cancelled is not reused.
-func TestCutOffNodeAnswers(t *testing.T) {
+// TestCancelledRequestGets503 checks over real connections that a request cancelled by the node gets 503 and
+// is not counted as abandoned by its client, and that a connection whose context net/http has cancelled is
+// not reused.
+func TestCancelledRequestGets503(t *testing.T) {
 	w := newWorld(t)
 	w.h.buckets = cutOffBuckets{fakeBuckets{w.store}}
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {

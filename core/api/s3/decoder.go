@@ -6,51 +6,52 @@ import (
 	"errors"
 )
 
-// Bounds of an XML document. Without them, decoding takes twenty times its size in memory.
+// Limits on XML documents. Without them, decoding a document can take twenty times its size in memory.
 const (
 	depthMax      = 16
-	attributesMax = 16       // of an element
-	tokenMax      = 64 << 10 // bytes of a tag or a text
+	attributesMax = 16       // attributes per element
+	tokenMax      = 64 << 10 // bytes per tag or text node
 )
 
-var errShape = errors.New("elements are nested too deeply, or have too many attributes, or too long a text")
+var errXMLLimits = errors.New("elements are nested too deeply, or have too many attributes, or too long a text")
 
-// newDecoder returns a decoder that refuses a document beyond the bounds.
+// newDecoder returns an XML decoder that rejects documents that exceed the limits above.
 func newDecoder(b []byte) *xml.Decoder {
 	t := &boundedTokens{Reader: bytes.NewReader(b)}
 	t.raw = xml.NewDecoder(t)
 	return xml.NewTokenDecoder(t)
 }
 
-// boundedTokens gives bytes to a decoder, and passes its tokens on.
+// boundedTokens enforces the XML limits. It feeds bytes to an inner decoder and checks the tokens that the
+// decoder returns.
 type boundedTokens struct {
 	*bytes.Reader
-	raw          *xml.Decoder
-	depth, taken int
+	raw               *xml.Decoder
+	depth, tokenBytes int
 }
 
 // ReadByte implements io.ByteReader.
 func (t *boundedTokens) ReadByte() (byte, error) {
-	if t.taken++; t.taken > tokenMax {
-		return 0, errShape
+	if t.tokenBytes++; t.tokenBytes > tokenMax {
+		return 0, errXMLLimits
 	}
 	return t.Reader.ReadByte()
 }
 
 // Token implements xml.TokenReader.
 func (t *boundedTokens) Token() (xml.Token, error) {
-	t.taken = 0
+	t.tokenBytes = 0
 	token, err := t.raw.RawToken()
 	switch e := token.(type) {
 	case xml.StartElement:
 		if t.depth++; t.depth > depthMax || len(e.Attr) > attributesMax {
-			return nil, errShape
+			return nil, errXMLLimits
 		}
 	case xml.EndElement:
 		t.depth--
 	}
-	if t.taken > tokenMax { // a text ends at an error, as at the end of the document
-		return nil, errShape
+	if t.tokenBytes > tokenMax { // the decoder ends a text node at a read error as if at EOF
+		return nil, errXMLLimits
 	}
 	return token, err
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestShapeIsBounded: a document at each bound is read, and one beyond it is refused.
-func TestShapeIsBounded(t *testing.T) {
+// TestXMLLimits checks that documents at each XML limit are accepted, and documents beyond it are rejected.
+func TestXMLLimits(t *testing.T) {
 	for more := range 2 {
 		attributes := ""
 		for i := range attributesMax + more {
@@ -20,8 +20,8 @@ func TestShapeIsBounded(t *testing.T) {
 			"attributes": "<a" + attributes + "/>",
 			"text":       strings.Repeat("a", tokenMax-1+more),
 		} {
-			err := unmarshal([]byte("<Root>"+inner+"</Root>"), "Root", &struct{}{})
-			if more == 0 && err != nil || more > 0 && !errors.Is(err, errShape) {
+			err := unmarshalXML([]byte("<Root>"+inner+"</Root>"), "Root", &struct{}{})
+			if more == 0 && err != nil || more > 0 && !errors.Is(err, errXMLLimits) {
 				t.Errorf("%s, %d beyond the bound: %v", name, more, err)
 			}
 		}

@@ -1,25 +1,28 @@
-// Package s3 is the S3 endpoint: an http.Handler that turns requests into calls of [Objects] and [Buckets],
-// and what they return into S3's answers.
+// Package s3 implements the S3 endpoint: an http.Handler that translates S3 requests into calls to [Objects]
+// and [Buckets], and their results into S3 responses.
 //
 // The contract with the caller:
 //
-//  1. Every request passes the same steps in the same order: request id, readiness, routing, the tables of
-//     headers and parameters, signature, bucket, access, and only then its operation. The body is read in the
-//     last step, except for the fields of a form, which carry its signature. A CORS preflight ends after
-//     routing, with the answer of the bucket's rules.
-//  2. Headers, parameters and elements that change the stored data, its access or its deletion are used or
-//     refused by name. All others are harmless: clients send telemetry, versions and hints under new names at
-//     any time. The tables in table.go are the list; [Compatibility] prints them.
-//  3. A read is answered with 200 or 206 only after its first block was read. If a later one cannot be read,
-//     the handler panics with http.ErrAbortHandler: the connection is reset, so the client notices that the
-//     content is incomplete.
-//  4. A write is answered only when [Objects] has answered it. The answer to a copy or a completed upload may
-//     begin earlier, with status 200 and white space; the document that follows is the result or an error.
-//  5. The body of a write is verified while it is read: signature, length, digests. Objects gets an error
-//     from Read or from Sums before it commits a wrong body.
-//  6. Memory per request is bounded: one copy buffer for a read, none for a write. limits.go bounds
-//     documents, headers and parameters; package intake bounds the documents of all requests together.
+//  1. Every request passes through the same steps in the same order: request ID, readiness, routing, header
+//     and parameter validation, authentication, bucket lookup, authorization, and finally the operation. The
+//     body is read only in the last step, except for the fields of a POST form, which carry its signature. A
+//     CORS preflight request ends after routing, with a response from the bucket's rules.
+//  2. Headers, parameters and XML elements that affect stored data, access to it or its deletion are either
+//     implemented or explicitly rejected. All others are ignored, because clients add new telemetry, version
+//     and hint headers all the time. The tables in table.go list them, and the compatibility page is
+//     generated from those tables.
+//  3. A read returns 200 or 206 only after its first block has been read. If a later block cannot be read,
+//     the handler panics with http.ErrAbortHandler, which resets the connection so that the client notices
+//     the truncation.
+//  4. A write is acknowledged only after [Objects] has completed it. The response to a copy or
+//     CompleteMultipartUpload may begin earlier, with status 200 and whitespace; the document that follows is
+//     the result or an error.
+//  5. The signature, length and digests of a request body are verified as it is read. Objects receives an
+//     error from Read or Sums before it can commit an invalid body.
+//  6. Memory per request is bounded: one copy buffer for a read, none for a write. limits.go limits
+//     documents, headers and parameters, and package intake limits the total memory for the documents of all
+//     requests.
 //
-// A [Handler] is safe for concurrent use. It decides nothing about data: the packages below know what a key
-// has, and whether a write happened.
+// A [Handler] is safe for concurrent use. It makes no decisions about data: the storage layers determine the
+// contents of a key and the outcome of a write.
 package s3

@@ -15,16 +15,16 @@ import (
 	"granary/core/store/object"
 )
 
-// others are the names of elements that a parser does not read.
-type others []string
+// otherElements collects the distinct names of the XML elements that a parser does not recognize.
+type otherElements []string
 
-// othersMax bounds the number of names.
-const othersMax = 100
+// otherElementsMax limits the number of names in otherElements.
+const otherElementsMax = 100
 
 // UnmarshalXML implements xml.Unmarshaler.
-func (o *others) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+func (o *otherElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	if !slices.Contains(*o, start.Name.Local) {
-		if len(*o) == othersMax {
+		if len(*o) == otherElementsMax {
 			return errors.New("elements of too many names")
 		}
 		*o = append(*o, start.Name.Local)
@@ -32,34 +32,35 @@ func (o *others) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	return d.Skip()
 }
 
-// oneMore decodes an element of a list that has length elements, and may have most.
-func oneMore(d *xml.Decoder, start xml.StartElement, length, most int, into any) error {
-	if length == most {
-		return fmt.Errorf("more than %d elements %s", most, start.Name.Local)
+// decodeListElement decodes the next element of a list that currently has length elements. It fails if the
+// list already has maxLength elements.
+func decodeListElement(d *xml.Decoder, start xml.StartElement, length, maxLength int, into any) error {
+	if length == maxLength {
+		return fmt.Errorf("more than %d elements %s", maxLength, start.Name.Local)
 	}
 	return d.DecodeElement(into, &start)
 }
 
-// unmarshal decodes a whole document whose root is named root; nothing may follow it.
-func unmarshal(b []byte, root string, into any) error {
+// unmarshalXML decodes a complete XML document with the given root element, and rejects trailing content.
+func unmarshalXML(b []byte, root string, into any) error {
 	d := newDecoder(b)
 	start, err := firstElement(d)
 	if err != nil {
-		return malformed(err)
+		return errMalformedXML(err)
 	}
 	if start.Name.Local != root {
-		return malformed(errors.New("the root is " + start.Name.Local + ", not " + root))
+		return errMalformedXML(errors.New("the root is " + start.Name.Local + ", not " + root))
 	}
 	if err := d.DecodeElement(into, &start); err != nil {
-		return malformed(err)
+		return errMalformedXML(err)
 	}
 	if _, err := firstElement(d); err != io.EOF {
-		return malformed(errors.New("something follows the root"))
+		return errMalformedXML(errors.New("something follows the root"))
 	}
 	return nil
 }
 
-// firstElement skips to the next element.
+// firstElement returns the next start element. It rejects directives and text before it.
 func firstElement(d *xml.Decoder) (xml.StartElement, error) {
 	for {
 		t, err := d.Token()
@@ -79,46 +80,48 @@ func firstElement(d *xml.Decoder) (xml.StartElement, error) {
 	}
 }
 
-// malformed refuses a document, unless it is refused already.
-func malformed(cause error) error {
-	var refused *failure
+// errMalformedXML wraps cause in a MalformedXML error, unless it is already an S3 error.
+func errMalformedXML(cause error) error {
+	var refused *apiError
 	if errors.As(cause, &refused) {
 		return cause
 	}
-	return refuseCause("MalformedXML", "", cause)
+	return wrapError("MalformedXML", "", cause)
 }
 
-// unsupported refuses an element that the table refuses; any other is ignored.
-func unsupported(list others, of string) error {
+// checkUnknownElements returns NotImplemented if elementRules rejects one of the child elements of parent.
+// Other unknown elements are ignored.
+func checkUnknownElements(list otherElements, parent string) error {
 	for _, name := range list {
 		for i := range elementRules {
-			if r := &elementRules[i]; r.name == of+"/"+name {
-				return refuse("NotImplemented", "The element "+name+" of "+of+" is not supported. Reason: "+
-					r.note+".").with("Element", name)
+			if r := &elementRules[i]; r.name == parent+"/"+name {
+				return newError("NotImplemented", "The element "+name+" of "+parent+" is not supported. Reason: "+
+					r.note+".").withDetail("Element", name)
 			}
 		}
 	}
 	return nil
 }
 
-// deleteList is a parsed DeleteObjects document.
+// deleteList is the parsed body of a DeleteObjects request.
 type deleteList struct {
-	objects []versionOf
+	objects []objectIdentifier
 	quiet   bool
 }
 
-// versionOf names an object and, if version is not empty, which version of it.
-// An object with an etag is deleted only if it still has that.
-type versionOf struct{ key, version, etag string }
+// objectIdentifier names an object to delete and, optionally, a version. If etag is set, the object is
+// deleted only if its ETag matches.
+type objectIdentifier struct{ key, version, etag string }
 
-// identify adds the elements that name it. Control characters become U+FFFD, unlike in listings: Python's
-// clients send them, but cannot read an answer that has them.
-func (v versionOf) identify(d *doc) {
-	d.text("Key", v.key)
-	d.some("VersionId", v.version)
+// writeIdentifier appends the Key and VersionId elements. Unlike in listings, control characters become
+// U+FFFD: Python clients send them, but cannot parse a response that contains them.
+func (v objectIdentifier) writeIdentifier(d *xmlWriter) {
+	d.writeText("Key", v.key)
+	d.writeOptional("VersionId", v.version)
 }
 
-// parseDelete parses the document of a DeleteObjects. Its keys may have characters that XML does not allow.
+// parseDelete parses the body of a DeleteObjects request. Keys may contain characters that XML does not
+// allow.
 func parseDelete(b []byte) (deleteList, error) {
 	l, err := parseDeleteXML(b)
 	if err == nil {
@@ -127,27 +130,27 @@ func parseDelete(b []byte) (deleteList, error) {
 	l, err = parseDeleteXML(escapeControls(b))
 	for i := range l.objects {
 		o := &l.objects[i]
-		o.key, _ = unescape(o.key, false)
-		o.version, _ = unescape(o.version, false)
+		o.key, _ = percentDecode(o.key, false)
+		o.version, _ = percentDecode(o.version, false)
 	}
 	return l, err
 }
 
-// parseDeleteXML is parseDelete for valid XML.
+// parseDeleteXML parses a DeleteObjects body that is well-formed XML.
 func parseDeleteXML(b []byte) (deleteList, error) {
 	var x struct {
-		Quiet  string     `xml:"Quiet"`
-		Object versionsOf `xml:"Object"`
-		Rest   others     `xml:",any"`
+		Quiet  string            `xml:"Quiet"`
+		Object objectIdentifiers `xml:"Object"`
+		Rest   otherElements     `xml:",any"`
 	}
-	if err := unmarshal(b, "Delete", &x); err != nil {
+	if err := unmarshalXML(b, "Delete", &x); err != nil {
 		return deleteList{}, err
 	}
-	if err := unsupported(x.Rest, "Delete"); err != nil {
+	if err := checkUnknownElements(x.Rest, "Delete"); err != nil {
 		return deleteList{}, err
 	}
 	if len(x.Object) == 0 {
-		return deleteList{}, malformed(errors.New("no objects"))
+		return deleteList{}, errMalformedXML(errors.New("no objects"))
 	}
 	l := deleteList{objects: x.Object}
 	switch strings.TrimSpace(x.Quiet) {
@@ -155,44 +158,46 @@ func parseDeleteXML(b []byte) (deleteList, error) {
 		l.quiet = true
 	case "", "false", "0":
 	default:
-		return deleteList{}, malformed(errors.New("element Quiet is neither true nor false"))
+		return deleteList{}, errMalformedXML(errors.New("element Quiet is neither true nor false"))
 	}
 	return l, nil
 }
 
-// versionsOf are the objects of the document.
-type versionsOf []versionOf
+// objectIdentifiers is the list of Object elements in a DeleteObjects request.
+type objectIdentifiers []objectIdentifier
 
 // UnmarshalXML implements xml.Unmarshaler.
-func (l *versionsOf) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+func (l *objectIdentifiers) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	var o struct {
-		Key       string `xml:"Key"`
-		VersionID string `xml:"VersionId"`
-		ETag      string `xml:"ETag"`
-		Rest      others `xml:",any"`
+		Key       string        `xml:"Key"`
+		VersionID string        `xml:"VersionId"`
+		ETag      string        `xml:"ETag"`
+		Rest      otherElements `xml:",any"`
 	}
-	if err := oneMore(d, start, len(*l), object.DeleteMax, &o); err != nil {
+	if err := decodeListElement(d, start, len(*l), object.DeleteMax, &o); err != nil {
 		return err
 	}
 	if o.Key == "" {
 		return errors.New("an object without key")
 	}
-	*l = append(*l, versionOf{o.Key, strings.TrimSpace(o.VersionID), unquoted(o.ETag)})
-	return unsupported(o.Rest, "Object")
+	*l = append(*l, objectIdentifier{o.Key, strings.TrimSpace(o.VersionID), unquoteETag(o.ETag)})
+	return checkUnknownElements(o.Rest, "Object")
 }
 
-// rawControls finds characters that XML 1.0 does not allow, and percent signs.
+// rawControls matches percent signs and the control characters that XML 1.0 does not allow.
 var rawControls = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f%]`)
 
-// controls also finds character references, and the sections in which those are plain text: CDATA, comments
-// and processing instructions. A section without an end takes the rest, which keeps the search linear.
-var controls = regexp.MustCompile(rawControls.String() + `|&#x?[0-9A-Fa-f]+;` +
+// controlsAndReferences extends rawControls to match character references, and the sections in which
+// references are plain text: CDATA, comments and processing instructions. An unterminated section matches the
+// rest of the input, which keeps the search linear.
+var controlsAndReferences = regexp.MustCompile(rawControls.String() + `|&#x?[0-9A-Fa-f]+;` +
 	`|(?s:<!\[CDATA\[.*?(?:\]\]>|$)|<!--.*?(?:-->|$)|<\?.*?(?:\?>|$))`)
 
-// escapeControls returns a document that encoding/xml can read. Clients write the control characters of keys
-// plainly, or as references like in listings. Here they become percent escapes, as percent signs do.
+// escapeControls percent-encodes the control characters and percent signs in a document so that encoding/xml
+// can parse it. Clients send control characters in keys either literally or as character references, as
+// listings do.
 func escapeControls(b []byte) []byte {
-	return controls.ReplaceAllFunc(b, func(found []byte) []byte {
+	return controlsAndReferences.ReplaceAllFunc(b, func(found []byte) []byte {
 		if found[0] == '<' {
 			return rawControls.ReplaceAllFunc(found, func(c []byte) []byte {
 				return appendEscaped(nil, string(c))
@@ -205,7 +210,7 @@ func escapeControls(b []byte) []byte {
 				digits, base = digits[1:], 16
 			}
 			n, err := strconv.ParseInt(strings.TrimSuffix(digits, ";"), base, 32)
-			if err != nil || n != '%' && inXML(rune(n)) {
+			if err != nil || n != '%' && isXMLChar(rune(n)) {
 				return found
 			}
 			text = string(rune(n))
@@ -214,23 +219,23 @@ func escapeControls(b []byte) []byte {
 	})
 }
 
-// result builds the answer to a DeleteObjects.
-func (l *deleteList) result(d *doc, done []deletion) {
-	d.begin("DeleteResult")
-	for i := range done {
-		switch f := done[i].failure; {
+// writeResult appends the response document of DeleteObjects.
+func (l *deleteList) writeResult(d *xmlWriter, results []deleteResult) {
+	d.openRoot("DeleteResult")
+	for i := range results {
+		switch f := results[i].failure; {
 		case f != nil:
 			d.open("Error")
-			l.objects[i].identify(d)
-			d.text("Code", f.name)
-			d.text("Message", f.text())
+			l.objects[i].writeIdentifier(d)
+			d.writeText("Code", f.name)
+			d.writeText("Message", f.clientMessage())
 			d.close("Error")
 		case !l.quiet:
 			d.open("Deleted")
-			l.objects[i].identify(d)
-			if done[i].Marker {
-				d.bool("DeleteMarker", true)
-				d.text("DeleteMarkerVersionId", done[i].Version)
+			l.objects[i].writeIdentifier(d)
+			if results[i].Marker {
+				d.writeBool("DeleteMarker", true)
+				d.writeText("DeleteMarkerVersionId", results[i].Version)
 			}
 			d.close("Deleted")
 		}
@@ -238,40 +243,40 @@ func (l *deleteList) result(d *doc, done []deletion) {
 	d.close("DeleteResult")
 }
 
-// parseComplete parses the document of a CompleteMultipartUpload. The order of the parts is checked
-// elsewhere.
+// parseComplete parses the body of a CompleteMultipartUpload request. It does not check the order of the
+// parts.
 func parseComplete(b []byte) ([]object.PartRef, error) {
 	var x struct {
-		Part partList `xml:"Part"`
-		Rest others   `xml:",any"`
+		Part partList      `xml:"Part"`
+		Rest otherElements `xml:",any"`
 	}
-	if err := unmarshal(b, "CompleteMultipartUpload", &x); err != nil {
+	if err := unmarshalXML(b, "CompleteMultipartUpload", &x); err != nil {
 		return nil, err
 	}
-	if err := unsupported(x.Rest, "CompleteMultipartUpload"); err != nil {
+	if err := checkUnknownElements(x.Rest, "CompleteMultipartUpload"); err != nil {
 		return nil, err
 	}
 	if len(x.Part) == 0 {
-		return nil, malformed(errors.New("no parts"))
+		return nil, errMalformedXML(errors.New("no parts"))
 	}
 	return x.Part, nil
 }
 
-// partList are the parts of the document.
+// partList is the list of Part elements in a CompleteMultipartUpload request.
 type partList []object.PartRef
 
 // UnmarshalXML implements xml.Unmarshaler.
 func (l *partList) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	var p completePart
-	if err := oneMore(d, start, len(*l), object.PartMax, &p); err != nil {
+	if err := decodeListElement(d, start, len(*l), object.PartMax, &p); err != nil {
 		return err
 	}
-	r, err := p.ref()
+	r, err := p.toPartRef()
 	*l = append(*l, r)
 	return err
 }
 
-// completePart is one part of the document.
+// completePart is a Part element of a CompleteMultipartUpload request.
 type completePart struct {
 	PartNumber        string
 	ETag              string
@@ -285,21 +290,21 @@ type completePart struct {
 	ChecksumXXHASH64  string
 	ChecksumXXHASH3   string
 	ChecksumXXHASH128 string
-	Rest              others `xml:",any"`
+	Rest              otherElements `xml:",any"`
 }
 
-// ref checks one part.
-func (p *completePart) ref() (object.PartRef, error) {
-	if err := unsupported(p.Rest, "Part"); err != nil {
+// toPartRef validates the element and converts it to an object.PartRef.
+func (p *completePart) toPartRef() (object.PartRef, error) {
+	if err := checkUnknownElements(p.Rest, "Part"); err != nil {
 		return object.PartRef{}, err
 	}
-	n, err := partNumber(strings.TrimSpace(p.PartNumber))
+	n, err := parsePartNumber(strings.TrimSpace(p.PartNumber))
 	if err != nil {
 		return object.PartRef{}, err
 	}
-	r := object.PartRef{Number: n, ETag: unquoted(p.ETag)}
+	r := object.PartRef{Number: n, ETag: unquoteETag(p.ETag)}
 	if r.ETag == "" {
-		return object.PartRef{}, malformed(errors.New("part " + itoa(int64(n)) + " without ETag"))
+		return object.PartRef{}, errMalformedXML(errors.New("part " + itoa(int64(n)) + " without ETag"))
 	}
 	values := [...]string{
 		auth.CRC32: p.ChecksumCRC32, auth.CRC32C: p.ChecksumCRC32C, auth.CRC64NVME: p.ChecksumCRC64NVME,
@@ -320,17 +325,17 @@ func (p *completePart) ref() (object.PartRef, error) {
 	return r, nil
 }
 
-// parseCreate parses the document of a CreateBucket, which may be absent, and returns the region it asks for.
+// parseCreate parses the optional body of a CreateBucket request and returns the requested region.
 func parseCreate(b []byte) (region string, err error) {
 	if len(bytes.TrimSpace(b)) == 0 {
 		return "", nil
 	}
 	var x struct {
-		LocationConstraint string `xml:"LocationConstraint"`
-		Rest               others `xml:",any"`
+		LocationConstraint string        `xml:"LocationConstraint"`
+		Rest               otherElements `xml:",any"`
 	}
-	if err := unmarshal(b, "CreateBucketConfiguration", &x); err != nil {
+	if err := unmarshalXML(b, "CreateBucketConfiguration", &x); err != nil {
 		return "", err
 	}
-	return strings.TrimSpace(x.LocationConstraint), unsupported(x.Rest, "CreateBucketConfiguration")
+	return strings.TrimSpace(x.LocationConstraint), checkUnknownElements(x.Rest, "CreateBucketConfiguration")
 }

@@ -12,8 +12,8 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// TestDocumentMemory: a large document is refused while others take all the memory for them, and a request
-// gives back what it took.
+// TestDocumentMemory checks that a large document is rejected while the memory budget is exhausted, and that
+// requests release their memory.
 func TestDocumentMemory(t *testing.T) {
 	w := newWorld(t)
 	large := ask{method: "POST", target: "/bucket?delete",

@@ -21,20 +21,20 @@ import (
 	"granary/core/store/object"
 )
 
-// code is one row of the table of S3 error codes.
-type code struct {
+// s3ErrorCode is an S3 error code with its HTTP status and default message.
+type s3ErrorCode struct {
 	name    string
 	status  int
-	message string // unless the failure has its own
+	message string // used unless the error has its own message
 }
 
-// codes lists every error code of the endpoint. The messages are S3's own where these say enough, since
-// programs compare them.
-var codes = []code{
+// errorCodes lists every error code that the endpoint returns. Messages match S3's where those are
+// informative enough, because some programs compare them.
+var errorCodes = []s3ErrorCode{
 	{"AccessControlListNotSupported", 400, "The bucket does not allow access control lists."},
 	{"AccessDenied", 403, "Access denied."},
 	{"AccessForbidden", 403, "CORSResponse: This CORS request is not allowed. This is usually because the " +
-		"evalution of Origin, request method / Access-Control-Request-Method or " + // as S3 spells it
+		"evalution of Origin, request method / Access-Control-Request-Method or " + // "evalution" is S3's own spelling
 		"Access-Control-Request-Headers are not whitelisted by the resource's CORS spec."},
 	{"AuthorizationHeaderMalformed", 400, "The authorization header is malformed."},
 	{"AuthorizationQueryParametersError", 400, "The parameters of the presigned URL are malformed."},
@@ -115,25 +115,26 @@ var codes = []code{
 	{"XAmzContentSHA256Mismatch", 400, "The body does not match x-amz-content-sha256."},
 }
 
-// codeOf finds codes by name.
-var codeOf = func() map[string]*code {
-	m := make(map[string]*code, len(codes))
-	for i := range codes {
-		m[codes[i].name] = &codes[i]
+// errorCodeByName indexes errorCodes by name.
+var errorCodeByName = func() map[string]*s3ErrorCode {
+	m := make(map[string]*s3ErrorCode, len(errorCodes))
+	for i := range errorCodes {
+		m[errorCodes[i].name] = &errorCodes[i]
 	}
 	return m
 }()
 
-// kinds maps errors of the packages below to codes. Texts of told kinds are sent to clients.
-var kinds = []struct {
-	kind error
-	code string
-	told bool
+// errorKinds maps errors from lower layers to S3 error codes. The first match wins. If exposed is set, the
+// error's text is included in the message to the client.
+var errorKinds = []struct {
+	kind    error
+	code    string
+	exposed bool
 }{
 	{quorum.ErrUnknown, "OutcomeUnknown", true},
 	{bucket.ErrClosed, "OutcomeUnknown", true},
 	{block.ErrDiskFull, "InsufficientStorage", true},
-	{limit.ErrTooFast, "SlowDown", true},
+	{limit.ErrRateExceeded, "SlowDown", true},
 	{intake.ErrFull, "SlowDown", true},
 	{rpc.ErrOverloaded, "SlowDown", true},
 	{block.ErrLost, "BlockLost", true},
@@ -166,7 +167,7 @@ var kinds = []struct {
 	{bucket.ErrBucketNotEmpty, "BucketNotEmpty", false},
 	{bucket.ErrInvalidName, "InvalidBucketName", true},
 	{policy.ErrMalformed, "MalformedPolicy", true},
-	{bucket.ErrVersionsNeeded, "InvalidBucketState", true},
+	{bucket.ErrVersioningRequired, "InvalidBucketState", true},
 	{bucket.ErrPublicBlocked, "AccessDenied", true},
 	{bucket.ErrNoSuchKey, "InvalidAccessKeyId", false},
 	{bucket.ErrDenied, "AccessDenied", false},
@@ -178,18 +179,18 @@ var kinds = []struct {
 	{website.ErrInvalid, "InvalidArgument", true},
 }
 
-// failure is the error answer of a request.
-type failure struct {
-	*code
-	message string  // empty: the code's
-	details []param // further elements of the document
-	cause   error   // for the log
-	wait    int     // seconds of Retry-After; 0 for none
+// apiError is an S3 error response.
+type apiError struct {
+	*s3ErrorCode
+	message    string  // if empty, the error code's default message is used
+	details    []param // additional elements of the error document
+	cause      error   // underlying error; only logged
+	retryAfter int     // Retry-After in seconds; 0 omits the header
 }
 
-// Error returns code, message and cause.
-func (f *failure) Error() string {
-	s := f.name + ": " + f.text()
+// Error returns the code, message and cause.
+func (f *apiError) Error() string {
+	s := f.name + ": " + f.clientMessage()
 	if f.cause != nil {
 		s += ": " + f.cause.Error()
 	}
@@ -197,85 +198,86 @@ func (f *failure) Error() string {
 }
 
 // Unwrap returns the cause.
-func (f *failure) Unwrap() error { return f.cause }
+func (f *apiError) Unwrap() error { return f.cause }
 
-// text returns the message for the client.
-func (f *failure) text() string {
+// clientMessage returns the message to send to the client.
+func (f *apiError) clientMessage() string {
 	if f.message != "" {
 		return f.message
 	}
-	return f.code.message
+	return f.s3ErrorCode.message
 }
 
-// with adds an element to the document.
-func (f *failure) with(name, value string) *failure {
+// withDetail adds an element to the error document and returns f.
+func (f *apiError) withDetail(name, value string) *apiError {
 	f.details = append(f.details, param{name, value})
 	return f
 }
 
-// refuse returns a failure with a message, or the code's when it is empty.
-func refuse(name, message string) *failure {
-	c := codeOf[name]
+// newError returns an S3 error with the named code. An empty message selects the code's default message.
+func newError(name, message string) *apiError {
+	c := errorCodeByName[name]
 	if c == nil {
-		c = codeOf["InternalError"]
+		c = errorCodeByName["InternalError"]
 	}
-	f := &failure{code: c, message: message}
+	f := &apiError{s3ErrorCode: c, message: message}
 	if c.status == 503 {
-		f.wait = 2
+		f.retryAfter = 2
 	}
 	return f
 }
 
-// refuseCause is refuse that keeps the cause for the log.
-func refuseCause(name, message string, cause error) *failure {
-	f := refuse(name, message)
+// wrapError is like newError, but also records the cause for the log.
+func wrapError(name, message string, cause error) *apiError {
+	f := newError(name, message)
 	f.cause = cause
 	return f
 }
 
-// invalidArgument refuses a header's or parameter's value.
-func invalidArgument(name, value, message string) *failure {
-	return refuse("InvalidArgument", message).with("ArgumentName", name).with("ArgumentValue", value)
+// invalidArgument returns an InvalidArgument error for the value of a header or parameter.
+func invalidArgument(name, value, message string) *apiError {
+	return newError("InvalidArgument", message).withDetail("ArgumentName", name).withDetail("ArgumentValue", value)
 }
 
-// classify converts any error into a failure. writes says whether the request may have changed something.
-func classify(err error, writes bool) *failure {
-	var f *failure
+// toAPIError converts any error to an S3 error. writes must be set if the request may have modified data, so
+// that timeouts are reported as OutcomeUnknown.
+func toAPIError(err error, writes bool) *apiError {
+	var f *apiError
 	if errors.As(err, &f) {
 		return f
 	}
 	var a *auth.Error
 	if errors.As(err, &a) {
-		return classifyAuth(a)
+		return fromAuthError(a)
 	}
-	if quorum.Prevented(err, block.ErrDiskFull) {
-		writes = false // trying again is no use, whatever was stored
+	if quorum.BlockedBy(err, block.ErrDiskFull) {
+		writes = false // retrying cannot help, whether or not the write was stored
 	}
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if !errors.Is(err, k.kind) || k.code == "OutcomeUnknown" && !writes {
 			continue
 		}
 		message := ""
-		if k.told {
-			message = codeOf[k.code].message + " " + err.Error()
+		if k.exposed {
+			message = errorCodeByName[k.code].message + " " + err.Error()
 		}
-		f := refuseCause(k.code, message, err)
-		if fast := (*limit.TooFast)(nil); errors.As(err, &fast) {
-			f.wait = fast.RetryAfter()
+		f := wrapError(k.code, message, err)
+		if fast := (*limit.RateError)(nil); errors.As(err, &fast) {
+			f.retryAfter = fast.RetryAfter()
 		}
 		return f
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		if writes {
-			return refuseCause("OutcomeUnknown", "", err)
+			return wrapError("OutcomeUnknown", "", err)
 		}
-		return refuseCause("ServiceUnavailable", "The request took longer than its deadline.", err)
+		return wrapError("ServiceUnavailable", "The request took longer than its deadline.", err)
 	}
-	return refuseCause("InternalError", "", err)
+	return wrapError("InternalError", "", err)
 }
 
-// classifyAuth converts an error of package auth into a failure.
-func classifyAuth(a *auth.Error) *failure {
+// fromAuthError converts an error from package auth to an S3 error.
+func fromAuthError(a *auth.Error) *apiError {
 	text := a.Kind.Error()
 	message := strings.ToUpper(text[:1]) + text[1:]
 	if a.Subject != "" {
@@ -284,12 +286,12 @@ func classifyAuth(a *auth.Error) *failure {
 	if a.Hint != "" {
 		message += " (" + a.Hint + ")"
 	}
-	f := refuseCause(a.Code(), message+".", a)
+	f := wrapError(a.Code(), message+".", a)
 	if a.Region != "" {
-		f.with("Region", a.Region)
+		f.withDetail("Region", a.Region)
 	}
 	if a.StringToSign != "" {
-		f.with("StringToSign", a.StringToSign).with("CanonicalRequest", a.CanonicalRequest)
+		f.withDetail("StringToSign", a.StringToSign).withDetail("CanonicalRequest", a.CanonicalRequest)
 	}
 	return f
 }

@@ -36,7 +36,7 @@ type fakeStore struct {
 	headed  func() // called after each Head; nil: nothing is
 	// versions are those that can be read by their id, whatever the key.
 	versions map[string]*fakeObject
-	use      bucket.Use // of the last request that ran
+	use      bucket.Authorization // of the last request that ran
 }
 
 type fakeObject struct {
@@ -75,7 +75,7 @@ func (s *fakeStore) ByName(_ context.Context, name string) (bucket.Bucket, error
 	return b, nil
 }
 
-func (s *fakeStore) Local(ctx context.Context, name string) (bucket.Bucket, error) {
+func (s *fakeStore) ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error) {
 	return s.ByName(ctx, name)
 }
 
@@ -103,7 +103,7 @@ func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 	return nil
 }
 
-func (s *fakeStore) Again(context.Context, bucket.Bucket) error { return s.again }
+func (s *fakeStore) Revalidate(context.Context, bucket.Bucket) error { return s.again }
 
 func (s *fakeStore) Visible(_ context.Context, k bucket.KeyID) ([]bucket.Bucket, error) {
 	defer s.lock()()
@@ -129,14 +129,14 @@ func (s *fakeStore) SetCORS(_ context.Context, b bucket.Bucket, rules cors.Rules
 	return nil
 }
 
-func (s *fakeStore) SetSite(_ context.Context, b bucket.Bucket, site *website.Site) error {
+func (s *fakeStore) SetWebsite(_ context.Context, b bucket.Bucket, site *website.Config) error {
 	if site != nil {
 		if err := site.Check(); err != nil {
 			return err
 		}
 	}
 	defer s.lock()()
-	b.Site = site
+	b.Website = site
 	s.buckets[b.Name] = b
 	return nil
 }
@@ -185,7 +185,7 @@ func (s *fakeStore) SetObjectLock(_ context.Context, b bucket.Bucket, l bucket.O
 
 func (s *fakeStore) SetPolicy(_ context.Context, b bucket.Bucket, p *policy.Policy) error {
 	defer s.lock()()
-	if b.Block != nil && b.Block.BlockPublicPolicy && p.Public() {
+	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return bucket.ErrPublicBlocked
 	}
 	b.Policy = p
@@ -193,9 +193,9 @@ func (s *fakeStore) SetPolicy(_ context.Context, b bucket.Bucket, p *policy.Poli
 	return nil
 }
 
-func (s *fakeStore) SetBlock(_ context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error {
+func (s *fakeStore) SetPublicAccessBlock(_ context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error {
 	defer s.lock()()
-	b.Block = block
+	b.PublicAccessBlock = block
 	s.buckets[b.Name] = b
 	return nil
 }
@@ -207,12 +207,12 @@ func (s *fakeStore) Secrets(_ context.Context, id bucket.KeyID) (bucket.Key, []s
 	case !ok:
 		return k, nil, bucket.ErrNoSuchKey
 	case !k.Expires.IsZero():
-		return k, nil, bucket.ErrKeyEnded
+		return k, nil, bucket.ErrKeyExpired
 	}
 	return k, []string{k.Secret}, nil
 }
 
-func (s *fakeStore) Run(ctx context.Context, u bucket.Use, f func(context.Context) error) error {
+func (s *fakeStore) Run(ctx context.Context, u bucket.Authorization, f func(context.Context) error) error {
 	s.mu.Lock()
 	s.use = u
 	s.mu.Unlock()

@@ -159,7 +159,7 @@ func (s *fakeStore) allowed(b bucket.BucketID, k object.Key, c object.Condition)
 	if o := s.objects[b][k]; o != nil {
 		etag = o.info.ETag
 	}
-	return c.Judge(k, etag)
+	return c.Check(k, etag)
 }
 
 func (s *fakeStore) remove(b bucket.BucketID, k object.Key, c object.Condition) error {
@@ -174,9 +174,9 @@ func (s *fakeStore) remove(b bucket.BucketID, k object.Key, c object.Condition) 
 	return nil
 }
 
-func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Removal) []object.Removed {
+func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Removal) []object.RemoveResult {
 	b := in.ID
-	done := make([]object.Removed, len(all))
+	done := make([]object.RemoveResult, len(all))
 	for i, r := range all {
 		if r.Version == "" {
 			done[i].Err = s.remove(b, r.Key, r.Condition)
@@ -192,7 +192,7 @@ func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, s
 	return object.ErrLocked
 }
 
-func (s *fakeStore) SetHold(context.Context, bucket.BucketID, object.Key, string, bool) error {
+func (s *fakeStore) SetLegalHold(context.Context, bucket.BucketID, object.Key, string, bool) error {
 	return object.ErrLocked
 }
 

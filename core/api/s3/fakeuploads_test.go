@@ -59,7 +59,7 @@ func (s *fakeStore) addPart(b bucket.BucketID, k object.Key, u object.UploadID, 
 		return object.PartInfo{}, err
 	}
 	p := &fakePart{data: data, info: object.PartInfo{Number: n, Size: int64(len(data)), ETag: sums.ETag,
-		Modified: s.now(), Checksums: sums.OfPart(up.info.Algo, up.info.Type)}}
+		Modified: s.now(), Checksums: sums.PartChecksums(up.info.Algo, up.info.Type)}}
 	up.parts[n] = p
 	return p.info, nil
 }
@@ -90,7 +90,7 @@ func (s *fakeStore) CopyPart(ctx context.Context, b bucket.BucketID, k object.Ke
 	return s.addPart(b, k, u, n, data, body.SSEC(), sums)
 }
 
-func (s *fakeStore) Complete(_ context.Context, in *bucket.Bucket, k object.Key, u object.UploadID,
+func (s *fakeStore) CompleteUpload(_ context.Context, in *bucket.Bucket, k object.Key, u object.UploadID,
 	o object.CompleteOptions) (object.Info, error) {
 	b := in.ID
 	defer s.lock()()
@@ -133,7 +133,7 @@ func (s *fakeStore) Complete(_ context.Context, in *bucket.Bucket, k object.Key,
 	return obj.info, nil
 }
 
-func (s *fakeStore) Abort(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID) error {
+func (s *fakeStore) AbortUpload(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID) error {
 	defer s.lock()()
 	if _, err := s.upload(b, k, u); err != nil {
 		return err

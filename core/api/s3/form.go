@@ -18,24 +18,24 @@ import (
 	"granary/core/store/object"
 )
 
-// form is the body of a PostObject: fields, then one file.
-type form struct {
+// postForm is the body of a PostObject request: form fields followed by one file.
+type postForm struct {
 	fields auth.Form
 	file   *multipart.Part
 	policy auth.Policy
-	size   int64 // of the file, as far as read
+	size   int64 // bytes of the file read so far
 }
 
-// readForm reads the fields of a form up to its file, which stays to be read.
+// readForm reads the fields of a POST form up to the file, which it leaves unread.
 //
 // Source: "POST Object" in the S3 API reference.
-func (c *call) readForm() (*form, error) {
+func (c *call) readForm() (*postForm, error) {
 	kind, params, err := mime.ParseMediaType(c.http.Header.Get("Content-Type"))
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" {
-		return nil, refuse("PreconditionFailed", "A POST to a bucket must be a form of multipart/form-data.")
+		return nil, newError("PreconditionFailed", "A POST to a bucket must be a form of multipart/form-data.")
 	}
-	head := &io.LimitedReader{R: c.source(), N: formMax}
-	r, f := multipart.NewReader(head, params["boundary"]), &form{}
+	head := &io.LimitedReader{R: c.rawBody(), N: formMax}
+	r, f := multipart.NewReader(head, params["boundary"]), &postForm{}
 	for len(f.fields) < formFieldsMax {
 		part, err := r.NextRawPart()
 		if err == nil && strings.EqualFold(part.FormName(), "file") {
@@ -49,21 +49,21 @@ func (c *call) readForm() (*form, error) {
 		}
 		switch {
 		case head.N <= 0:
-			return nil, refuse("MaxPostPreDataLengthExceededError", "").with("MaxSizeAllowed", itoa(formMax))
+			return nil, newError("MaxPostPreDataLengthExceededError", "").withDetail("MaxSizeAllowed", itoa(formMax))
 		case errors.Is(err, io.EOF):
-			return nil, refuse("InvalidArgument", "The form has no field file: it must be the last one.")
+			return nil, newError("InvalidArgument", "The form has no field file: it must be the last one.")
 		case err != nil:
-			return nil, refuseCause("MalformedPOSTRequest", "", err)
+			return nil, wrapError("MalformedPOSTRequest", "", err)
 		case part.FormName() == "":
-			return nil, refuse("MalformedPOSTRequest", "A part of the form has no name.")
+			return nil, newError("MalformedPOSTRequest", "A part of the form has no name.")
 		}
 		f.fields = append(f.fields, auth.Field{Name: part.FormName(), Value: string(value)})
 	}
-	return nil, refuse("MalformedPOSTRequest", "The form has more than "+itoa(formFieldsMax)+" fields.")
+	return nil, newError("MalformedPOSTRequest", "The form has more than "+itoa(formFieldsMax)+" fields.")
 }
 
-// get returns the value of a field, "" when it is absent. Names compare without case.
-func (f *form) get(name string) string {
+// get returns the value of a form field, or "" if it is absent. Names are case-insensitive.
+func (f *postForm) get(name string) string {
 	for _, field := range f.fields {
 		if strings.EqualFold(field.Name, name) {
 			return field.Value
@@ -72,14 +72,14 @@ func (f *form) get(name string) string {
 	return ""
 }
 
-// header returns the fields as the headers of a PutObject. Of the request's own headers it keeps only those
-// about its origin, since the policy covers no others.
-func (f *form) header(request http.Header) (http.Header, error) {
+// toHeaders converts the form fields to the equivalent PutObject headers. Of the request's own headers it
+// keeps only Referer and User-Agent, because the POST policy does not cover the others.
+func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
 	h := http.Header{}
 	for _, field := range f.fields {
 		name := strings.ToLower(field.Name)
 		switch name {
-		case "policy": // bounded by itself
+		case "policy": // has its own size limit
 			continue
 		case "acl":
 			name = "x-amz-acl"
@@ -92,9 +92,9 @@ func (f *form) header(request http.Header) (http.Header, error) {
 			continue
 		}
 		key := http.CanonicalHeaderKey(name)
-		if stored := strings.HasPrefix(name, "x-amz-") || slices.Contains(keptHeaders[:], key); stored &&
+		if stored := strings.HasPrefix(name, "x-amz-") || slices.Contains(storedHeaderNames[:], key); stored &&
 			(key == name || strings.ContainsFunc(field.Value, unicode.IsControl)) {
-			return nil, invalidArgument(printable(field.Name), printable(field.Value),
+			return nil, invalidArgument(sanitizeForMessage(field.Name), sanitizeForMessage(field.Value),
 				"The field is kept as a header, and is not valid as one.")
 		}
 		h.Add(key, field.Value)
@@ -105,7 +105,8 @@ func (f *form) header(request http.Header) (http.Header, error) {
 	return h, nil
 }
 
-// verifyForm verifies the signer and the key of the form. After that its fields are the request's headers.
+// verifyForm reads a POST form and verifies its signature and object key. Afterwards the form's fields
+// replace the request's headers.
 func (c *call) verifyForm() (auth.Verified, error) {
 	f, err := c.readForm()
 	if err != nil {
@@ -119,7 +120,7 @@ func (c *call) verifyForm() (auth.Verified, error) {
 		return auth.Verified{}, err
 	}
 	c.form, c.key = f, object.Key(key)
-	if c.fields, err = f.header(c.http.Header); err != nil {
+	if c.headers, err = f.toHeaders(c.http.Header); err != nil {
 		return auth.Verified{}, err
 	}
 	if err := c.checkHeaders(); err != nil {
@@ -131,8 +132,8 @@ func (c *call) verifyForm() (auth.Verified, error) {
 	return v.Verified, err
 }
 
-// Read reads the file and checks its size against the policy.
-func (f *form) Read(p []byte) (int, error) {
+// Read reads the uploaded file and checks its size against the POST policy.
+func (f *postForm) Read(p []byte) (int, error) {
 	n, err := f.file.Read(p)
 	f.size += int64(n)
 	if err == io.EOF || f.policy.SizeMax >= 0 && f.size > f.policy.SizeMax {
@@ -143,45 +144,47 @@ func (f *form) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// postObject answers PostObject.
+// postObject handles the S3 PostObject operation.
 func (c *call) postObject() error {
-	headers, err := c.newHeaders()
+	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(); err != nil {
+	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	spec, err := auth.NewBodySpec(&auth.Request{Header: c.fields, ContentLength: -1}, auth.Payload{})
+	spec, err := auth.NewBodySpec(&auth.Request{Header: c.headers, ContentLength: -1}, auth.Payload{})
 	if err != nil {
 		return err
 	}
 	spec.SkipMD5 = c.ssec != nil
-	if spec.Checksum.Algorithm, err = c.keptSum(spec.Checksum.Algorithm); err != nil {
+	if spec.Checksum.Algorithm, err = c.storedChecksumAlgorithm(spec.Checksum.Algorithm); err != nil {
 		return err
 	}
-	c.body = &content{env: c.h.env, work: work(spec, auth.Unsigned), size: -1, typ: fullObject, ssec: c.ssec,
+	c.body = &contentReader{env: c.h.env, work: hashingWork(spec, auth.Unsigned), size: -1, typ: fullObject,
+		ssec: c.ssec,
 		body: auth.NewBody(c.form, auth.Payload{}, spec)}
-	most := c.http.ContentLength // of the form, whose file has no length of its own
-	if most < 0 || most > object.PutMax {
-		most = object.PutMax
+	maxSize := c.http.ContentLength // an upper bound, since the file has no length of its own
+	if maxSize < 0 || maxSize > object.PutMax {
+		maxSize = object.PutMax
 	}
-	if err := c.admitObject(headers, most); err != nil {
+	if err := c.admitObject(headers, maxSize); err != nil {
 		return err
 	}
 	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
 	if err != nil {
-		return c.body.blame(err)
+		return c.body.preferReadError(err)
 	}
-	c.set("Etag", quoted(info.ETag))
-	c.tellVersion(info.VersionName)
-	c.checksums(info.Checksums)
-	c.expiration(&info)
-	return c.posted(&info)
+	c.setHeader("Etag", quoteETag(info.ETag))
+	c.setVersionHeader(info.VersionName)
+	c.setChecksumHeaders(info.Checksums)
+	c.setExpirationHeader(&info)
+	return c.writePostResponse(&info)
 }
 
-// posted answers a form with a redirect, a document, or nothing, as its fields request.
-func (c *call) posted(info *object.Info) error {
+// writePostResponse responds to PostObject with a redirect, an XML document or an empty body, as the form's
+// fields request.
+func (c *call) writePostResponse(info *object.Info) error {
 	target := c.form.get("success_action_redirect")
 	if target == "" {
 		target = c.form.get("redirect")
@@ -191,26 +194,26 @@ func (c *call) posted(info *object.Info) error {
 		q := u.Query()
 		q.Set("bucket", c.bucketName)
 		q.Set("key", string(c.key))
-		q.Set("etag", quoted(info.ETag))
+		q.Set("etag", quoteETag(info.ETag))
 		u.RawQuery = q.Encode()
-		c.set("Location", u.String())
-		return c.empty(http.StatusSeeOther)
+		c.setHeader("Location", u.String())
+		return c.sendEmpty(http.StatusSeeOther)
 	}
-	location := strings.TrimSuffix(c.location(), "/") + "/" + auth.EscapePath(string(c.key))
-	c.set("Location", location)
+	location := strings.TrimSuffix(c.objectURL(), "/") + "/" + auth.EscapePath(string(c.key))
+	c.setHeader("Location", location)
 	switch c.form.get("success_action_status") {
 	case "200":
-		return c.empty(http.StatusOK)
+		return c.sendEmpty(http.StatusOK)
 	case "201":
-		d := doc{b: make([]byte, 0, 1024)}
-		d.b = append(d.b, xmlHead...)
+		d := xmlWriter{b: make([]byte, 0, 1024)}
+		d.b = append(d.b, xmlDeclaration...)
 		d.open("PostResponse")
-		d.text("Location", location)
-		d.text("Bucket", c.bucketName)
-		d.text("Key", string(c.key))
-		d.etag(info.ETag)
+		d.writeText("Location", location)
+		d.writeText("Bucket", c.bucketName)
+		d.writeText("Key", string(c.key))
+		d.writeETag(info.ETag)
 		d.close("PostResponse")
-		return c.send(http.StatusCreated, &d)
+		return c.sendXML(http.StatusCreated, &d)
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }

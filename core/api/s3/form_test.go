@@ -129,8 +129,8 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// TestUnsignedForms: a form without a signature writes where the bucket's policy lets everybody write, and
-// nowhere else.
+// TestUnsignedForms checks that an anonymous form can write only where the bucket policy allows public
+// writes.
 func TestUnsignedForms(t *testing.T) {
 	w := newWorld(t)
 	w.setPolicy(allowed("Allow", "*", "s3:PutObject", "/up/*"))

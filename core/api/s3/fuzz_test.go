@@ -52,7 +52,7 @@ func FuzzRange(f *testing.F) {
 		if size < 0 {
 			return
 		}
-		e, err := parseRange(value).inSize(size)
+		e, err := parseRange(value).extentInSize(size)
 		if err == nil && (e.off < 0 || e.length < 0 || e.off+e.length > size || e.partial && e.length == 0) {
 			t.Fatalf("%q of %d bytes: %+v", value, size, e)
 		}
@@ -68,7 +68,7 @@ func FuzzDeleteXML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l, err := parseDelete(b)
 		if err != nil {
-			if f := classify(err, true); f.status >= 500 && f.name != "NotImplemented" {
+			if f := toAPIError(err, true); f.status >= 500 && f.name != "NotImplemented" {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
@@ -76,19 +76,19 @@ func FuzzDeleteXML(f *testing.F) {
 		if len(l.objects) == 0 || len(l.objects) > object.DeleteMax {
 			t.Fatalf("%d keys", len(l.objects))
 		}
-		var answer, d doc // d names the objects as a listing does
-		l.result(&answer, make([]deletion, len(l.objects)))
+		var answer, d xmlWriter // d names the objects as a listing does
+		l.writeResult(&answer, make([]deleteResult, len(l.objects)))
 		if err := xml.Unmarshal(answer.b, new(struct{})); err != nil {
 			t.Fatalf("the answer %q: %v", answer.b, err)
 		}
-		d.begin("Delete")
+		d.openRoot("Delete")
 		for i, o := range l.objects {
 			if !utf8.ValidString(o.key) {
 				t.Fatalf("key %q", o.key)
 			}
 			d.open("Object")
-			d.key("Key", o.key)
-			d.someKey("VersionId", o.version)
+			d.writeKey("Key", o.key)
+			d.writeOptionalKey("VersionId", o.version)
 			d.close("Object")
 			l.objects[i].etag = ""
 		}
@@ -129,8 +129,8 @@ func FuzzCORSXML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		rules, err := parseCORS(b)
 		if err != nil {
-			f := classify(err, true)
-			if f.status >= 500 && f.name != "NotImplemented" || len(f.text()) > 4096 {
+			f := toAPIError(err, true)
+			if f.status >= 500 && f.name != "NotImplemented" || len(f.clientMessage()) > 4096 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
@@ -138,8 +138,8 @@ func FuzzCORSXML(f *testing.F) {
 		if err := rules.Check(); err != nil {
 			t.Fatalf("%q is let in: %v", b, err)
 		}
-		var d doc
-		d.cors(rules)
+		var d xmlWriter
+		d.writeCORS(rules)
 		again, err := parseCORS(d.b)
 		if err != nil || !reflect.DeepEqual(rules, again) {
 			t.Fatalf("%+v came back as %+v, %v", rules, again, err)
@@ -229,7 +229,7 @@ func FuzzRoute(f *testing.F) {
 		}
 		c := &call{h: w.h, http: r, w: httptest.NewRecorder()}
 		c.path, c.query = requestLine(r)
-		if err := c.route(); err == nil && method != "OPTIONS" && c.choose() == nil {
+		if err := c.parseTarget(); err == nil && method != "OPTIONS" && c.selectOperation() == nil {
 			if c.op == nil || c.op.method != method || c.op.at != c.at {
 				t.Fatalf("%s %s: %+v", method, target, c.op)
 			}
@@ -238,7 +238,7 @@ func FuzzRoute(f *testing.F) {
 				t.Fatalf("%s: bucket %q, key %q", target, c.bucketName, c.key)
 			}
 			rule := headerIndex.find(http.CanonicalHeaderKey(header), c.opID)
-			if err := c.checkTables(); err == nil && rule != nil && rule.refuses([]string{"1"}) {
+			if err := c.checkHeadersAndParams(); err == nil && rule != nil && rule.rejectsValues([]string{"1"}) {
 				t.Fatalf("%s %s: the refused header %q went through", method, target, header)
 			}
 		}

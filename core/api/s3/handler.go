@@ -25,64 +25,68 @@ import (
 	"granary/core/store/object"
 )
 
-// Config has the parts of a Handler. Env, Objects, Buckets and Region must be set.
+// Config holds the dependencies and settings of a Handler. Env, Objects, Buckets and Region are required.
 type Config struct {
 	Env     rt.Env
 	Objects Objects
 	Buckets Buckets
-	// Region is the only region that signatures may name.
+	// Region is the only region accepted in signatures.
 	Region string
-	// SigV2 says which requests may be signed by Signature Version 2, besides Version 4.
+	// SigV2 selects the requests that may use Signature Version 2 instead of Version 4.
 	SigV2 auth.SigV2
-	// Domain lists the roots of virtual-host style: with "s3.example.org", a request to b.s3.example.org is
-	// about bucket b. Without ports. Empty means path style only.
+	// Domain lists the base domains, without ports, for virtual-hosted-style requests: with "s3.example.org",
+	// a request to b.s3.example.org addresses bucket b. If empty, only path-style requests are served.
 	Domain []string
-	// SiteURL is the URL of a bucket's web site, with BUCKET for its name; empty: none is served.
-	SiteURL string
-	// Ready returns why requests cannot be served yet, which is sent to clients with a 503. Nil: always
-	// ready.
+	// WebsiteURL is the URL of a bucket's static website, with BUCKET in place of the bucket name. It is
+	// empty if website hosting is disabled.
+	WebsiteURL string
+	// Ready returns an error while requests cannot be served. Clients receive its text with status 503. If
+	// nil, the handler is always ready.
 	Ready func() error
-	// Encrypted reports whether all nodes that store data encrypt it. Nil: they do not.
+	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
-	// UnsignedMax is how many requests without a signature are served at once; 0 is 1024. Further ones get
-	// SlowDown, so that signed requests have room.
+	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
+	// SlowDown, which reserves capacity for signed requests.
 	UnsignedMax int64
-	// Documents is the memory for documents, which other endpoints may share; nil: one of its own.
+	// Documents is the memory budget for XML documents, which may be shared with other endpoints. If nil, the
+	// handler creates its own.
 	Documents *intake.Budget
-	// Rates limits the requests and bytes of each client, which other endpoints may share; nil: nothing does.
-	Rates *limit.Rates
-	// BucketsMax is how many buckets a key may create; 0: any number.
+	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
+	// there are no limits.
+	Rates *limit.ClientRates
+	// BucketsMax is the maximum number of buckets that an access key may own; 0 means no limit.
 	BucketsMax int
-	// LifecycleDay is the day that lifecycle rules count in, for the header x-amz-expiration.
+	// LifecycleDay is the length of a day in lifecycle rules, used for the x-amz-expiration header.
 	LifecycleDay lifecycle.Day
-	// Quotas admit what is stored; nil: everything is.
+	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas Quotas
-	// Audit takes an entry for each request; nil: nobody does.
+	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
-	// Outbound reaches the sources of imports. It must be set if a bucket has one.
+	// Outbound is the HTTP client for read-through requests to import sources. It is required if any bucket
+	// has a source.
 	Outbound outbound.Client
 }
 
-// Handler is the S3 endpoint of one node.
+// Handler serves the S3 API on one node.
 type Handler struct {
-	env       rt.Env
-	objects   Objects
-	buckets   Buckets
-	region    string
-	domain    []string
-	siteURL   string
-	host      string // HostId of answers
-	ids       *rand.Rand
-	verifier  auth.Verifier
-	free      buffers
-	unsigned  *limit.Semaphore
-	downloads *limit.Semaphore // from the sources of imports
-	creating  *limit.Semaphore // counts the buckets that each key is creating
-	// These are as in Config.
+	env        rt.Env
+	objects    Objects
+	buckets    Buckets
+	region     string
+	domain     []string
+	websiteURL string
+	host       string // HostId in responses
+	ids        *rand.Rand
+	verifier   auth.Verifier
+	bufferPool bufferPool
+	unsigned   *limit.Semaphore
+	downloads  *limit.Semaphore // limits downloads from import sources
+	creating   *limit.Semaphore // counts each access key's CreateBucket requests in flight
+	// The remaining fields are documented in Config.
 	ready      func() error
 	encrypted  func() bool
 	documents  *intake.Budget
-	rates      *limit.Rates
+	rates      *limit.ClientRates
 	bucketsMax int
 	quotas     Quotas
 	audit      audit.Sink
@@ -91,7 +95,7 @@ type Handler struct {
 	lifecycleDay lifecycle.Day
 }
 
-// New returns a Handler. It panics if a required field is not set.
+// New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
 	if c.Env == nil || c.Objects == nil || c.Buckets == nil || c.Region == "" {
 		rt.Break("s3: Env, Objects, Buckets and Region must be set; region is %q", c.Region)
@@ -101,15 +105,15 @@ func New(c Config) *Handler {
 	}
 	h := &Handler{
 		env: c.Env, objects: c.Objects, buckets: c.Buckets, region: c.Region, domain: c.Domain,
-		siteURL: c.SiteURL,
-		ready:   c.Ready, encrypted: c.Encrypted,
+		websiteURL: c.WebsiteURL,
+		ready:      c.Ready, encrypted: c.Encrypted,
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
-		verifier:  auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
-		free:      buffers{lock: c.Env.NewLock()},
-		unsigned:  limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
-		downloads: limit.NewSemaphore(c.Env, downloadsMax).Sparing(downloadsMax / 4),
-		creating:  limit.NewSemaphore(c.Env, math.MaxInt64),
-		documents: c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
+		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
+		bufferPool: bufferPool{lock: c.Env.NewLock()},
+		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
+		downloads:  limit.NewSemaphore(c.Env, downloadsMax).WithReserve(downloadsMax / 4),
+		creating:   limit.NewSemaphore(c.Env, math.MaxInt64),
+		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
 		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 	}
 	if h.ready == nil {
@@ -121,62 +125,62 @@ func New(c Config) *Handler {
 	return h
 }
 
-// call is one request in progress. It belongs to the request's task.
+// call holds the state of one S3 request. It is owned by the request's task.
 type call struct {
 	h     *Handler
 	http  *http.Request
 	w     http.ResponseWriter
 	ctx   context.Context
 	id    string
-	began time.Duration
+	start time.Duration
 
-	path   string // as on the request line, escaped
-	query  string // likewise, without '?'
-	params params
-	fields http.Header // the headers, with those that a presigned URL carries as parameters
+	path    string // escaped path, as in the request line
+	query   string // raw query, without '?'
+	params  params
+	headers http.Header // request headers, plus those that a presigned URL carries as parameters
 
 	bucketName string
 	key        object.Key
-	version    string // of the object; empty: the object as it is
-	at         level
+	version    string // requested object version; empty for the current version
+	at         resourceLevel
 	op         *operation // nil before routing
 	opID       opID
-	opName     string // also of operations that are not implemented
+	opName     string // also set for unimplemented operations
 
-	verified auth.Verified
-	signer   bucket.Key
-	bucket   bucket.Bucket
-	judged   *judgedTags // of the object, when the request was allowed
-	needs    atomic.Pointer[need]
-	cutter   signer.Cutter
+	verified        auth.Verified
+	signer          bucket.Key
+	bucket          bucket.Bucket
+	policyTags      *lazyTags // object tags that authorization was based on
+	requiredActions atomic.Pointer[requiredAction]
+	cutter          signer.Interrupter
 
-	ssec, sourceSSEC *ssec.Key // the customer's keys of the object and of a copy's source
+	ssec, sourceSSEC *ssec.Key // SSE-C keys of the object and of the copy source
 
 	write object.WriteOptions // the condition and the object lock that the request specifies
 
-	atRest bool // the nodes encrypt the object, and the answer says so
+	encryptedAtRest bool // the response reports server-side encryption
 
-	running bool // all checks before the operation are passed
-	status  int  // 0 until the head of the answer is sent
-	assured bool // the head, and the beginning of a document, were sent before the result was known
-	sent    int64
-	form    *form    // PostObject only
-	body    *content // nil unless the request's body is read
-	// received is the body that was read as a document; nil: none was.
-	received *intake.Document
-	refusal  string // the code of the error that was answered
-	admitted func() // ends what the quotas count for the request; nil: nothing
+	running          bool // all checks have passed and the operation has started
+	status           int  // 0 until the response header is sent
+	keepAliveStarted bool // status 200 and the XML declaration were sent before the result was known
+	sent             int64
+	form             *postForm      // PostObject only
+	body             *contentReader // nil unless the request's body is read
+	// received is the request body that was read as a document, or nil.
+	received     *intake.Document
+	errorCode    string // S3 error code of the response, if any
+	releaseQuota func() // releases the request's quota reservation; nil if there is none
 
-	storedPolicy string // the document that PutBucketPolicy has stored, for the audit log
+	storedPolicy string // policy stored by PutBucketPolicy, for the audit log
 }
 
-// errAborted means that the answer could not be completed after its head was sent.
+// errAborted indicates that the response could not be completed after its header was sent.
 var errAborted = errors.New("the answer was cut off")
 
-// ServeHTTP answers one request. It panics with http.ErrAbortHandler if it cannot complete an answer.
+// ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{h: h, ctx: limit.Arrived(r), id: h.newID(), began: h.env.Now(), opName: "Unknown"}
-	c.w, c.http = h.rates.Paced(w, r, &c.ctx)
+	c := &call{h: h, ctx: limit.RequestContext(r), id: h.newRequestID(), start: h.env.Now(), opName: "Unknown"}
+	c.w, c.http = h.rates.Throttle(w, r, &c.ctx)
 	c.path, c.query = requestLine(r)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{c.id}
@@ -184,14 +188,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header["Server"] = []string{"granary"}
 	err := rt.Guard(h.env, "s3 request", c.serve)
 	if errors.Is(err, bucket.ErrClosed) {
-		if gone := h.buckets.Again(c.ctx, c.bucket); gone != nil {
-			err = gone
+		if changed := h.buckets.Revalidate(c.ctx, c.bucket); changed != nil {
+			err = changed
 		}
 	}
 	if err != nil {
-		err = c.fail(err)
+		err = c.sendError(err)
 	}
-	c.account()
+	c.recordRequest()
 	if c.received != nil {
 		c.received.Release()
 	}
@@ -200,38 +204,39 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve runs the steps of a request, in the order of the package's contract.
+// serve runs the steps of a request in the order given in the package documentation.
 func (c *call) serve() error {
 	if err := c.h.ready(); err != nil {
-		f := refuseCause("ServiceUnavailable", sentence(err.Error()), err)
-		f.wait = 5
+		f := wrapError("ServiceUnavailable", toSentence(err.Error()), err)
+		f.retryAfter = 5
 		return f
 	}
-	if err := c.route(); err != nil {
+	if err := c.parseTarget(); err != nil {
 		return err
 	}
 	preflight := c.http.Method == http.MethodOptions
 	if !preflight {
-		c.crossOrigin()
+		c.setCORSHeaders()
 	}
-	if err := c.h.rates.Enter(c.ctx); err != nil {
+	if err := c.h.rates.AdmitByAddress(c.ctx); err != nil {
 		return err
 	}
 	if preflight {
-		return c.preflight()
+		return c.handlePreflight()
 	}
 	for _, gate := range [...]func(*call) error{
-		(*call).choose, (*call).checkTables, (*call).authenticate, (*call).identify, (*call).enterBucket,
-		(*call).readKeys, (*call).checkAtRest, (*call).writeCondition,
+		(*call).selectOperation, (*call).checkHeadersAndParams, (*call).authenticate, (*call).identifyClient,
+		(*call).authorizeBucket,
+		(*call).readSSECKeys, (*call).checkServerSideEncryption, (*call).applyWriteCondition,
 	} {
 		if err := gate(c); err != nil {
 			return err
 		}
 	}
-	if c.anonymous() {
-		client := limit.Of(c.ctx)
-		if !c.h.unsigned.TryShare(client, 1) {
-			return refuse("SlowDown", "Too many requests without a signature are under way: try again.")
+	if c.isAnonymous() {
+		client := limit.ClientFrom(c.ctx)
+		if !c.h.unsigned.TryAcquireShare(client, 1) {
+			return newError("SlowDown", "Too many requests without a signature are under way: try again.")
 		}
 		defer c.h.unsigned.Release(client, 1)
 	}
@@ -239,25 +244,25 @@ func (c *call) serve() error {
 	return c.run()
 }
 
-// run runs the operation, as long as it is allowed.
+// run executes the operation, and cancels it if the request's access is revoked.
 func (c *call) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
-	defer c.written()
-	return c.h.buckets.Run(outer, bucket.Use{Key: c.signer.ID, Secret: string(c.verified.Secret),
+	defer c.releaseReservation()
+	return c.h.buckets.Run(outer, bucket.Authorization{Key: c.signer.ID, Secret: string(c.verified.Secret),
 		Bucket: c.bucket, Writes: c.op.writes, Allowed: c.stillAllowed,
-		Cut: c.cutter.Func(c.w, c.http, c.op.writes)},
+		Abort: c.cutter.Func(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {
 			c.ctx = ctx
-			if from := c.sourceOf(&c.bucket); from != nil {
+			if from := c.importSourceClient(&c.bucket); from != nil {
 				return c.readThrough(from)
 			}
 			return c.op.run(c)
 		})
 }
 
-// newID returns a request id.
-func (h *Handler) newID() string {
+// newRequestID returns a random request ID of 16 hexadecimal digits.
+func (h *Handler) newRequestID() string {
 	const digits = "0123456789ABCDEF"
 	var b [16]byte
 	n := h.ids.Uint64()
@@ -267,14 +272,14 @@ func (h *Handler) newID() string {
 	return string(b[:])
 }
 
-// account counts the request, and tells the audit of it.
-func (c *call) account() {
+// recordRequest updates the request metrics and writes the audit log entry.
+func (c *call) recordRequest() {
 	env := c.h.env
 	if c.h.audit != nil {
-		c.h.audit(c.entry())
+		c.h.audit(c.auditEntry())
 	}
 	env.Count("s3_requests_total", 1, "operation", c.opName, "status", strconv.Itoa(c.status))
-	env.Observe("s3_request_seconds", (env.Now() - c.began).Seconds(), "operation", c.opName)
+	env.Observe("s3_request_seconds", (env.Now() - c.start).Seconds(), "operation", c.opName)
 	if c.sent > 0 {
 		env.Count("s3_sent_bytes_total", float64(c.sent), "operation", c.opName)
 	}
@@ -283,28 +288,28 @@ func (c *call) account() {
 	}
 }
 
-// entry is what the audit hears of the request.
-func (c *call) entry() audit.Entry {
+// auditEntry returns the audit log entry for the request.
+func (c *call) auditEntry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
-		Bucket: c.bucketName, Object: string(c.key), Source: c.fields.Get("X-Amz-Copy-Source"),
-		Status: c.status, Error: c.refusal, Sent: c.sent}
-	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.asksToBypass(), c.storedPolicy
-	e.SignedBy(c.verified.Key, c.signed())
-	e.Key = cmp.Or(e.Key, string(c.signer.ID)) // that of a form
+		Bucket: c.bucketName, Object: string(c.key), Source: c.headers.Get("X-Amz-Copy-Source"),
+		Status: c.status, Error: c.errorCode, Sent: c.sent}
+	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsBypass(), c.storedPolicy
+	e.SetSigner(c.verified.Key, c.authRequest())
+	e.Key = cmp.Or(e.Key, string(c.signer.ID)) // the access key named in a POST form
 	if c.body != nil {
 		e.Received = c.body.read
 	}
 	return e
 }
 
-// buffers is a free list of byte slices.
-type buffers struct {
+// bufferPool is a free list of byte slices. It is safe for concurrent use.
+type bufferPool struct {
 	lock rt.Locker
 	list [][]byte
 }
 
-// take returns an empty slice with room for bufferSize bytes.
-func (f *buffers) take() []byte {
+// get returns an empty slice with a capacity of at least bufferSize.
+func (f *bufferPool) get() []byte {
 	f.lock.Lock()
 	defer f.lock.Unlock()
 	if n := len(f.list); n > 0 {
@@ -316,20 +321,20 @@ func (f *buffers) take() []byte {
 	return make([]byte, 0, bufferSize)
 }
 
-// give returns a slice for the next request.
-func (f *buffers) give(b []byte) {
-	if cap(b) < bufferSize || cap(b) > bufferKept {
+// put returns a slice to the pool, unless the slice is too small or too large or the pool is full.
+func (f *bufferPool) put(b []byte) {
+	if cap(b) < bufferSize || cap(b) > pooledBufferSizeMax {
 		return
 	}
 	f.lock.Lock()
 	defer f.lock.Unlock()
-	if len(f.list) < buffersKept {
+	if len(f.list) < pooledBuffersMax {
 		f.list = append(f.list, b[:0])
 	}
 }
 
-// sentence formats an error's text as a sentence.
-func sentence(text string) string {
+// toSentence capitalizes an error text and appends a period.
+func toSentence(text string) string {
 	if text == "" {
 		return ""
 	}

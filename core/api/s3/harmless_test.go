@@ -7,8 +7,9 @@ import (
 	"granary/core/store/object"
 )
 
-// TestHarmless sends what has no effect at S3, known and invented: each request does what it does without.
-func TestHarmless(t *testing.T) {
+// TestIgnoredHeadersAndParams checks that known and invented headers and parameters that have no effect in S3
+// do not change a request's result.
+func TestIgnoredHeadersAndParams(t *testing.T) {
 	upload := "uploadId=" + object.UploadID{15: 1}.String()
 	headers := []string{"X-Amz-Api-Version: 2006-03-01", "X-Amz-Te: append-md5", "Content-Type: text/plain",
 		"Amz-Sdk-Invocation-Id: 1", "X-Amz-Request-Payer: requester", "X-Amz-Metadata-Directive: REPLACE",

@@ -10,36 +10,35 @@ import (
 	"granary/core/rt"
 )
 
-// keepAliveEvery is the time between bytes to a client while an object is copied or completed. Clients
-// disconnect after 15 to 60 seconds without any.
-const keepAliveEvery = 5 * time.Second
+// keepAliveInterval is the time between keep-alive bytes during a copy or CompleteMultipartUpload. Clients
+// disconnect after 15 to 60 seconds of silence.
+const keepAliveInterval = 5 * time.Second
 
-// keepAlive runs work whose time grows with the size of the object. After keepAliveEvery it begins the
-// answer, with status 200, and sends a space every keepAliveEvery. The result or the error follows them.
-//
-// Errors: those of work.
+// keepAlive runs work that takes time proportional to the object's size, and returns its error. After
+// keepAliveInterval it starts the response with status 200, and then sends a space at every interval. The
+// result or error document follows the spaces.
 //
 // Source: CopyObject, UploadPartCopy and CompleteMultipartUpload in the S3 API reference.
 func (c *call) keepAlive(work func() error) error {
-	g, over := rt.NewGroup(c.h.env, c.ctx), c.h.env.NewWaiter()
+	g, done := rt.NewGroup(c.h.env, c.ctx), c.h.env.NewWaiter()
 	g.Go("s3 long request", func(context.Context) error {
-		defer over.Unpark()
+		defer done.Unpark()
 		return work()
 	})
-	for errors.Is(over.ParkFor(rt.Forever, keepAliveEvery), rt.ErrTimeout) {
-		c.sendSpace()
+	for errors.Is(done.ParkFor(rt.Forever, keepAliveInterval), rt.ErrTimeout) {
+		c.sendKeepAlive()
 	}
 	return g.Wait()
 }
 
-// sendSpace sends the beginning of a document, or a space. An error is ignored, since the context of a
-// request ends with its connection.
-func (c *call) sendSpace() {
+// sendKeepAlive sends the XML declaration on the first call and a space on later calls. Write errors are
+// ignored, because a broken connection also cancels the request's context.
+func (c *call) sendKeepAlive() {
 	text := " "
-	if !c.assured {
-		c.set("Content-Type", "application/xml")
-		c.head(http.StatusOK, -1)
-		c.assured, text = true, xmlHead
+	if !c.keepAliveStarted {
+		c.setHeader("Content-Type", "application/xml")
+		c.writeHeader(http.StatusOK, -1)
+		c.keepAliveStarted, text = true, xmlDeclaration
 	}
 	n, _ := io.WriteString(c.w, text)
 	c.sent += int64(n)

@@ -38,15 +38,15 @@ func answersLifecycle(s *transcript) {
 	s.ask(ask{method: "HEAD", target: "/bucket/log/a"})
 }
 
-// TestLifecycleComesBack: rules are shown as they were set.
-func TestLifecycleComesBack(t *testing.T) {
+// TestLifecycleRoundTrip checks that lifecycle rules are returned as they were set.
+func TestLifecycleRoundTrip(t *testing.T) {
 	rules, err := parseLifecycle([]byte(wholeLifecycle))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var d doc
-	d.lifecycle(rules)
-	if got := strings.TrimPrefix(string(d.b), xmlHead); got != wholeLifecycle {
+	var d xmlWriter
+	d.writeLifecycle(rules)
+	if got := strings.TrimPrefix(string(d.b), xmlDeclaration); got != wholeLifecycle {
 		t.Errorf("%s", got)
 	}
 }
@@ -102,14 +102,14 @@ func FuzzLifecycleXML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		rules, err := parseLifecycle(b)
 		if err != nil {
-			f := classify(err, true)
-			if f.status >= 500 && f.name != "NotImplemented" || len(f.text()) > 9000 {
+			f := toAPIError(err, true)
+			if f.status >= 500 && f.name != "NotImplemented" || len(f.clientMessage()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
 		}
-		var d doc
-		d.lifecycle(rules)
+		var d xmlWriter
+		d.writeLifecycle(rules)
 		again, err := parseLifecycle(d.b)
 		if err != nil || !reflect.DeepEqual(rules, again) {
 			t.Fatalf("%+v came back as %+v, %v", rules, again, err)

@@ -4,106 +4,110 @@ import (
 	"granary/core/store/object"
 )
 
-// listing has the common parameters of ListObjects, in both versions, and ListObjectVersions.
+// listing holds the parameters shared by ListObjects, ListObjectsV2 and ListObjectVersions.
 type listing struct {
-	query object.ListQuery
-	most  int // maximum number of entries; 0 is answered without a read
-	urls  bool
-	owner doc // the element that each entry has, empty for none
+	query      object.ListQuery
+	maxKeys    int // maximum number of entries; 0 is served without reading the store
+	urlEncoded bool
+	owner      xmlWriter // Owner element to include in each entry; may be empty
 }
 
-// listing reads the common parameters.
-func (c *call) listing() (l listing, err error) {
+// parseListing parses the query parameters shared by all object listings.
+func (c *call) parseListing() (l listing, err error) {
 	l.query.Prefix, l.query.Delimiter = c.params.get("prefix"), c.params.get("delimiter")
-	if l.most, err = c.limit("max-keys"); err != nil {
+	if l.maxKeys, err = c.parsePageLimit("max-keys"); err != nil {
 		return l, err
 	}
-	l.query.Max = l.most
-	l.urls, err = c.urlEncoding()
+	l.query.Max = l.maxKeys
+	l.urlEncoded, err = c.parseEncodingType()
 	return l, err
 }
 
-// list reads the page and answers with it. markers adds the elements for its start and for the next page.
-func (c *call) list(l *listing, root string, markers func(*doc, *object.Page)) error {
+// serveListing reads one page of objects and sends it as the response. markers appends the pagination
+// elements.
+func (c *call) serveListing(l *listing, root string, markers func(*xmlWriter, *object.Page)) error {
 	var page object.Page
-	if l.most > 0 {
+	if l.maxKeys > 0 {
 		var err error
 		if page, err = c.h.objects.List(c.ctx, c.bucket.ID, l.query); err != nil {
 			return err
 		}
-		if page, err = c.listThrough(page, l.query); err != nil {
+		if page, err = c.mergeSourceListing(page, l.query); err != nil {
 			return err
 		}
 	}
-	return c.document(func(d *doc) {
-		d.url = l.urls
-		d.begin(root)
-		d.text("Name", c.bucket.Name)
-		d.key("Prefix", l.query.Prefix)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.urlEncoded = l.urlEncoded
+		d.openRoot(root)
+		d.writeText("Name", c.bucket.Name)
+		d.writeKey("Prefix", l.query.Prefix)
 		markers(d, &page)
-		l.entries(d, &page)
+		l.writeEntries(d, &page)
 		d.close(root)
 	})
 }
 
-// limit parses a maximum number of entries, PageMax when it is absent or larger.
-func (c *call) limit(name string) (int, error) {
-	n, err := c.number(name, object.PageMax, maxOffset)
+// parsePageLimit parses a page size parameter. It returns object.PageMax if the parameter is absent or
+// larger.
+func (c *call) parsePageLimit(name string) (int, error) {
+	n, err := c.parseNumberParam(name, object.PageMax, maxOffset)
 	return int(min(n, object.PageMax)), err
 }
 
-// number parses a parameter from 0 to most.
-func (c *call) number(name string, otherwise, most int64) (int64, error) {
-	return parseNumber(name, c.params.get(name), otherwise, most)
+// parseNumberParam parses a query parameter between 0 and maxValue. It returns fallback if the parameter is
+// absent.
+func (c *call) parseNumberParam(name string, fallback, maxValue int64) (int64, error) {
+	return parseNumber(name, c.params.get(name), fallback, maxValue)
 }
 
-// parseNumber parses the value of a parameter or header, which may be absent.
-func parseNumber(name, value string, otherwise, most int64) (int64, error) {
+// parseNumber parses a header or parameter value between 0 and maxValue. It returns fallback if the value is
+// empty.
+func parseNumber(name, value string, fallback, maxValue int64) (int64, error) {
 	if value == "" {
-		return otherwise, nil
+		return fallback, nil
 	}
 	n, ok := parseOffset(value)
-	if !ok || n > most {
-		return 0, invalidArgument(name, printable(value),
+	if !ok || n > maxValue {
+		return 0, invalidArgument(name, sanitizeForMessage(value),
 			"Give a number that is not negative and not too large.")
 	}
 	return n, nil
 }
 
-// urlEncoding parses encoding-type.
-func (c *call) urlEncoding() (bool, error) {
+// parseEncodingType reports whether the encoding-type parameter requests URL-encoded keys.
+func (c *call) parseEncodingType() (bool, error) {
 	switch value := c.params.get("encoding-type"); value {
 	case "":
 		return false, nil
 	case "url":
 		return true, nil
 	default:
-		return false, invalidArgument("encoding-type", printable(value), "The only encoding type is url.")
+		return false, invalidArgument("encoding-type", sanitizeForMessage(value), "The only encoding type is url.")
 	}
 }
 
-// listObjects answers ListObjects, version 1.
+// listObjects handles version 1 of ListObjects.
 func (c *call) listObjects() error {
-	l, err := c.listing()
+	l, err := c.parseListing()
 	if err != nil {
 		return err
 	}
 	l.query.After = c.params.get("marker")
-	l.owner.owner("Owner", string(c.bucket.Owner))
-	return c.list(&l, "ListBucketResult", func(d *doc, page *object.Page) {
-		d.key("Marker", l.query.After)
+	l.owner.writeOwner("Owner", string(c.bucket.Owner))
+	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.Page) {
+		d.writeKey("Marker", l.query.After)
 		if page.Truncated {
-			d.key("NextMarker", page.NextKey)
+			d.writeKey("NextMarker", page.NextKey)
 		}
 	})
 }
 
-// listObjectsV2 answers ListObjectsV2.
+// listObjectsV2 handles the S3 ListObjectsV2 operation.
 func (c *call) listObjectsV2() error {
 	if value := c.params.get("list-type"); value != "2" {
-		return invalidArgument("list-type", printable(value), "The list type is 2, or absent for version 1.")
+		return invalidArgument("list-type", sanitizeForMessage(value), "The list type is 2, or absent for version 1.")
 	}
-	l, err := c.listing()
+	l, err := c.parseListing()
 	if err != nil {
 		return err
 	}
@@ -113,55 +117,56 @@ func (c *call) listObjectsV2() error {
 	}
 	l.query.Token, l.query.After = token, c.params.get("start-after")
 	if c.params.get("fetch-owner") == "true" {
-		l.owner.owner("Owner", string(c.bucket.Owner))
+		l.owner.writeOwner("Owner", string(c.bucket.Owner))
 	}
-	return c.list(&l, "ListBucketResult", func(d *doc, page *object.Page) {
-		d.someKey("StartAfter", l.query.After)
-		d.some("ContinuationToken", token)
+	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.Page) {
+		d.writeOptionalKey("StartAfter", l.query.After)
+		d.writeOptional("ContinuationToken", token)
 		if page.Truncated {
-			d.text("NextContinuationToken", page.NextToken)
+			d.writeText("NextContinuationToken", page.NextToken)
 		}
-		d.int("KeyCount", int64(len(page.Entries)+len(page.Prefixes)))
+		d.writeInt("KeyCount", int64(len(page.Entries)+len(page.Prefixes)))
 	})
 }
 
-// entries adds the common elements of entries.
-func (l *listing) entries(d *doc, page *object.Page) {
-	l.head(d, page.Truncated)
+// writeEntries appends the page information, objects and common prefixes of a listing.
+func (l *listing) writeEntries(d *xmlWriter, page *object.Page) {
+	l.writePageInfo(d, page.Truncated)
 	for i := range page.Entries {
 		d.open("Contents")
-		d.key("Key", string(page.Entries[i].Key))
-		d.content(&page.Entries[i], l.owner)
+		d.writeKey("Key", string(page.Entries[i].Key))
+		d.writeEntryFields(&page.Entries[i], l.owner)
 		d.close("Contents")
 	}
-	d.prefixes(page.Prefixes)
+	d.writeCommonPrefixes(page.Prefixes)
 }
 
-// head adds what comes before the entries.
-func (l *listing) head(d *doc, truncated bool) {
-	d.int("MaxKeys", int64(l.most))
-	d.someKey("Delimiter", l.query.Delimiter)
-	if l.urls {
-		d.text("EncodingType", "url")
+// writePageInfo appends the elements that precede the entries of a listing, such as MaxKeys and IsTruncated.
+func (l *listing) writePageInfo(d *xmlWriter, truncated bool) {
+	d.writeInt("MaxKeys", int64(l.maxKeys))
+	d.writeOptionalKey("Delimiter", l.query.Delimiter)
+	if l.urlEncoded {
+		d.writeText("EncodingType", "url")
 	}
-	d.bool("IsTruncated", truncated)
+	d.writeBool("IsTruncated", truncated)
 }
 
-// content adds what an entry says of the content of an object.
-func (d *doc) content(e *object.Entry, owner doc) {
-	d.time("LastModified", e.Modified)
-	d.etag(e.ETag)
-	d.some("ChecksumAlgorithm", e.Checksum)
-	d.int("Size", e.Size)
+// writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm, size,
+// owner and storage class.
+func (d *xmlWriter) writeEntryFields(e *object.Entry, owner xmlWriter) {
+	d.writeTime("LastModified", e.Modified)
+	d.writeETag(e.ETag)
+	d.writeOptional("ChecksumAlgorithm", e.Checksum)
+	d.writeInt("Size", e.Size)
 	d.b = append(d.b, owner.b...)
-	d.text("StorageClass", e.Class)
+	d.writeText("StorageClass", e.Class)
 }
 
-// prefixes adds common prefixes.
-func (d *doc) prefixes(list []string) {
+// writeCommonPrefixes appends a CommonPrefixes element for each prefix.
+func (d *xmlWriter) writeCommonPrefixes(list []string) {
 	for _, p := range list {
 		d.open("CommonPrefixes")
-		d.key("Prefix", p)
+		d.writeKey("Prefix", p)
 		d.close("CommonPrefixes")
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"granary/core/store/object"
 )
 
-// The headers of a version's lock, in requests and answers.
+// The object lock headers, used in both requests and responses.
 const (
 	headerLockMode  = "X-Amz-Object-Lock-Mode"
 	headerLockUntil = "X-Amz-Object-Lock-Retain-Until-Date"
@@ -19,50 +19,50 @@ const (
 )
 
 const (
-	// lockDaysMax and lockYearsMax bound a default retention.
+	// lockDaysMax and lockYearsMax limit a bucket's default retention period.
 	lockDaysMax  = 36_500
 	lockYearsMax = 100
-	// lockTime is the form of dates in headers.
-	lockTime = "2006-01-02T15:04:05.000Z"
+	// lockTimeFormat is the format of retain-until dates.
+	lockTimeFormat = "2006-01-02T15:04:05.000Z"
 )
 
-// errNoLock refuses a lock in a bucket that has no object lock.
+// errNoLock returns the error for an object lock request on a bucket without object lock.
 func errNoLock() error {
-	return refuse("InvalidRequest", "Bucket is missing Object Lock Configuration")
+	return newError("InvalidRequest", "Bucket is missing Object Lock Configuration")
 }
 
-// takeLock validates the object lock headers of the request and stores the lock in c.write.
-func (c *call) takeLock() error {
+// applyLockHeaders validates the object lock headers of the request and stores the lock in c.write.
+func (c *call) applyLockHeaders() error {
 	var l object.Lock
-	mode, until := c.fields.Get(headerLockMode), c.fields.Get(headerLockUntil)
-	hold := c.fields.Get(headerLegalHold)
-	asked := mode != "" || until != "" || hold != ""
+	mode, until := c.headers.Get(headerLockMode), c.headers.Get(headerLockUntil)
+	hold := c.headers.Get(headerLegalHold)
+	requested := mode != "" || until != "" || hold != ""
 	m, ok := bucket.ParseRetentionMode(mode)
 	switch {
-	case asked && c.bucket.ObjectLock == nil:
+	case requested && c.bucket.ObjectLock == nil:
 		return errNoLock()
 	case (mode == "") != (until == ""):
-		return invalidArgument("x-amz-object-lock-mode", printable(mode),
+		return invalidArgument("x-amz-object-lock-mode", sanitizeForMessage(mode),
 			"x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied")
 	case hold != "" && hold != "ON" && hold != "OFF":
-		return invalidArgument("x-amz-object-lock-legal-hold", printable(hold),
+		return invalidArgument("x-amz-object-lock-legal-hold", sanitizeForMessage(hold),
 			"Legal Hold must be either of 'ON' or 'OFF'")
 	case mode != "" && !ok:
-		return invalidArgument("x-amz-object-lock-mode", printable(mode), "Unknown wormMode directive.")
+		return invalidArgument("x-amz-object-lock-mode", sanitizeForMessage(mode), "Unknown wormMode directive.")
 	case ok:
 		var err error
-		if l, err = c.retention(m, until); err != nil {
+		if l, err = c.parseRetention(m, until); err != nil {
 			return err
 		}
-		if err := c.require("s3:PutObjectRetention"); err != nil {
+		if err := c.requireAction("s3:PutObjectRetention"); err != nil {
 			return err
 		}
-		if err := c.h.buckets.CheckRetention(&c.bucket, l.Date()); err != nil {
+		if err := c.h.buckets.CheckRetention(&c.bucket, l.RetainUntil()); err != nil {
 			return err
 		}
 	}
-	if l.Hold = hold == "ON"; hold != "" {
-		if err := c.require("s3:PutObjectLegalHold"); err != nil {
+	if l.LegalHold = hold == "ON"; hold != "" {
+		if err := c.requireAction("s3:PutObjectLegalHold"); err != nil {
 			return err
 		}
 	}
@@ -70,62 +70,64 @@ func (c *call) takeLock() error {
 	return nil
 }
 
-// retention returns a retention until a date, which must be in the future.
-func (c *call) retention(mode bucket.RetentionMode, until string) (l object.Lock, err error) {
+// parseRetention parses a retain-until date, which must be in the future, and returns the corresponding lock.
+func (c *call) parseRetention(mode bucket.RetentionMode, until string) (l object.Lock, err error) {
 	date, err := time.Parse(time.RFC3339, until)
 	if err != nil {
-		return l, invalidArgument("RetainUntilDate", printable(until),
+		return l, invalidArgument("RetainUntilDate", sanitizeForMessage(until),
 			"The retain until date must be provided in ISO 8601 format")
 	}
 	if !date.After(c.h.env.Wall()) {
-		return l, invalidArgument("RetainUntilDate", printable(until),
+		return l, invalidArgument("RetainUntilDate", sanitizeForMessage(until),
 			"The retain until date must be in the future!")
 	}
 	return object.Lock{Mode: mode, Until: date.UnixMilli()}, nil
 }
 
-// bypasses reports whether the request may ignore a version's retention in governance mode, and wants to.
-func (c *call) bypasses(key object.Key, version string) bool {
-	return c.asksToBypass() && c.allowVersion("s3:BypassGovernanceRetention", key, version) == nil
+// bypassesGovernance reports whether the request asks to bypass governance retention on a version and is
+// allowed to.
+func (c *call) bypassesGovernance(key object.Key, version string) bool {
+	return c.requestsBypass() && c.checkVersionAction("s3:BypassGovernanceRetention", key, version) == nil
 }
 
-// asksToBypass reports whether the request asks to ignore retention in governance mode.
-func (c *call) asksToBypass() bool {
-	return strings.EqualFold(c.fields.Get("X-Amz-Bypass-Governance-Retention"), "true")
+// requestsBypass reports whether the request sets x-amz-bypass-governance-retention.
+func (c *call) requestsBypass() bool {
+	return strings.EqualFold(c.headers.Get("X-Amz-Bypass-Governance-Retention"), "true")
 }
 
-// onOff are the states of a legal hold.
-var onOff = map[bool]string{true: "ON", false: "OFF"}
+// legalHoldStatus maps the state of a legal hold to its name in S3.
+var legalHoldStatus = map[bool]string{true: "ON", false: "OFF"}
 
-// tellLock sends the headers of a version's lock, if the client may see it.
-func (c *call) tellLock(info *object.Info) {
+// setLockHeaders sets the retention and legal hold headers of a version, if the client is allowed to read
+// them.
+func (c *call) setLockHeaders(info *object.Info) {
 	l := info.Lock
-	if l.Mode != bucket.NoRetention && c.maySee("s3:GetObjectRetention", info) {
-		c.set(headerLockMode, l.Mode.String())
-		c.set(headerLockUntil, l.Date().Format(lockTime))
+	if l.Mode != bucket.NoRetention && c.isAllowedOn("s3:GetObjectRetention", info) {
+		c.setHeader(headerLockMode, l.Mode.String())
+		c.setHeader(headerLockUntil, l.RetainUntil().Format(lockTimeFormat))
 	}
-	if (l.Hold || l.Released) && c.maySee("s3:GetObjectLegalHold", info) {
-		c.set(headerLegalHold, onOff[l.Hold])
+	if (l.LegalHold || l.HoldReleased) && c.isAllowedOn("s3:GetObjectLegalHold", info) {
+		c.setHeader(headerLegalHold, legalHoldStatus[l.LegalHold])
 	}
 }
 
-// getObjectLock answers GetObjectLockConfiguration.
+// getObjectLock handles the S3 GetObjectLockConfiguration operation.
 func (c *call) getObjectLock() error {
 	l := c.bucket.ObjectLock
 	if l == nil {
-		return refuse("ObjectLockConfigurationNotFoundError", "")
+		return newError("ObjectLockConfigurationNotFoundError", "")
 	}
-	return c.document(func(d *doc) {
-		d.begin("ObjectLockConfiguration")
-		d.text("ObjectLockEnabled", "Enabled")
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("ObjectLockConfiguration")
+		d.writeText("ObjectLockEnabled", "Enabled")
 		if l.Mode != bucket.NoRetention {
 			d.open("Rule")
 			d.open("DefaultRetention")
-			d.text("Mode", l.Mode.String())
+			d.writeText("Mode", l.Mode.String())
 			if l.Years > 0 {
-				d.int("Years", int64(l.Years))
+				d.writeInt("Years", int64(l.Years))
 			} else {
-				d.int("Days", int64(l.Days))
+				d.writeInt("Days", int64(l.Days))
 			}
 			d.close("DefaultRetention")
 			d.close("Rule")
@@ -134,7 +136,7 @@ func (c *call) getObjectLock() error {
 	})
 }
 
-// putObjectLock answers PutObjectLockConfiguration.
+// putObjectLock handles the S3 PutObjectLockConfiguration operation.
 func (c *call) putObjectLock() error {
 	b, err := c.readDocument(settingMax, digestsChecked)
 	if err != nil {
@@ -145,34 +147,34 @@ func (c *call) putObjectLock() error {
 		return err
 	}
 	if c.bucket.ObjectLock == nil {
-		if err := c.requireLockRight(); err != nil {
+		if err := c.requireLockPermission(); err != nil {
 			return err
 		}
 	}
 	err = c.h.buckets.SetObjectLock(c.ctx, c.bucket, l)
-	if errors.Is(err, bucket.ErrVersionsNeeded) {
-		return refuseCause("InvalidBucketState",
+	if errors.Is(err, bucket.ErrVersioningRequired) {
+		return wrapError("InvalidBucketState",
 			"Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration", err)
 	}
 	if err != nil {
 		return err
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// requireLockRight checks that the signer may enable object lock. It looks the key up again, because the
-// client chooses when its request body ends.
-func (c *call) requireLockRight() error {
+// requireLockPermission checks that the access key may enable object lock. It looks the key up again, because
+// the client can delay the end of the request body arbitrarily.
+func (c *call) requireLockPermission() error {
 	k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
-	gone := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyEnded)
-	if gone || err == nil && !k.EnableObjectLock {
-		return refuse("AccessDenied",
+	revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
+	if revoked || err == nil && !k.EnableObjectLock {
+		return newError("AccessDenied",
 			"This key may not enable object lock. Use a key that was created with --enable-object-lock.")
 	}
 	return err
 }
 
-// parseObjectLock parses the document of a PutObjectLockConfiguration.
+// parseObjectLock parses the body of a PutObjectLockConfiguration request.
 func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 	var x struct {
 		Enabled string `xml:"ObjectLockEnabled"`
@@ -184,39 +186,39 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 			} `xml:"DefaultRetention"`
 		} `xml:"Rule"`
 	}
-	if err := unmarshal(b, "ObjectLockConfiguration", &x); err != nil {
+	if err := unmarshalXML(b, "ObjectLockConfiguration", &x); err != nil {
 		return l, err
 	}
 	if strings.TrimSpace(x.Enabled) != "Enabled" {
-		return l, malformed(errors.New("ObjectLockEnabled is not Enabled"))
+		return l, errMalformedXML(errors.New("ObjectLockEnabled is not Enabled"))
 	}
 	if x.Rule == nil {
 		return l, nil
 	}
 	d := x.Rule.Default
 	if d == nil || (d.Days == nil) == (d.Years == nil) {
-		return l, malformed(errors.New("a DefaultRetention needs either Days or Years"))
+		return l, errMalformedXML(errors.New("a DefaultRetention needs either Days or Years"))
 	}
 	var ok bool
 	if l.Mode, ok = bucket.ParseRetentionMode(strings.TrimSpace(d.Mode)); !ok {
-		return l, malformed(errors.New("the Mode is neither GOVERNANCE nor COMPLIANCE"))
+		return l, errMalformedXML(errors.New("the Mode is neither GOVERNANCE nor COMPLIANCE"))
 	}
-	n, most := &l.Days, lockDaysMax
+	n, maxValue := &l.Days, lockDaysMax
 	given := d.Days
 	if d.Years != nil {
-		n, most, given = &l.Years, lockYearsMax, d.Years
+		n, maxValue, given = &l.Years, lockYearsMax, d.Years
 	}
 	if *n = *given; *n < 1 {
-		return l, refuse("InvalidRetentionPeriod",
+		return l, newError("InvalidRetentionPeriod",
 			"Default retention period must be a positive integer value.")
-	} else if *n > most {
-		return l, refuse("InvalidRetentionPeriod", "Default retention period too large")
+	} else if *n > maxValue {
+		return l, newError("InvalidRetentionPeriod", "Default retention period too large")
 	}
 	return l, nil
 }
 
-// lockedVersion returns the lock of the version that the request names.
-func (c *call) lockedVersion() (object.Lock, error) {
+// versionLock returns the retention and legal hold of the requested object version.
+func (c *call) versionLock() (object.Lock, error) {
 	if c.bucket.ObjectLock == nil {
 		return object.Lock{}, errNoLock()
 	}
@@ -224,25 +226,26 @@ func (c *call) lockedVersion() (object.Lock, error) {
 	return info.Lock, err
 }
 
-// getRetention answers GetObjectRetention.
+// getRetention handles the S3 GetObjectRetention operation.
 func (c *call) getRetention() error {
-	l, err := c.lockedVersion()
+	l, err := c.versionLock()
 	if err == nil && l.Mode == bucket.NoRetention {
-		err = refuse("NoSuchObjectLockConfiguration", "")
+		err = newError("NoSuchObjectLockConfiguration", "")
 	}
 	if err != nil {
 		return err
 	}
-	return c.document(func(d *doc) {
-		d.begin("Retention")
-		d.text("Mode", l.Mode.String())
-		d.text("RetainUntilDate", l.Date().Format(lockTime))
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("Retention")
+		d.writeText("Mode", l.Mode.String())
+		d.writeText("RetainUntilDate", l.RetainUntil().Format(lockTimeFormat))
 		d.close("Retention")
 	})
 }
 
-// readLock reads a document about the lock of a version.
-func (c *call) readLock(root string, into any) error {
+// readLockDocument reads and decodes the body of PutObjectRetention or PutObjectLegalHold. It fails if the
+// bucket has no object lock.
+func (c *call) readLockDocument(root string, into any) error {
 	if c.bucket.ObjectLock == nil {
 		return errNoLock()
 	}
@@ -250,16 +253,16 @@ func (c *call) readLock(root string, into any) error {
 	if err != nil {
 		return err
 	}
-	return unmarshal(b, root, into)
+	return unmarshalXML(b, root, into)
 }
 
-// putRetention answers PutObjectRetention. An empty document ends the retention.
+// putRetention handles PutObjectRetention. An empty Retention element removes the retention.
 func (c *call) putRetention() error {
 	var x struct {
 		Mode  string `xml:"Mode"`
 		Until string `xml:"RetainUntilDate"`
 	}
-	err := c.readLock("Retention", &x)
+	err := c.readLockDocument("Retention", &x)
 	if err != nil {
 		return err
 	}
@@ -267,63 +270,63 @@ func (c *call) putRetention() error {
 	if x.Mode != "" || x.Until != "" {
 		mode, ok := bucket.ParseRetentionMode(strings.TrimSpace(x.Mode))
 		if !ok || x.Until == "" {
-			return malformed(errors.New("a Retention needs a RetainUntilDate, and GOVERNANCE or COMPLIANCE"))
+			return errMalformedXML(errors.New("a Retention needs a RetainUntilDate, and GOVERNANCE or COMPLIANCE"))
 		}
-		if l, err = c.retention(mode, strings.TrimSpace(x.Until)); err != nil {
+		if l, err = c.parseRetention(mode, strings.TrimSpace(x.Until)); err != nil {
 			return err
 		}
 	}
-	if err := c.allowRetention(l); err != nil {
+	if err := c.authorizeRetention(l); err != nil {
 		return err
 	}
-	err = c.h.objects.SetRetention(c.ctx, c.bucket.ID, c.key, c.version, l, c.bypasses(c.key, c.version))
+	err = c.h.objects.SetRetention(c.ctx, c.bucket.ID, c.key, c.version, l, c.bypassesGovernance(c.key, c.version))
 	if err != nil {
 		return err
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// allowRetention authorizes a PutObjectRetention, as if the date in its body were in the header that policies
-// read, and checks the date against the maximum retention.
-func (c *call) allowRetention(l object.Lock) error {
-	fields := maps.Clone(c.fields)
+// authorizeRetention authorizes PutObjectRetention as if the date in its body had been sent in the header
+// that policies evaluate. It also checks the date against the maximum retention.
+func (c *call) authorizeRetention(l object.Lock) error {
+	fields := maps.Clone(c.headers)
 	if delete(fields, headerLockUntil); l.Mode != bucket.NoRetention {
-		fields.Set(headerLockUntil, l.Date().Format(lockTime))
+		fields.Set(headerLockUntil, l.RetainUntil().Format(lockTimeFormat))
 	}
-	err := c.judge(&c.bucket, c.op.action, c.key, fields, c.tags(&c.bucket, c.key, c.version))
+	err := c.evaluatePolicy(&c.bucket, c.op.action, c.key, fields, c.lazyTagsOf(&c.bucket, c.key, c.version))
 	if err != nil || l.Mode == bucket.NoRetention {
 		return err
 	}
-	return c.h.buckets.CheckRetention(&c.bucket, l.Date())
+	return c.h.buckets.CheckRetention(&c.bucket, l.RetainUntil())
 }
 
-// getLegalHold answers GetObjectLegalHold.
+// getLegalHold handles the S3 GetObjectLegalHold operation.
 func (c *call) getLegalHold() error {
-	l, err := c.lockedVersion()
+	l, err := c.versionLock()
 	if err != nil {
 		return err
 	}
-	return c.document(func(d *doc) {
-		d.begin("LegalHold")
-		d.text("Status", onOff[l.Hold])
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("LegalHold")
+		d.writeText("Status", legalHoldStatus[l.LegalHold])
 		d.close("LegalHold")
 	})
 }
 
-// putLegalHold answers PutObjectLegalHold.
+// putLegalHold handles the S3 PutObjectLegalHold operation.
 func (c *call) putLegalHold() error {
 	var x struct {
 		Status string `xml:"Status"`
 	}
-	if err := c.readLock("LegalHold", &x); err != nil {
+	if err := c.readLockDocument("LegalHold", &x); err != nil {
 		return err
 	}
 	status := strings.TrimSpace(x.Status)
 	if status != "ON" && status != "OFF" {
-		return malformed(errors.New("the Status is neither ON nor OFF"))
+		return errMalformedXML(errors.New("the Status is neither ON nor OFF"))
 	}
-	if err := c.h.objects.SetHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
+	if err := c.h.objects.SetLegalHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
 		return err
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }

@@ -8,24 +8,24 @@ import (
 	"granary/core/store/object"
 )
 
-// createUpload answers CreateMultipartUpload.
+// createUpload handles the S3 CreateMultipartUpload operation.
 func (c *call) createUpload() error {
-	headers, err := c.newHeaders()
+	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
 	}
-	algo, err := auth.ParseAlgorithm(c.fields.Get("X-Amz-Checksum-Algorithm"))
+	algo, err := auth.ParseAlgorithm(c.headers.Get("X-Amz-Checksum-Algorithm"))
 	if err != nil {
 		return err
 	}
-	typ, err := auth.ParseChecksumType(c.fields.Get("X-Amz-Checksum-Type"), algo)
+	typ, err := auth.ParseChecksumType(c.headers.Get("X-Amz-Checksum-Type"), algo)
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(); err != nil {
+	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	if err := c.admit("", 0, object.EstimateCharge(c.key, headers)); err != nil {
+	if err := c.reserveQuota("", 0, object.EstimateCharge(c.key, headers)); err != nil {
 		return err
 	}
 	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
@@ -34,35 +34,35 @@ func (c *call) createUpload() error {
 		return err
 	}
 	if algo != auth.NoAlgorithm {
-		c.set("X-Amz-Checksum-Algorithm", algo.String())
-		c.set("X-Amz-Checksum-Type", typ.String())
+		c.setHeader("X-Amz-Checksum-Algorithm", algo.String())
+		c.setHeader("X-Amz-Checksum-Type", typ.String())
 	}
-	return c.document(func(d *doc) {
-		d.begin("InitiateMultipartUploadResult")
-		d.text("Bucket", c.bucket.Name)
-		d.text("Key", string(c.key))
-		d.text("UploadId", id.String())
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("InitiateMultipartUploadResult")
+		d.writeText("Bucket", c.bucket.Name)
+		d.writeText("Key", string(c.key))
+		d.writeText("UploadId", id.String())
 		d.close("InitiateMultipartUploadResult")
 	})
 }
 
-// parseUploadID parses an id by UploadID.String. Any other text names no upload.
+// parseUploadID parses the output of UploadID.String. It returns NoSuchUpload for any other text.
 func parseUploadID(value string) (id object.UploadID, err error) {
 	if len(value) != 2*len(id) {
-		return id, refuse("NoSuchUpload", "").with("UploadId", printable(value))
+		return id, newError("NoSuchUpload", "").withDetail("UploadId", sanitizeForMessage(value))
 	}
 	if _, err := hex.Decode(id[:], []byte(value)); err != nil {
-		return id, refuse("NoSuchUpload", "").with("UploadId", printable(value))
+		return id, newError("NoSuchUpload", "").withDetail("UploadId", sanitizeForMessage(value))
 	}
 	return id, nil
 }
 
-// uploadID reads the upload from the parameters.
+// uploadID parses the uploadId query parameter.
 func (c *call) uploadID() (object.UploadID, error) { return parseUploadID(c.params.get("uploadId")) }
 
-// uploadAndPart reads upload and part number from the parameters.
+// uploadAndPart parses the uploadId and parsePartNumber query parameters.
 func (c *call) uploadAndPart() (object.UploadID, int, error) {
-	n, err := partNumber(c.params.get("partNumber"))
+	n, err := parsePartNumber(c.params.get("partNumber"))
 	if err != nil {
 		return object.UploadID{}, 0, err
 	}
@@ -70,13 +70,13 @@ func (c *call) uploadAndPart() (object.UploadID, int, error) {
 	return id, n, err
 }
 
-// uploadPart answers UploadPart.
+// uploadPart handles the S3 UploadPart operation.
 func (c *call) uploadPart() error {
 	id, n, err := c.uploadAndPart()
 	if err != nil {
 		return err
 	}
-	body, err := c.content("")
+	body, err := c.newContentReader("")
 	if err != nil {
 		return err
 	}
@@ -85,157 +85,157 @@ func (c *call) uploadPart() error {
 	}
 	part, err := c.h.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body)
 	if err != nil {
-		return body.blame(err)
+		return body.preferReadError(err)
 	}
-	c.set("Etag", quoted(part.ETag))
+	c.setHeader("Etag", quoteETag(part.ETag))
 	for _, s := range part.Checksums {
 		if name := checksumHeader(s.Algo); name != "" {
-			c.set(name, s.Value)
+			c.setHeader(name, s.Value)
 		}
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// abortUpload answers AbortMultipartUpload.
+// abortUpload handles the S3 AbortMultipartUpload operation.
 func (c *call) abortUpload() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
 	}
-	if err := c.h.objects.Abort(c.ctx, c.bucket.ID, c.key, id); err != nil {
+	if err := c.h.objects.AbortUpload(c.ctx, c.bucket.ID, c.key, id); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// listParts answers ListParts.
+// listParts handles the S3 ListParts operation.
 func (c *call) listParts() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
 	}
-	most, err := c.limit("max-parts")
+	maxParts, err := c.parsePageLimit("max-parts")
 	if err != nil {
 		return err
 	}
-	after, err := c.number("part-number-marker", 0, object.PartMax)
+	after, err := c.parseNumberParam("part-number-marker", 0, object.PartMax)
 	if err != nil {
 		return err
 	}
-	urls, err := c.urlEncoding()
+	urlEncoded, err := c.parseEncodingType()
 	if err != nil {
 		return err
 	}
 	parts, truncated, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, int(after),
-		max(most, 1))
+		max(maxParts, 1))
 	if err != nil {
 		return err
 	}
-	if most == 0 {
+	if maxParts == 0 {
 		parts, truncated = nil, false
 	}
-	return c.document(func(d *doc) {
-		d.url = urls
-		d.begin("ListPartsResult")
-		d.text("Bucket", c.bucket.Name)
-		d.key("Key", string(c.key))
-		d.text("UploadId", id.String())
-		d.owner("Initiator", string(c.bucket.Owner))
-		d.owner("Owner", string(c.bucket.Owner))
-		d.text("StorageClass", up.Class)
-		d.int("PartNumberMarker", after)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.urlEncoded = urlEncoded
+		d.openRoot("ListPartsResult")
+		d.writeText("Bucket", c.bucket.Name)
+		d.writeKey("Key", string(c.key))
+		d.writeText("UploadId", id.String())
+		d.writeOwner("Initiator", string(c.bucket.Owner))
+		d.writeOwner("Owner", string(c.bucket.Owner))
+		d.writeText("StorageClass", up.Class)
+		d.writeInt("PartNumberMarker", after)
 		if len(parts) > 0 {
-			d.int("NextPartNumberMarker", int64(parts[len(parts)-1].Number))
+			d.writeInt("NextPartNumberMarker", int64(parts[len(parts)-1].Number))
 		}
-		d.int("MaxParts", int64(most))
-		d.bool("IsTruncated", truncated)
-		d.some("ChecksumAlgorithm", up.Algo)
-		d.some("ChecksumType", up.Type)
+		d.writeInt("MaxParts", int64(maxParts))
+		d.writeBool("IsTruncated", truncated)
+		d.writeOptional("ChecksumAlgorithm", up.Algo)
+		d.writeOptional("ChecksumType", up.Type)
 		for i := range parts {
-			d.part(&parts[i])
+			d.writePart(&parts[i])
 		}
 		d.close("ListPartsResult")
 	})
 }
 
-// part adds one part of a ListParts.
-func (d *doc) part(p *object.PartInfo) {
+// writePart appends a Part element of a ListParts response.
+func (d *xmlWriter) writePart(p *object.PartInfo) {
 	d.open("Part")
-	d.int("PartNumber", int64(p.Number))
-	d.time("LastModified", p.Modified)
-	d.etag(p.ETag)
-	d.int("Size", p.Size)
-	d.partChecksums(p.Checksums)
+	d.writeInt("PartNumber", int64(p.Number))
+	d.writeTime("LastModified", p.Modified)
+	d.writeETag(p.ETag)
+	d.writeInt("Size", p.Size)
+	d.writePartChecksums(p.Checksums)
 	d.close("Part")
 }
 
-// partChecksums adds the checksums of a part, which have no type.
-func (d *doc) partChecksums(sums []object.Checksum) {
+// writePartChecksums appends the checksum elements of a part. Parts have no checksum type.
+func (d *xmlWriter) writePartChecksums(sums []object.Checksum) {
 	for _, s := range sums {
 		if checksumHeader(s.Algo) != "" {
-			d.text("Checksum"+s.Algo, s.Value)
+			d.writeText("Checksum"+s.Algo, s.Value)
 		}
 	}
 }
 
-// listUploads answers ListMultipartUploads.
+// listUploads handles the S3 ListMultipartUploads operation.
 func (c *call) listUploads() error {
-	most, err := c.limit("max-uploads")
+	maxUploads, err := c.parsePageLimit("max-uploads")
 	if err != nil {
 		return err
 	}
-	urls, err := c.urlEncoding()
+	urlEncoded, err := c.parseEncodingType()
 	if err != nil {
 		return err
 	}
 	prefix, delimiter := c.params.get("prefix"), c.params.get("delimiter")
 	keyMarker, uploadMarker := c.params.get("key-marker"), c.params.get("upload-id-marker")
 	if keyMarker == "" {
-		uploadMarker = "" // S3 ignores it without a key
+		uploadMarker = "" // S3 ignores upload-id-marker without key-marker
 	}
 	var page object.UploadsPage
-	if most > 0 {
+	if maxUploads > 0 {
 		page, err = c.h.objects.ListUploads(c.ctx, c.bucket.ID, prefix, delimiter, keyMarker, uploadMarker,
-			most)
+			maxUploads)
 		if err != nil {
 			return err
 		}
 	}
-	return c.document(func(d *doc) {
-		d.url = urls
-		d.begin("ListMultipartUploadsResult")
-		d.text("Bucket", c.bucket.Name)
-		d.key("KeyMarker", keyMarker)
-		d.text("UploadIdMarker", uploadMarker)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.urlEncoded = urlEncoded
+		d.openRoot("ListMultipartUploadsResult")
+		d.writeText("Bucket", c.bucket.Name)
+		d.writeKey("KeyMarker", keyMarker)
+		d.writeText("UploadIdMarker", uploadMarker)
 		if page.Truncated {
-			d.key("NextKeyMarker", page.NextKey)
-			d.text("NextUploadIdMarker", page.NextUpload)
+			d.writeKey("NextKeyMarker", page.NextKey)
+			d.writeText("NextUploadIdMarker", page.NextUpload)
 		}
-		d.someKey("Prefix", prefix)
-		d.someKey("Delimiter", delimiter)
-		if urls {
-			d.text("EncodingType", "url")
+		d.writeOptionalKey("Prefix", prefix)
+		d.writeOptionalKey("Delimiter", delimiter)
+		if urlEncoded {
+			d.writeText("EncodingType", "url")
 		}
-		d.int("MaxUploads", int64(most))
-		d.bool("IsTruncated", page.Truncated)
+		d.writeInt("MaxUploads", int64(maxUploads))
+		d.writeBool("IsTruncated", page.Truncated)
 		for i := range page.Uploads {
-			d.upload(&page.Uploads[i], string(c.bucket.Owner))
+			d.writeUpload(&page.Uploads[i], string(c.bucket.Owner))
 		}
-		d.prefixes(page.Prefixes)
+		d.writeCommonPrefixes(page.Prefixes)
 		d.close("ListMultipartUploadsResult")
 	})
 }
 
-// upload adds one upload of a ListMultipartUploads.
-func (d *doc) upload(u *object.UploadInfo, owner string) {
+// writeUpload appends an Upload element of a ListMultipartUploads response.
+func (d *xmlWriter) writeUpload(u *object.UploadInfo, owner string) {
 	d.open("Upload")
-	d.key("Key", string(u.Key))
-	d.text("UploadId", u.ID.String())
-	d.owner("Initiator", owner)
-	d.owner("Owner", owner)
-	d.text("StorageClass", u.Class)
-	d.time("Initiated", u.Initiated)
-	d.some("ChecksumAlgorithm", u.Algo)
-	d.some("ChecksumType", u.Type)
+	d.writeKey("Key", string(u.Key))
+	d.writeText("UploadId", u.ID.String())
+	d.writeOwner("Initiator", owner)
+	d.writeOwner("Owner", owner)
+	d.writeText("StorageClass", u.Class)
+	d.writeTime("Initiated", u.Initiated)
+	d.writeOptional("ChecksumAlgorithm", u.Algo)
+	d.writeOptional("ChecksumType", u.Type)
 	d.close("Upload")
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestControlCharacters: a key may have characters that XML 1.0 does not have. It is listed as S3 lists it,
-// and deleted by the listed name.
+// TestControlCharacters checks that a key with characters that XML 1.0 forbids is listed as in S3, and can be
+// deleted by its listed name.
 func TestControlCharacters(t *testing.T) {
 	for _, written := range []string{"a&#x1;%&#x1F;", "a\x01%\x1f", "a&#1;%&#31;"} {
 		w := newWorld(t)
@@ -34,7 +34,8 @@ func TestControlCharacters(t *testing.T) {
 	}
 }
 
-// TestKeysBesideControlCharacters: the way in which control characters are read changes no other key.
+// TestKeysBesideControlCharacters checks that the handling of control characters does not alter other keys in
+// the same request.
 func TestKeysBesideControlCharacters(t *testing.T) {
 	for written, want := range map[string]string{
 		"<![CDATA[&#1;]]>":                        "&#1;",
@@ -50,7 +51,7 @@ func TestKeysBesideControlCharacters(t *testing.T) {
 	}
 }
 
-// TestCopySourcePlus: a + is a space in the header that names a copy's source, and itself in a path.
+// TestCopySourcePlus checks that + means a space in x-amz-copy-source, but a literal + in a path.
 func TestCopySourcePlus(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "PUT", target: "/bucket/a%20b", body: "space"})
@@ -65,7 +66,8 @@ func TestCopySourcePlus(t *testing.T) {
 	}
 }
 
-// TestStorageClass: the class of an object is kept and shown, and a copy has its own.
+// TestStorageClass checks that an object's storage class is stored and reported, and that a copy does not
+// inherit it.
 func TestStorageClass(t *testing.T) {
 	w := newWorld(t)
 	put := func(key, class string, more ...string) {
@@ -102,8 +104,9 @@ func TestStorageClass(t *testing.T) {
 	}
 }
 
-// TestSameSecond: a listing and HEAD name the same time, for tools that compare the two.
-func TestSameSecond(t *testing.T) {
+// TestListAndHeadTimesMatch checks that listings and HEAD report the same modification time, which some tools
+// compare.
+func TestListAndHeadTimesMatch(t *testing.T) {
 	w := newWorld(t)
 	for ms := range 3 {
 		w.env.wall = epoch.Truncate(time.Second).Add(time.Duration(ms) * 499 * time.Millisecond)

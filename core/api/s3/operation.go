@@ -6,19 +6,19 @@ import (
 	"granary/core/s3/policy"
 )
 
-// level says what a request's path names: the service, a bucket or an object.
-type level uint8
+// resourceLevel is the kind of resource that a request addresses: the service, a bucket or an object.
+type resourceLevel uint8
 
 const (
-	atService level = iota
+	atService resourceLevel = iota
 	atBucket
 	atObject
 )
 
-// String returns the level's name for the documentation.
-func (l level) String() string { return [...]string{"service", "bucket", "object", ""}[l&3] }
+// String returns the level's name, as shown on the compatibility page.
+func (l resourceLevel) String() string { return [...]string{"service", "bucket", "object", ""}[l&3] }
 
-// opID is an implemented operation. Zero is none.
+// opID identifies an implemented S3 operation. The zero value is opNone.
 type opID uint8
 
 const (
@@ -89,13 +89,13 @@ const (
 	opCount
 )
 
-// operation is one row of the table of operations.
+// operation describes an implemented S3 operation and its handler.
 type operation struct {
 	name   string
 	method string
-	at     level
-	action policy.Action // action that grants and policies must allow; rows of core/s3/policy/action.go
-	writes bool          // changes what is stored
+	at     resourceLevel
+	action policy.Action // action that grants and policies must allow; see core/s3/policy/action.go
+	writes bool          // the operation modifies stored state
 	run    func(*call) error
 }
 
@@ -109,7 +109,7 @@ var operations = [opCount]operation{
 	opDeleteBucket: {"DeleteBucket", http.MethodDelete, atBucket, "s3:DeleteBucket", true,
 		(*call).deleteBucket},
 	opGetBucketLocation: {"GetBucketLocation", http.MethodGet, atBucket, "s3:GetBucketLocation", false,
-		(*call).bucketLocation},
+		(*call).getBucketLocation},
 	opGetBucketCors: {"GetBucketCors", http.MethodGet, atBucket, "s3:GetBucketCORS", false, (*call).getCORS},
 	opPutBucketCors: {"PutBucketCors", http.MethodPut, atBucket, "s3:PutBucketCORS", true, (*call).putCORS},
 	opDeleteBucketCors: {"DeleteBucketCors", http.MethodDelete, atBucket, "s3:PutBucketCORS", true,
@@ -133,7 +133,7 @@ var operations = [opCount]operation{
 	opGetObject:  {"GetObject", http.MethodGet, atObject, "s3:GetObject", false, (*call).getObject},
 	opHeadObject: {"HeadObject", http.MethodHead, atObject, "s3:GetObject", false, (*call).headObject},
 	opGetObjectAttributes: {"GetObjectAttributes", http.MethodGet, atObject, "s3:GetObjectAttributes", false,
-		(*call).objectAttributes},
+		(*call).getObjectAttributes},
 	opPutObject:  {"PutObject", http.MethodPut, atObject, "s3:PutObject", true, (*call).putObject},
 	opPostObject: {"PostObject", http.MethodPost, atBucket, "s3:PutObject", true, (*call).postObject},
 	opCopyObject: {"CopyObject", http.MethodPut, atObject, "s3:PutObject", true, (*call).copyObject},
@@ -158,13 +158,13 @@ var operations = [opCount]operation{
 	opDeleteBucketPolicy: {"DeleteBucketPolicy", http.MethodDelete, atBucket, policy.DeleteBucketPolicy, true,
 		(*call).deletePolicy},
 	opGetBucketPolicyStatus: {"GetBucketPolicyStatus", http.MethodGet, atBucket, "s3:GetBucketPolicyStatus",
-		false, (*call).policyStatus},
+		false, (*call).getPolicyStatus},
 	opGetPublicAccessBlock: {"GetPublicAccessBlock", http.MethodGet, atBucket,
-		"s3:GetBucketPublicAccessBlock", false, (*call).getBlock},
+		"s3:GetBucketPublicAccessBlock", false, (*call).getPublicAccessBlock},
 	opPutPublicAccessBlock: {"PutPublicAccessBlock", http.MethodPut, atBucket,
-		"s3:PutBucketPublicAccessBlock", true, (*call).putBlock},
+		"s3:PutBucketPublicAccessBlock", true, (*call).putPublicAccessBlock},
 	opDeletePublicAccessBlock: {"DeletePublicAccessBlock", http.MethodDelete, atBucket,
-		"s3:PutBucketPublicAccessBlock", true, (*call).deleteBlock},
+		"s3:PutBucketPublicAccessBlock", true, (*call).deletePublicAccessBlock},
 	opGetBucketAcl: {"GetBucketAcl", http.MethodGet, atBucket, "s3:GetBucketAcl", false, (*call).getACL},
 	opPutBucketAcl: {"PutBucketAcl", http.MethodPut, atBucket, "s3:PutBucketAcl", true, (*call).putACL},
 	opGetObjectAcl: {"GetObjectAcl", http.MethodGet, atObject, "s3:GetObjectAcl", false, (*call).getACL},
@@ -204,7 +204,7 @@ var operations = [opCount]operation{
 	opPutObjectLegalHold: {"PutObjectLegalHold", put, atObject, "s3:PutObjectLegalHold", true,
 		(*call).putLegalHold},
 
-	// Their level and action are in settings.
+	// The names and actions of these operations come from fixedSettings.
 	opGetBucketSetting:    {"GetBucketSetting", get, atBucket, "", false, (*call).getSetting},
 	opPutBucketSetting:    {"PutBucketSetting", put, atBucket, "", true, (*call).putSetting},
 	opDeleteBucketSetting: {"DeleteBucketSetting", del, atBucket, "", true, (*call).deleteSetting},
@@ -213,11 +213,11 @@ var operations = [opCount]operation{
 	opDeleteObjectSetting: {"DeleteObjectSetting", del, atObject, "", true, (*call).deleteSetting},
 }
 
-// ops is a set of operations.
-type ops uint64
+// opSet is a set of operations, as a bit mask indexed by opID.
+type opSet uint64
 
-// opsOf returns the set of some operations.
-func opsOf(ids ...opID) (set ops) {
+// opsOf returns the set of the given operations.
+func opsOf(ids ...opID) (set opSet) {
 	for _, id := range ids {
 		set |= 1 << id
 	}
@@ -225,28 +225,28 @@ func opsOf(ids ...opID) (set ops) {
 }
 
 // has reports whether an operation is in the set.
-func (o ops) has(id opID) bool { return o&(1<<id) != 0 }
+func (o opSet) has(id opID) bool { return o&(1<<id) != 0 }
 
-// The sets that the tables are written with.
-const everyOp ops = 1<<opCount - 2
+// Operation sets used in the header and parameter rules.
+const everyOp opSet = 1<<opCount - 2
 
 var (
 	opsReadObject = opsOf(opGetObject, opHeadObject)
-	// opsKeep store headers with an object.
-	opsKeep  = opsOf(opPutObject, opPostObject, opCopyObject, opCreateMultipartUpload)
-	opsWrite = opsOf(opCreateBucket, opDeleteBucket, opPutBucketCors, opDeleteBucketCors,
+	// opsStoreHeaders are the operations that store headers with an object.
+	opsStoreHeaders = opsOf(opPutObject, opPostObject, opCopyObject, opCreateMultipartUpload)
+	opsWrite        = opsOf(opCreateBucket, opDeleteBucket, opPutBucketCors, opDeleteBucketCors,
 		opPutBucketWebsite, opDeleteBucketWebsite, opPutBucketPolicy, opDeleteBucketPolicy,
 		opPutPublicAccessBlock, opDeletePublicAccessBlock, opPutBucketVersioning, opDeleteObjects,
 		opDeleteObject,
 		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting, opDeleteObjectSetting) |
-		opsKeep | opsPart | opsPutSetting | opsPutACL | opsPutTags | opsPutLock |
+		opsStoreHeaders | opsPart | opsPutSetting | opsPutACL | opsPutTags | opsPutLock |
 		opsOf(opDeleteObjectTagging, opDeleteBucketTagging, opPutBucketLifecycle, opDeleteBucketLifecycle)
 	opsPutTags  = opsOf(opPutObjectTagging, opPutBucketTagging)
 	opsPutLock  = opsOf(opPutObjectLock, opPutObjectRetention, opPutObjectLegalHold)
 	opsPutACL   = opsOf(opPutBucketAcl, opPutObjectAcl)
-	opsContent  = opsOf(opPutObject, opPostObject, opUploadPart) // body is content
+	opsContent  = opsOf(opPutObject, opPostObject, opUploadPart) // the body is object data
 	opsDelete   = opsOf(opDeleteObject, opDeleteObjects)
-	opsDocument = opsOf(opCreateBucket, opPutBucketCors, opPutBucketWebsite, // body has digests
+	opsDocument = opsOf(opCreateBucket, opPutBucketCors, opPutBucketWebsite, // the body is a document with digests
 		opPutBucketLifecycle, opPutBucketPolicy, opPutPublicAccessBlock, opPutBucketVersioning,
 		opDeleteObjects) | opsPutSetting | opsPutACL | opsPutTags | opsPutLock
 	opsCopy   = opsOf(opCopyObject, opUploadPartCopy)
@@ -261,9 +261,10 @@ var (
 		opGetObjectAcl, opPutObjectAcl, opGetObjectTagging, opPutObjectTagging, opDeleteObjectTagging,
 		opGetObjectRetention, opPutObjectRetention, opGetObjectLegalHold, opPutObjectLegalHold)
 	opsConditional = opsReadObject | opsOf(opGetObjectAttributes)
-	// opsIfNoneMatch and opsIfMatch may depend on the object that is there.
+	// opsIfNoneMatch and opsIfMatch are the writes that can be conditional on the existing object.
 	opsIfNoneMatch = opsOf(opPutObject, opCopyObject, opCompleteMultipartUpload)
 	opsIfMatch     = opsIfNoneMatch | opsOf(opDeleteObject)
-	// opsCustomerKey encrypt or read content, or its checksums.
-	opsCustomerKey = opsConditional | opsKeep | opsPart | opsOf(opCompleteMultipartUpload)
+	// opsCustomerKey are the operations that accept an SSE-C key, because they write or read object data or
+	// its checksums.
+	opsCustomerKey = opsConditional | opsStoreHeaders | opsPart | opsOf(opCompleteMultipartUpload)
 )

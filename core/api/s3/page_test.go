@@ -97,10 +97,10 @@ func (p *page) settings() {
 	p.line("default. They require the same actions as in Amazon S3, such as `s3:GetBucketLogging`. The tables")
 	p.line("below refer to these operations as GetBucketSetting, PutObjectSetting and so on.")
 	p.table("Operations", "Parameter", "Response", "Reason")
-	for _, s := range settings {
-		answer := "`" + s.is + "`"
+	for _, s := range fixedSettings {
+		answer := "`" + s.document + "`"
 		if s.code != "" {
-			answer = itoa(int64(codeOf[s.code].status)) + " " + s.code
+			answer = itoa(int64(errorCodeByName[s.code].status)) + " " + s.code
 		}
 		names := slices.DeleteFunc(slices.Clone(s.ops[:]), func(name string) bool { return name == "" })
 		p.row(strings.Join(names, ", "), "`"+s.param+"`", answer, s.note)
@@ -195,15 +195,15 @@ func (r *rule) scope(before []rule) string {
 
 // answer shows a rule's verdict.
 func (r *rule) answer() string {
-	switch r.verdict {
+	switch r.handling {
 	case fixed:
-		return r.verdict.String() + " `" + strings.Join(r.values, "`, `") + "`"
-	case refused:
+		return r.handling.String() + " `" + strings.Join(r.values, "`, `") + "`"
+	case rejected:
 		code := r.code
 		if code == "" {
 			code = "NotImplemented"
 		}
-		return r.verdict.String() + ": " + itoa(int64(codeOf[code].status)) + " " + code
+		return r.handling.String() + ": " + itoa(int64(errorCodeByName[code].status)) + " " + code
 	}
-	return r.verdict.String()
+	return r.handling.String()
 }

@@ -4,21 +4,21 @@ import (
 	"strings"
 )
 
-// param is one query parameter, decoded.
+// param is a decoded query parameter.
 type param struct{ name, value string }
 
-// params are a request's query parameters in order.
+// params holds a request's query parameters in their original order.
 type params []param
 
-// parseParams splits and decodes a raw query. A parameter without '=' has an empty value; empty pieces are
-// dropped.
+// parseParams splits and decodes a raw query. A parameter without '=' has an empty value, and empty
+// parameters are dropped.
 func parseParams(raw string) (params, error) {
 	if raw == "" {
 		return nil, nil
 	}
 	n := strings.Count(raw, "&") + 1
 	if n > paramsMax {
-		return nil, refuse("InvalidURI", "The request has more than 256 parameters.")
+		return nil, newError("InvalidURI", "The request has more than 256 parameters.")
 	}
 	out := make(params, 0, n)
 	for piece := range strings.SplitSeq(raw, "&") {
@@ -28,23 +28,23 @@ func parseParams(raw string) (params, error) {
 		name, value, _ := strings.Cut(piece, "=")
 		var p param
 		var ok1, ok2 bool
-		p.name, ok1 = unescape(name, true)
-		p.value, ok2 = unescape(value, true)
+		p.name, ok1 = percentDecode(name, true)
+		p.value, ok2 = percentDecode(value, true)
 		if !ok1 || !ok2 {
-			return nil, refuse("InvalidURI", "The query holds a malformed percent escape.")
+			return nil, newError("InvalidURI", "The query holds a malformed percent escape.")
 		}
 		out = append(out, p)
 	}
 	return out, nil
 }
 
-// get returns the value of a parameter, "" when it is absent.
+// get returns the value of a parameter, or "" if it is absent.
 func (p params) get(name string) string {
 	value, _ := p.lookup(name)
 	return value
 }
 
-// lookup returns the value of a parameter and whether it is there.
+// lookup returns the value of a parameter and reports whether it is present.
 func (p params) lookup(name string) (string, bool) {
 	for i := range p {
 		if p[i].name == name {
@@ -54,8 +54,9 @@ func (p params) lookup(name string) (string, bool) {
 	return "", false
 }
 
-// unescape decodes percent escapes; ok is false when one is malformed. In a query + stands for a space.
-func unescape(s string, query bool) (out string, ok bool) {
+// percentDecode decodes percent escapes; ok is false if an escape is malformed. If query is set, + decodes to
+// a space.
+func percentDecode(s string, query bool) (out string, ok bool) {
 	if strings.IndexByte(s, '%') < 0 && !(query && strings.IndexByte(s, '+') >= 0) {
 		return s, true
 	}
@@ -67,7 +68,7 @@ func unescape(s string, query bool) (out string, ok bool) {
 			if i+2 >= len(s) {
 				return "", false
 			}
-			hi, lo := unhex(s[i+1]), unhex(s[i+2])
+			hi, lo := hexDigitValue(s[i+1]), hexDigitValue(s[i+2])
 			if hi > 15 || lo > 15 {
 				return "", false
 			}
@@ -81,8 +82,8 @@ func unescape(s string, query bool) (out string, ok bool) {
 	return string(b), true
 }
 
-// unhex returns the value of a hexadecimal digit, 255 for anything else.
-func unhex(c byte) byte {
+// hexDigitValue returns the value of a hexadecimal digit, or 255 for any other byte.
+func hexDigitValue(c byte) byte {
 	switch {
 	case '0' <= c && c <= '9':
 		return c - '0'
@@ -94,7 +95,8 @@ func unhex(c byte) byte {
 	return 255
 }
 
-// appendEscaped appends s as encoding-type=url shows it: unreserved characters and slashes as they are.
+// appendEscaped appends s percent-encoded as for encoding-type=url, which leaves unreserved characters and
+// slashes unchanged.
 func appendEscaped(dst []byte, s string) []byte {
 	const digits = "0123456789ABCDEF"
 	for i := range len(s) {

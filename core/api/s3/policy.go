@@ -7,18 +7,18 @@ import (
 	"granary/core/s3/policy"
 )
 
-// getPolicy answers GetBucketPolicy.
+// getPolicy handles the S3 GetBucketPolicy operation.
 func (c *call) getPolicy() error {
 	if c.bucket.Policy == nil {
-		return refuse("NoSuchBucketPolicy", "").with("BucketName", c.bucketName)
+		return newError("NoSuchBucketPolicy", "").withDetail("BucketName", c.bucketName)
 	}
 	document := c.bucket.Policy.Document()
-	c.set("Content-Type", "application/json")
-	c.head(http.StatusOK, int64(len(document)))
-	return c.copy(strings.NewReader(document), int64(len(document)))
+	c.setHeader("Content-Type", "application/json")
+	c.writeHeader(http.StatusOK, int64(len(document)))
+	return c.streamBody(strings.NewReader(document), int64(len(document)))
 }
 
-// putPolicy answers PutBucketPolicy.
+// putPolicy handles the S3 PutBucketPolicy operation.
 func (c *call) putPolicy() error {
 	b, err := c.readDocument(policy.SizeMax, digestsChecked)
 	if err != nil {
@@ -32,65 +32,65 @@ func (c *call) putPolicy() error {
 		return err
 	}
 	c.storedPolicy = p.Document()
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// deletePolicy answers DeleteBucketPolicy.
+// deletePolicy handles the S3 DeleteBucketPolicy operation.
 func (c *call) deletePolicy() error {
 	if err := c.h.buckets.SetPolicy(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// policyStatus answers GetBucketPolicyStatus.
-func (c *call) policyStatus() error {
+// getPolicyStatus handles the S3 GetBucketPolicyStatus operation.
+func (c *call) getPolicyStatus() error {
 	if c.bucket.Policy == nil {
-		return refuse("NoSuchBucketPolicy", "").with("BucketName", c.bucketName)
+		return newError("NoSuchBucketPolicy", "").withDetail("BucketName", c.bucketName)
 	}
-	return c.document(func(d *doc) {
-		d.begin("PolicyStatus")
-		d.bool("IsPublic", c.bucket.Policy.Public())
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("PolicyStatus")
+		d.writeBool("IsPublic", c.bucket.Policy.IsPublic())
 		d.close("PolicyStatus")
 	})
 }
 
-// getBlock answers GetPublicAccessBlock.
-func (c *call) getBlock() error {
-	b := c.bucket.Block
+// getPublicAccessBlock handles the S3 GetPublicAccessBlock operation.
+func (c *call) getPublicAccessBlock() error {
+	b := c.bucket.PublicAccessBlock
 	if b == nil {
-		return refuse("NoSuchPublicAccessBlockConfiguration", "").with("BucketName", c.bucketName)
+		return newError("NoSuchPublicAccessBlockConfiguration", "").withDetail("BucketName", c.bucketName)
 	}
-	return c.document(func(d *doc) {
-		d.begin("PublicAccessBlockConfiguration")
-		d.bool("BlockPublicAcls", b.BlockPublicAcls)
-		d.bool("IgnorePublicAcls", b.IgnorePublicAcls)
-		d.bool("BlockPublicPolicy", b.BlockPublicPolicy)
-		d.bool("RestrictPublicBuckets", b.RestrictPublicBuckets)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.openRoot("PublicAccessBlockConfiguration")
+		d.writeBool("BlockPublicAcls", b.BlockPublicAcls)
+		d.writeBool("IgnorePublicAcls", b.IgnorePublicAcls)
+		d.writeBool("BlockPublicPolicy", b.BlockPublicPolicy)
+		d.writeBool("RestrictPublicBuckets", b.RestrictPublicBuckets)
 		d.close("PublicAccessBlockConfiguration")
 	})
 }
 
-// putBlock answers PutPublicAccessBlock.
-func (c *call) putBlock() error {
+// putPublicAccessBlock handles the S3 PutPublicAccessBlock operation.
+func (c *call) putPublicAccessBlock() error {
 	b, err := c.readDocument(createMax, digestsChecked)
 	if err != nil {
 		return err
 	}
 	block := new(policy.PublicAccessBlock)
-	if err := unmarshal(b, "PublicAccessBlockConfiguration", block); err != nil {
+	if err := unmarshalXML(b, "PublicAccessBlockConfiguration", block); err != nil {
 		return err
 	}
-	if err := c.h.buckets.SetBlock(c.ctx, c.bucket, block); err != nil {
+	if err := c.h.buckets.SetPublicAccessBlock(c.ctx, c.bucket, block); err != nil {
 		return err
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteBlock answers DeletePublicAccessBlock.
-func (c *call) deleteBlock() error {
-	if err := c.h.buckets.SetBlock(c.ctx, c.bucket, nil); err != nil {
+// deletePublicAccessBlock handles the S3 DeletePublicAccessBlock operation.
+func (c *call) deletePublicAccessBlock() error {
+	if err := c.h.buckets.SetPublicAccessBlock(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }

@@ -11,38 +11,41 @@ import (
 	"granary/core/store/object"
 )
 
-// admit refuses content that a quota does not allow. Replaces is as in quota.Write. What is admitted counts
-// until the request ends, or asks again.
-func (c *call) admit(replaces object.Key, objects, bytes int64) error {
+// reserveQuota checks a write against the quotas and reserves its size. replaces is as in quota.Write. The
+// reservation lasts until the request ends or reserves again.
+func (c *call) reserveQuota(replaces object.Key, objects, bytes int64) error {
 	if c.h.quotas == nil {
 		return nil
 	}
-	c.written()
+	c.releaseReservation()
 	done, err := c.h.quotas.Admit(c.ctx, quota.Write{Bucket: &c.bucket, Replaces: replaces,
 		Size: quota.Size{Objects: objects, Bytes: bytes}})
 	if err == nil {
-		c.admitted = done
+		c.releaseQuota = done
 	}
 	return err
 }
 
-// written ends what admit began.
-func (c *call) written() {
-	if c.admitted != nil {
-		c.admitted()
+// releaseReservation releases the request's quota reservation, if any.
+func (c *call) releaseReservation() {
+	if c.releaseQuota != nil {
+		c.releaseQuota()
 	}
-	c.admitted = nil
+	c.releaseQuota = nil
 }
 
-// admitObject is admit for an object of the request's key.
+// admitObject reserves quota for writing an object at the request's key.
 func (c *call) admitObject(headers []object.Header, size int64) error {
-	return c.admit(c.key, 1, size+quota.ObjectCharge(&c.bucket, c.key, headers))
+	return c.reserveQuota(c.key, 1, size+quota.ObjectCharge(&c.bucket, c.key, headers))
 }
 
-// admitPart is admit for a part of an upload.
-func (c *call) admitPart(size int64) error { return c.admit("", 0, size+object.PartCharge(c.key)) }
+// admitPart reserves quota for a part of a multipart upload.
+func (c *call) admitPart(size int64) error {
+	return c.reserveQuota("", 0, size+object.PartCharge(c.key))
+}
 
-// admitTags is admit for new tags of an object. Tags that are no longer than the present ones always fit.
+// admitTags reserves quota for an object's new tags. Tags that are no longer than the current tags are always
+// admitted.
 func (c *call) admitTags(tags string) error {
 	charge := func(tags string) int64 {
 		return quota.ObjectCharge(&c.bucket, c.key, object.WithTagging(nil, tags))
@@ -50,7 +53,7 @@ func (c *call) admitTags(tags string) error {
 	if tags == "" {
 		return nil
 	}
-	err := c.admit("", 0, charge(tags)-charge(""))
+	err := c.reserveQuota("", 0, charge(tags)-charge(""))
 	if !errors.Is(err, quota.ErrExceeded) {
 		return err
 	}
@@ -58,10 +61,11 @@ func (c *call) admitTags(tags string) error {
 	if err != nil {
 		return err
 	}
-	return c.admit("", 0, max(0, charge(tags)-charge(object.TaggingOf(info.Headers))))
+	return c.reserveQuota("", 0, max(0, charge(tags)-charge(object.TaggingOf(info.Headers))))
 }
 
-// admitMarker asks the quotas if a deletion adds a delete marker. The marker counts until done is called.
+// admitMarker reserves quota for the delete marker that a deletion adds, if any. The reservation lasts until
+// done is called.
 func (c *call) admitMarker(ctx context.Context, key object.Key, version string) (done func(), err error) {
 	if c.h.quotas == nil || version != "" || c.bucket.Versioning == bucket.Unversioned {
 		return func() {}, nil
@@ -77,14 +81,14 @@ func (c *call) admitMarker(ctx context.Context, key object.Key, version string) 
 	return done, err
 }
 
-// admitMarkers is admitMarker for the objects of a DeleteObjects that have not failed yet. It records each
-// denial in results.
-func (c *call) admitMarkers(list *deleteList, results []deletion) (done func()) {
+// admitMarkers calls admitMarker for each object of a DeleteObjects request that has not already failed, and
+// records denials in results.
+func (c *call) admitMarkers(list *deleteList, results []deleteResult) (done func()) {
 	if c.bucket.Versioning == bucket.Unversioned {
 		return func() {}
 	}
 	admitted := make([]func(), len(results))
-	_ = rt.Each(c.ctx, c.h.env, "admit delete marker", matchTasks, len(results),
+	_ = rt.Each(c.ctx, c.h.env, "admit delete marker", deleteConcurrency, len(results),
 		func(ctx context.Context, i int) error {
 			if results[i].failure != nil {
 				return nil
@@ -92,7 +96,7 @@ func (c *call) admitMarkers(list *deleteList, results []deletion) (done func()) 
 			var err error
 			o := list.objects[i]
 			if admitted[i], err = c.admitMarker(ctx, object.Key(o.key), o.version); err != nil {
-				admitted[i], results[i].failure = nil, classify(err, false)
+				admitted[i], results[i].failure = nil, toAPIError(err, false)
 			}
 			return nil
 		})
@@ -105,7 +109,7 @@ func (c *call) admitMarkers(list *deleteList, results []deletion) (done func()) 
 	}
 }
 
-// admitCopy has a copy ask the quotas, by calling admit with its size, once the source is found.
+// admitCopy arranges for admit to be called with the size of a copy once its source has been found.
 func (c *call) admitCopy(src *object.CopySource, admit func(size int64) error) {
 	check := src.Check
 	src.Check = func(info object.Info) error {

@@ -24,9 +24,9 @@ func (q *fakeQuotas) Admit(_ context.Context, w quota.Write) (func(), error) {
 	return func() { q.ended++ }, q.refuse
 }
 
-// Every operation that stores content asks the quotas, with what it replaces and adds, and stores nothing if
-// they refuse. Others do not ask.
-func TestQuotasAreAsked(t *testing.T) {
+// TestWritesCheckQuotas checks that every operation that stores data reports its replaced key and size to the
+// quotas, and stores nothing if denied. Other operations do not check quotas.
+func TestWritesCheckQuotas(t *testing.T) {
 	w, q := newWorld(t), &fakeQuotas{}
 	w.h.quotas = q
 	w.put("a", "hello")
@@ -80,7 +80,7 @@ func TestQuotasAreAsked(t *testing.T) {
 			return w.request(ask{method: "DELETE", target: "/bucket/a"})
 		}, ""},
 	} {
-		q.refuse = &quota.Exceeded{Whose: "bucket bucket", Unit: "bytes", Quota: 1, Used: 2, More: 3}
+		q.refuse = &quota.ExceededError{Subject: "bucket bucket", Unit: "bytes", Quota: 1, Used: 2, Requested: 3}
 		for _, refused := range []bool{true, false} {
 			if refused && c.want == "" {
 				continue

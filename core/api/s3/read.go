@@ -8,22 +8,22 @@ import (
 	"granary/core/store/object"
 )
 
-// getObject answers GetObject. The head of the answer is sent only when the first block is in hand.
+// getObject handles GetObject. It sends the response header only after the first block has been read.
 func (c *call) getObject() error {
-	s, err := c.span()
+	s, err := c.parseSpan()
 	if err != nil {
 		return err
 	}
 	if err := c.checkOverrides(); err != nil {
 		return err
 	}
-	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.options(s))
+	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.getOptions(s))
 	if err != nil {
 		return err
 	}
 	defer o.Close()
 	info := o.Info()
-	e, err := c.extentOf(o, &info, s)
+	e, err := c.resolveExtent(o, &info, s)
 	if err != nil {
 		return err
 	}
@@ -34,18 +34,18 @@ func (c *call) getObject() error {
 		}
 		defer body.Close()
 	}
-	c.describe(&info, s, e)
-	return c.copy(body, e.length)
+	c.writeObjectHeader(&info, s, e)
+	return c.streamBody(body, e.length)
 }
 
-// unread returns the options of a Get that reads only the description and the parts.
-func (c *call) unread() object.GetOptions {
+// metadataOnlyOptions returns options for a Get that reads the object's metadata and part list but no data.
+func (c *call) metadataOnlyOptions() object.GetOptions {
 	return object.GetOptions{Offset: object.ObjectMax, SSEC: c.ssec, Version: c.version}
 }
 
-// headObject answers HeadObject. Only the extent of a part needs more than the description.
+// headObject handles HeadObject. It opens the object only to locate a part or to check an SSE-C key.
 func (c *call) headObject() error {
-	s, err := c.span()
+	s, err := c.parseSpan()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (c *call) headObject() error {
 	var info object.Info
 	var o Object
 	if s.part > 0 || c.ssec != nil {
-		if o, err = c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.unread()); err != nil {
+		if o, err = c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions()); err != nil {
 			return err
 		}
 		defer o.Close()
@@ -65,59 +65,60 @@ func (c *call) headObject() error {
 	} else if info.Encrypted {
 		return object.ErrEncrypted
 	}
-	e, err := c.extentOf(o, &info, s)
+	e, err := c.resolveExtent(o, &info, s)
 	if err != nil {
 		return err
 	}
-	c.describe(&info, s, e)
+	c.writeObjectHeader(&info, s, e)
 	return nil
 }
 
-// extentOf checks the conditions of a read and returns its extent. o may be nil if s has no part.
-func (c *call) extentOf(o Object, info *object.Info, s span) (extent, error) {
-	if err := c.seen(&c.bucket, actionOn(c.op.action, c.version), info, c.judged); err != nil {
+// resolveExtent checks the preconditions of a read and returns the byte range to send. o may be nil unless s
+// selects a part.
+func (c *call) resolveExtent(o Object, info *object.Info, s readSpan) (extent, error) {
+	if err := c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), info, c.policyTags); err != nil {
 		return extent{}, err
 	}
 	if err := c.checkConditions(info); err != nil {
 		return extent{}, err
 	}
-	if s.ranged && !c.ifRange(info) {
-		s = span{}
+	if s.ranged && !c.ifRangeMatches(info) {
+		s = readSpan{}
 	}
-	e, err := s.in(o, info.Size)
-	if f, ok := err.(*failure); ok && f.name == "InvalidRange" {
-		f.with("RangeRequested", printable(strings.Join(c.fields["Range"], ",")))
-		c.set("Content-Range", "bytes */"+itoa(info.Size))
+	e, err := s.extentIn(o, info.Size)
+	if f, ok := err.(*apiError); ok && f.name == "InvalidRange" {
+		f.withDetail("RangeRequested", sanitizeForMessage(strings.Join(c.headers["Range"], ",")))
+		c.setHeader("Content-Range", "bytes */"+itoa(info.Size))
 	}
 	return e, err
 }
 
-// describe sends the head of an answer about an object.
-func (c *call) describe(info *object.Info, s span, e extent) {
-	c.objectHeaders(info)
+// writeObjectHeader sends the status and headers of a GetObject or HeadObject response.
+func (c *call) writeObjectHeader(info *object.Info, s readSpan, e extent) {
+	c.setObjectHeaders(info)
 	if s.part > 0 && info.Parts > 0 {
-		c.set("X-Amz-Mp-Parts-Count", itoa(int64(info.Parts)))
+		c.setHeader("X-Amz-Mp-Parts-Count", itoa(int64(info.Parts)))
 	}
 	if s.part == 0 && !e.partial {
 		e.sums = info.Checksums
 	}
-	if mode := c.fields["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
-		c.checksums(e.sums)
+	if mode := c.headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
+		c.setChecksumHeaders(e.sums)
 	}
-	c.head(c.extentStatus(e, info.Size), e.length)
+	c.writeHeader(c.extentStatus(e, info.Size), e.length)
 }
 
-// copy sends n bytes. If the reader returns fewer, the answer is aborted.
-func (c *call) copy(r io.Reader, n int64) error {
+// streamBody sends n bytes from r as the response body. If r yields fewer, the response is aborted.
+func (c *call) streamBody(r io.Reader, n int64) error {
 	if n == 0 {
 		return nil
 	}
 	if w, ok := r.(io.WriterTo); ok {
 		sent, err := w.WriteTo(c.w)
-		return c.copied(sent, n, err)
+		return c.finishStream(sent, n, err)
 	}
-	buf := c.h.free.take()
-	defer c.h.free.give(buf)
+	buf := c.h.bufferPool.get()
+	defer c.h.bufferPool.put(buf)
 	buf = buf[:cap(buf)]
 	var sent int64
 	for sent < n {
@@ -126,18 +127,18 @@ func (c *call) copy(r io.Reader, n int64) error {
 			wrote, werr := c.w.Write(buf[:k])
 			sent += int64(wrote)
 			if werr != nil {
-				return c.copied(sent, n, werr)
+				return c.finishStream(sent, n, werr)
 			}
 		}
 		if err != nil {
-			return c.copied(sent, n, err)
+			return c.finishStream(sent, n, err)
 		}
 	}
-	return c.copied(sent, n, nil)
+	return c.finishStream(sent, n, nil)
 }
 
-// copied counts the sent bytes and checks that they were all.
-func (c *call) copied(sent, want int64, err error) error {
+// finishStream counts the bytes sent and returns an error if the body is incomplete.
+func (c *call) finishStream(sent, want int64, err error) error {
 	c.sent += sent
 	if sent == want {
 		return nil
@@ -145,6 +146,6 @@ func (c *call) copied(sent, want int64, err error) error {
 	if err == nil || err == io.EOF {
 		err = io.ErrUnexpectedEOF
 	}
-	return refuseCause("InternalError",
+	return wrapError("InternalError",
 		"The answer was cut off after "+itoa(sent)+" of "+itoa(want)+" bytes.", err)
 }

@@ -17,30 +17,31 @@ import (
 )
 
 const (
-	// downloadsMax bounds the downloads from sources, which last as long as their clients like. The rest of a
-	// node's 32 outbound connections stays free for short requests.
+	// downloadsMax limits concurrent downloads from import sources, which slow clients can prolong
+	// indefinitely. The rest of the node's 32 outbound connections stay available for short requests.
 	downloadsMax = 24
-	// downloadWait is how long a download waits for its turn.
+	// downloadWait is how long a download waits for a free slot.
 	downloadWait = 20 * time.Second
 )
 
-// checkReadThroughOff lets only owners write without the checks of a read-through, and not those who
-// have a presigned URL of an owner.
+// checkReadThroughOff allows a write with read-through disabled only for bucket owners, and never through a
+// presigned URL, because such writes skip the import's checks.
 func (c *call) checkReadThroughOff() error {
-	if c.bucket.Source == nil || !c.op.writes || c.sourceOf(&c.bucket) != nil {
+	if c.bucket.Source == nil || !c.op.writes || c.importSourceClient(&c.bucket) != nil {
 		return nil
 	}
-	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner && c.verified.Link == "" {
+	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner && c.verified.PresignedSignature == "" {
 		return nil
 	}
-	return refuse("AccessDenied", "Only a key with the grant owner may write with read-through off.")
+	return newError("AccessDenied", "Only a key with the grant owner may write with read-through off.")
 }
 
-// sourceOf returns a client of the source of a bucket's import; nil if the request has no read-through. The
-// source is only read. Its own read-through is off, so that no request goes in a circle.
-func (c *call) sourceOf(b *bucket.Bucket) *s3client.Bucket {
+// importSourceClient returns a client for the bucket's import source, or nil if read-through does not apply
+// to the request. The client is used only for reads, and disables read-through at the source to prevent
+// loops.
+func (c *call) importSourceClient(b *bucket.Bucket) *s3client.Bucket {
 	s := b.Source
-	if s == nil || c.fields.Get(s3client.HeaderReadThrough) == "off" {
+	if s == nil || c.headers.Get(s3client.HeaderReadThrough) == "off" {
 		return nil
 	}
 	return &s3client.Bucket{Env: c.h.env, HTTP: c.h.outbound, Endpoint: s.Endpoint, Name: s.Bucket,
@@ -48,26 +49,27 @@ func (c *call) sourceOf(b *bucket.Bucket) *s3client.Bucket {
 		RefuseDotSegments: !s.AllowDotSegments}
 }
 
-// errSource refuses a request whose answer depends on a source that failed.
-func errSource(cause error) error {
+// errImportSource returns the error for a request that failed because of the bucket's import source.
+func errImportSource(cause error) error {
 	if errors.Is(cause, s3client.ErrDotSegment) {
-		return refuseCause("InvalidRequest",
+		return wrapError("InvalidRequest",
 			"The bucket is being imported, and "+s3client.ErrDotSegment.Error()+".", cause)
 	}
-	return refuseCause("ServiceUnavailable", "The bucket is being imported, and its source failed.", cause)
+	return wrapError("ServiceUnavailable", "The bucket is being imported, and its source failed.", cause)
 }
 
-// errNotImported refuses a request that needs the object here.
+// errNotImported returns the error for an operation that requires a local copy of an object that is only in
+// the import source.
 func errNotImported() error {
-	return refuse("ServiceUnavailable",
+	return newError("ServiceUnavailable",
 		"The object is not imported yet. Until it is, it can only be read or replaced.")
 }
 
-// readThrough runs an operation in a bucket that is being imported. It never says that an object is missing
-// which the source has.
+// readThrough runs an operation on a bucket that is being imported, falling back to the source for missing
+// objects. It never reports an object as missing if the source has it.
 func (c *call) readThrough(from *s3client.Bucket) error {
 	if c.opID == opDeleteObject {
-		if err := checkDeletion(c.ctx, from, c.key); err != nil {
+		if err := checkNotInSource(c.ctx, from, c.key); err != nil {
 			return err
 		}
 	}
@@ -76,168 +78,172 @@ func (c *call) readThrough(from *s3client.Bucket) error {
 		c.opID == opCopyObject || c.opID == opUploadPartCopy {
 		return err
 	}
-	h, size, failed := from.Head(c.ctx, string(c.key), "")
+	h, size, headErr := from.Head(c.ctx, string(c.key), "")
 	switch {
-	case s3client.Absent(failed):
+	case s3client.IsNotFound(headErr):
 		return err
-	case failed != nil || size < 0:
-		return errSource(failed)
+	case headErr != nil || size < 0:
+		return errImportSource(headErr)
 	case c.opID != opGetObject && c.opID != opHeadObject:
 		return errNotImported()
 	}
 	info, err := c.sourceInfo(from, h, size)
 	if err != nil {
-		return errSource(err)
+		return errImportSource(err)
 	}
-	return c.answerFrom(from, &info)
+	return c.serveFromSource(from, &info)
 }
 
-// sourceInfo describes an object of the source. It has its tags if the policy asks for them.
+// sourceInfo returns the metadata of an object in the import source. It includes the tags only if the bucket
+// policy needs them.
 func (c *call) sourceInfo(from *s3client.Bucket, h http.Header, size int64) (info object.Info, err error) {
 	modified, err := http.ParseTime(h.Get("Last-Modified"))
 	if err != nil {
 		return info, err
 	}
-	info = object.Info{Key: c.key, Size: size, ETag: unquoted(h.Get("Etag")), Stamp: hlc.At(modified)}
-	h.Del(object.HeaderClass) // as in its copy
-	if info.Headers, err = keptOf(h); err != nil || !c.judged.done {
+	info = object.Info{Key: c.key, Size: size, ETag: unquoteETag(h.Get("Etag")), Stamp: hlc.At(modified)}
+	h.Del(object.HeaderClass) // the imported copy has no storage class either
+	if info.Headers, err = extractStoredHeaders(h); err != nil || !c.policyTags.loaded {
 		return info, err
 	}
 	tags, err := from.Tags(c.ctx, string(c.key), "")
 	if len(tags) > 0 {
 		info.Headers = append(info.Headers, object.Header{Name: object.HeaderTagging, Value: tags.String()})
 	}
-	if s3client.Unsupported(err) {
+	if s3client.IsUnsupported(err) {
 		err = nil
 	}
 	return info, err
 }
 
-// answerFrom answers GetObject or HeadObject from the source.
-func (c *call) answerFrom(from *s3client.Bucket, info *object.Info) error {
-	s, err := c.span()
+// serveFromSource serves GetObject or HeadObject from the import source.
+func (c *call) serveFromSource(from *s3client.Bucket, info *object.Info) error {
+	s, err := c.parseSpan()
 	if err != nil {
 		return err
 	}
 	if s.part > 0 || c.ssec != nil {
 		return errNotImported()
 	}
-	e, err := c.extentOf(nil, info, s)
+	e, err := c.resolveExtent(nil, info, s)
 	if err != nil {
 		return err
 	}
 	if c.opID == opHeadObject || e.length == 0 {
-		c.describe(info, s, e)
+		c.writeObjectHeader(info, s, e)
 		return nil
 	}
 	wait, cancel := c.h.env.WithTimeout(c.ctx, downloadWait)
 	defer cancel()
-	if err := c.h.downloads.Acquire(wait, limit.Of(c.ctx)); err != nil {
-		return refuse("SlowDown", "The bucket is being imported, and too many downloads need its source.")
+	if err := c.h.downloads.Acquire(wait, limit.ClientFrom(c.ctx)); err != nil {
+		return newError("SlowDown", "The bucket is being imported, and too many downloads need its source.")
 	}
-	defer c.h.downloads.Release(limit.Of(c.ctx), 1)
+	defer c.h.downloads.Release(limit.ClientFrom(c.ctx), 1)
 	v := &s3client.Version{Key: string(c.key), ETag: info.ETag}
 	err = from.Get(c.ctx, v, e.off, e.length, func(body io.Reader) error {
-		c.describe(info, s, e)
-		return c.copy(body, e.length)
+		c.writeObjectHeader(info, s, e)
+		return c.streamBody(body, e.length)
 	})
 	if err != nil && c.status == 0 {
-		return errSource(err)
+		return errImportSource(err)
 	}
 	return err
 }
 
-// refuseIfThere returns refusal if the source has a key.
-func refuseIfThere(ctx context.Context, from *s3client.Bucket, key object.Key, refusal error) error {
+// failIfInSource returns ifPresent if the import source has the key, and nil if it does not.
+func failIfInSource(ctx context.Context, from *s3client.Bucket, key object.Key, ifPresent error) error {
 	switch _, _, err := from.Head(ctx, string(key), ""); {
-	case s3client.Absent(err):
+	case s3client.IsNotFound(err):
 		return nil
 	case err != nil:
-		return errSource(err)
+		return errImportSource(err)
 	}
-	return refusal
+	return ifPresent
 }
 
-// checkImported refuses a condition on an object, or a copy of one, that only the source has.
+// checkImported rejects a conditional write to, or a copy of, an object that exists only in the import
+// source.
 func (c *call) checkImported(b *bucket.Bucket, key object.Key) error {
-	from := c.sourceOf(b)
+	from := c.importSourceClient(b)
 	if from == nil {
 		return nil
 	}
 	if _, err := c.h.objects.Head(c.ctx, b.ID, key, ""); !errors.Is(err, object.ErrNoSuchKey) {
 		return err
 	}
-	return refuseIfThere(c.ctx, from, key, errNotImported())
+	return failIfInSource(c.ctx, from, key, errNotImported())
 }
 
-// checkDeletion refuses to delete an object that would come back.
-func checkDeletion(ctx context.Context, from *s3client.Bucket, key object.Key) error {
-	return refuseIfThere(ctx, from, key, refuse("InvalidBucketState",
+// checkNotInSource rejects the deletion of an object that exists in the import source, because the object
+// would reappear.
+func checkNotInSource(ctx context.Context, from *s3client.Bucket, key object.Key) error {
+	return failIfInSource(ctx, from, key, newError("InvalidBucketState",
 		"The bucket is being imported, and its source has this object: delete it after the import."))
 }
 
-// deletable returns those of the listed objects that pass checkDeletion. The others fail.
-func (c *call) deletable(list *deleteList, which []int, done []deletion) (left []int) {
-	from := c.sourceOf(&c.bucket)
+// filterDeletable returns the indexes of the objects that pass checkNotInSource, and records a failure in
+// results for the others.
+func (c *call) filterDeletable(list *deleteList, indexes []int, results []deleteResult) (deletable []int) {
+	from := c.importSourceClient(&c.bucket)
 	if from == nil {
-		return which
+		return indexes
 	}
-	ended := rt.Each(c.ctx, c.h.env, "ask the source", matchTasks, len(which),
+	ctxErr := rt.Each(c.ctx, c.h.env, "ask the source", deleteConcurrency, len(indexes),
 		func(ctx context.Context, n int) error {
-			if err := checkDeletion(ctx, from, object.Key(list.objects[which[n]].key)); err != nil {
-				done[which[n]].failure = classify(err, true)
+			if err := checkNotInSource(ctx, from, object.Key(list.objects[indexes[n]].key)); err != nil {
+				results[indexes[n]].failure = toAPIError(err, true)
 			}
 			return nil
 		})
-	for _, i := range which {
-		if ended != nil {
-			done[i].failure = classify(errSource(ended), true)
-		} else if done[i].failure == nil {
-			left = append(left, i)
+	for _, i := range indexes {
+		if ctxErr != nil {
+			results[i].failure = toAPIError(errImportSource(ctxErr), true)
+		} else if results[i].failure == nil {
+			deletable = append(deletable, i)
 		}
 	}
-	return left
+	return deletable
 }
 
-// emptyPagesMax bounds the pages of a source that bring nothing, for one page of a listing.
+// emptyPagesMax limits the empty pages fetched from an import source for one page of a listing.
 const emptyPagesMax = 100
 
-// listThrough adds the objects of the source to a page.
-func (c *call) listThrough(here object.Page, q object.ListQuery) (object.Page, error) {
-	from := c.sourceOf(&c.bucket)
+// mergeSourceListing merges the import source's objects into a page of local objects.
+func (c *call) mergeSourceListing(local object.Page, q object.ListQuery) (object.Page, error) {
+	from := c.importSourceClient(&c.bucket)
 	if from == nil {
-		return here, nil
+		return local, nil
 	}
 	after, prefix, err := q.Start()
 	if err != nil {
-		return here, err
+		return local, err
 	}
-	by := s3client.Query{Prefix: q.Prefix, Delimiter: q.Delimiter, After: after, Max: q.Max}
+	query := s3client.ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: after, Max: q.Max}
 	if prefix {
-		by.After += string(unicode.MaxRune)
+		query.After += string(unicode.MaxRune)
 	}
 	for range emptyPagesMax {
-		listed, err := from.ListBy(c.ctx, by)
+		listed, err := from.ListBy(c.ctx, query)
 		if err != nil {
-			return here, errSource(err)
+			return local, errImportSource(err)
 		}
 		if prefix && len(listed.Prefixes) > 0 && listed.Prefixes[0] == after {
 			listed.Prefixes = listed.Prefixes[1:]
 		}
-		if there := pageOf(listed); there.NextKey != "" || !there.Truncated {
-			return here.Merge(there, q.Max), nil
+		if remote := convertSourcePage(listed); remote.NextKey != "" || !remote.Truncated {
+			return local.Merge(remote, q.Max), nil
 		}
-		by.Marker = listed.NextKey
+		query.Marker = listed.NextKey
 	}
-	return here, errSource(errors.New("its listing has only empty pages"))
+	return local, errImportSource(errors.New("its listing has only empty pages"))
 }
 
-// pageOf returns a page of the source as one of this store.
-func pageOf(listed s3client.Page) object.Page {
+// convertSourcePage converts a listing page from an import source to an object.Page.
+func convertSourcePage(listed s3client.Page) object.Page {
 	page := object.Page{Prefixes: listed.Prefixes, Truncated: listed.NextKey != ""}
 	for _, v := range listed.Versions {
 		page.Entries = append(page.Entries, object.Entry{Key: object.Key(v.Key), Size: v.Size, ETag: v.ETag,
-			Modified: v.LastModified, Class: object.Standard})
+			Modified: v.LastModified, Class: object.ClassStandard})
 		page.NextKey = v.Key
 	}
 	for _, prefix := range listed.Prefixes {

@@ -18,7 +18,7 @@ import (
 	"granary/core/store/object"
 )
 
-// TestBadInput holds a table of requests that must be refused with a clear code, and that lose nothing.
+// TestBadInput checks that invalid requests are rejected with a clear error code and cause no data loss.
 func TestBadInput(t *testing.T) {
 	long := strings.Repeat("k", 1025)
 	upload := "uploadId=" + object.UploadID{15: 1}.String()
@@ -299,8 +299,8 @@ type slowError struct{}
 func (slowError) Error() string { return "i/o timeout" }
 func (slowError) Timeout() bool { return true }
 
-// TestTimes tells the request's time from the server's.
-func TestTimes(t *testing.T) {
+// TestRequestTimeSkew checks requests whose time differs from the server's.
+func TestRequestTimeSkew(t *testing.T) {
 	for _, d := range []time.Duration{20 * time.Minute, -20 * time.Minute} {
 		w := newWorld(t)
 		r := w.request(ask{method: "GET", target: "/bucket"})
@@ -311,8 +311,8 @@ func TestTimes(t *testing.T) {
 	}
 }
 
-// TestKinds maps the errors of the packages below.
-func TestKinds(t *testing.T) {
+// TestErrorMapping checks the S3 error code for each error from the lower layers.
+func TestErrorMapping(t *testing.T) {
 	unknown := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1, Unknown: true}
 	unsent := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1}
 	busy := &quorum.Error{Op: "write", Need: 2, Of: 3,
@@ -354,7 +354,8 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// TestClosedBucket: a write that a closed bucket refused is answered by what has become of the bucket's name.
+// TestClosedBucket checks that the response to a write rejected by a closed bucket reflects the current state
+// of the bucket's name.
 func TestClosedBucket(t *testing.T) {
 	w := newWorld(t)
 	w.store.fail = fmt.Errorf("put: %w", bucket.ErrClosed)
@@ -363,7 +364,7 @@ func TestClosedBucket(t *testing.T) {
 	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/bucket/a", body: "x"})
 }
 
-// TestGrants checks what each permission opens.
+// TestGrants checks which operations each permission allows.
 func TestGrants(t *testing.T) {
 	u := "?uploadId=" + object.UploadID{15: 1}.String()
 	asks := []struct {
@@ -425,7 +426,8 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-// TestStepOrder checks the order of the steps: the error of an earlier one hides later ones.
+// TestStepOrder checks the order of the request steps: an error in an earlier step hides errors in later
+// steps.
 func TestStepOrder(t *testing.T) {
 	w := newWorld(t)
 	w.ready = errors.New("waiting")

@@ -12,40 +12,41 @@ import (
 	"granary/core/store/object"
 )
 
-// set sets a header of the answer; name is canonical.
-func (c *call) set(name, value string) { c.w.Header()[name] = []string{value} }
+// setHeader sets a response header. name must be in canonical form.
+func (c *call) setHeader(name, value string) { c.w.Header()[name] = []string{value} }
 
-// head sends the head of the answer. Length is that of the body, -1 for a status without one.
-func (c *call) head(status int, length int64) {
+// writeHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
+func (c *call) writeHeader(status int, length int64) {
 	if length >= 0 {
-		c.set("Content-Length", strconv.FormatInt(length, 10))
+		c.setHeader("Content-Length", strconv.FormatInt(length, 10))
 	}
-	if c.atRest && status < 300 {
-		c.set(atRestHeader, "AES256")
+	if c.encryptedAtRest && status < 300 {
+		c.setHeader(sseHeader, "AES256")
 	}
 	c.status = status
 	c.cutter.BeginResponse(c.w.Header())
 	c.w.WriteHeader(status)
 }
 
-// empty answers without a body.
-func (c *call) empty(status int) error {
+// sendEmpty sends a response without a body.
+func (c *call) sendEmpty(status int) error {
 	length := int64(0)
 	if status == http.StatusNoContent || status == http.StatusNotModified {
 		length = -1
 	}
-	c.head(status, length)
+	c.writeHeader(status, length)
 	return nil
 }
 
-// send answers with a document, or with the rest of one.
-func (c *call) send(status int, d *doc) error {
+// sendXML sends an XML document as the response, or only the remainder if keep-alive output has already
+// begun.
+func (c *call) sendXML(status int, d *xmlWriter) error {
 	text := d.b
-	if c.assured {
-		c.status, text = status, text[len(xmlHead):]
+	if c.keepAliveStarted {
+		c.status, text = status, text[len(xmlDeclaration):]
 	} else {
-		c.set("Content-Type", "application/xml")
-		c.head(status, int64(len(text)))
+		c.setHeader("Content-Type", "application/xml")
+		c.writeHeader(status, int64(len(text)))
 	}
 	if c.http.Method == http.MethodHead {
 		return nil
@@ -58,76 +59,76 @@ func (c *call) send(status int, d *doc) error {
 	return nil
 }
 
-// document answers 200 with a document that build appends to a buffer of the free list.
-func (c *call) document(build func(*doc)) error {
-	d := doc{b: c.h.free.take()}
-	defer func() { c.h.free.give(d.b) }()
+// sendDocument sends a 200 response with the XML document that build writes into a pooled buffer.
+func (c *call) sendDocument(build func(*xmlWriter)) error {
+	d := xmlWriter{b: c.h.bufferPool.get()}
+	defer func() { c.h.bufferPool.put(d.b) }()
 	build(&d)
-	if !c.op.writes { // the answer to a write follows from its document, and must not be refused
-		memory := c.h.documents.Answer(c.ctx)
+	if !c.op.writes { // a completed write must not fail here, and its request bounds the response size
+		memory := c.h.documents.Response(c.ctx)
 		defer memory.Release()
-		if err := memory.Hold(len(d.b)); err != nil {
+		if err := memory.Reserve(len(d.b)); err != nil {
 			return err
 		}
 	}
-	return c.send(http.StatusOK, &d)
+	return c.sendXML(http.StatusOK, &d)
 }
 
-// clientGone replaces the failure of a request whose client has disconnected. Its status is that of nginx,
-// and is only logged.
-var clientGone = code{"ClientClosedRequest", 499, "The client closed the connection."}
+// clientGone is the error code for a request whose client has disconnected. Its status, 499 as in nginx, is
+// only logged.
+var clientGone = s3ErrorCode{"ClientClosedRequest", 499, "The client closed the connection."}
 
-// fail answers with an error, and logs it. It returns errAborted if the answer has already begun or the
-// client has disconnected.
-func (c *call) fail(err error) error {
-	f := classify(err, c.running && c.op.writes)
-	begun := c.status != 0 && !c.assured
-	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) && !c.cutter.WasCut() {
-		f, begun = &failure{code: &clientGone, cause: err}, true
+// sendError logs an error and sends it as the response. It returns errAborted if the response has already
+// begun or the client has disconnected.
+func (c *call) sendError(err error) error {
+	f := toAPIError(err, c.running && c.op.writes)
+	begun := c.status != 0 && !c.keepAliveStarted
+	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) && !c.cutter.Interrupted() {
+		f, begun = &apiError{s3ErrorCode: &clientGone, cause: err}, true
 	}
-	c.log(f, err, begun)
-	c.refusal = f.name
+	c.logFailure(f, err, begun)
+	c.errorCode = f.name
 	if begun {
 		c.status = f.status
 		return errAborted
 	}
 	if f.status == http.StatusNotModified {
-		return c.empty(f.status)
+		return c.sendEmpty(f.status)
 	}
-	c.tellMarker(err)
-	if f.wait > 0 {
-		c.set("Retry-After", strconv.Itoa(f.wait))
+	c.setDeleteMarkerHeaders(err)
+	if f.retryAfter > 0 {
+		c.setHeader("Retry-After", strconv.Itoa(f.retryAfter))
 	}
-	d := doc{b: make([]byte, 0, 1024)}
-	c.errorDocument(&d, f)
-	return c.send(f.status, &d)
+	d := xmlWriter{b: make([]byte, 0, 1024)}
+	c.writeErrorDocument(&d, f)
+	return c.sendXML(f.status, &d)
 }
 
-// errorDocument builds the document of an error, which has no namespace.
-func (c *call) errorDocument(d *doc, f *failure) {
-	d.b = append(d.b, xmlHead...)
+// writeErrorDocument builds an S3 error document, which has no XML namespace.
+func (c *call) writeErrorDocument(d *xmlWriter, f *apiError) {
+	d.b = append(d.b, xmlDeclaration...)
 	d.open("Error")
-	d.text("Code", f.name)
-	d.text("Message", f.text())
+	d.writeText("Code", f.name)
+	d.writeText("Message", f.clientMessage())
 	if len(f.details) == 0 && f.name == "NoSuchKey" {
-		d.text("Key", string(c.key))
+		d.writeText("Key", string(c.key))
 	} else if len(f.details) == 0 && f.name == "NoSuchBucket" {
-		d.text("BucketName", c.bucketName)
+		d.writeText("BucketName", c.bucketName)
 	} else if errors.Is(f.cause, object.ErrPrecondition) {
-		d.text("Condition", c.failedCondition())
+		d.writeText("Condition", c.failedConditionHeader())
 	}
 	for _, e := range f.details {
-		d.text(e.name, e.value)
+		d.writeText(e.name, e.value)
 	}
-	d.text("Resource", c.path)
-	d.text("RequestId", c.id)
-	d.text("HostId", c.h.host)
+	d.writeText("Resource", c.path)
+	d.writeText("RequestId", c.id)
+	d.writeText("HostId", c.h.host)
 	d.close("Error")
 }
 
-// log writes the one log line of a failed request: Info for the client's faults, Warn for the server's. What
-// is not there, or has not changed, is an answer and no failure.
-func (c *call) log(f *failure, err error, cutOff bool) {
+// logFailure writes the single log line for a failed request, at Info level for client errors and Warn level
+// for server errors. 304 and 404 responses are not logged.
+func (c *call) logFailure(f *apiError, err error, truncated bool) {
 	write := c.h.env.Info
 	if f.status >= 500 {
 		write = c.h.env.Warn
@@ -136,11 +137,11 @@ func (c *call) log(f *failure, err error, cutOff bool) {
 		return
 	}
 	write("request failed", "request", c.id, "operation", c.opName, "status", f.status, "code", f.name,
-		"bucket", c.bucketName, "key", printable(string(c.key)), "signer", string(c.signer.ID),
-		"cut_off", cutOff, "error", logText(err))
+		"bucket", c.bucketName, "key", sanitizeForMessage(string(c.key)), "signer", string(c.signer.ID),
+		"cut_off", truncated, "error", logText(err))
 }
 
-// logText is an error's text without the parts of a signature.
+// logText returns the text of an error without any signature material.
 func logText(err error) string {
 	var a *auth.Error
 	if errors.As(err, &a) {
@@ -149,19 +150,20 @@ func logText(err error) string {
 	return err.Error()
 }
 
-// checksums sets the headers of checksums.
-func (c *call) checksums(sums []object.Checksum) {
+// setChecksumHeaders sets the x-amz-checksum-* response headers.
+func (c *call) setChecksumHeaders(sums []object.Checksum) {
 	for _, s := range sums {
 		if name := checksumHeader(s.Algo); name != "" {
-			c.set(name, s.Value)
+			c.setHeader(name, s.Value)
 			if s.Type != "" {
-				c.set("X-Amz-Checksum-Type", s.Type)
+				c.setHeader("X-Amz-Checksum-Type", s.Type)
 			}
 		}
 	}
 }
 
-// checksumHeader returns the canonical header of a checksum algorithm.
+// checksumHeader returns the canonical header name for a checksum algorithm, or "" if the algorithm is
+// unknown.
 func checksumHeader(algo string) string {
 	a, err := auth.ParseAlgorithm(algo)
 	if err != nil {
@@ -170,26 +172,26 @@ func checksumHeader(algo string) string {
 	return a.Header()
 }
 
-// checksumElements adds the elements of checksums.
-func (d *doc) checksumElements(sums []object.Checksum) {
+// writeChecksums appends the checksum elements of an object and their ChecksumType.
+func (d *xmlWriter) writeChecksums(sums []object.Checksum) {
 	typ := ""
 	for _, s := range sums {
 		if checksumHeader(s.Algo) != "" {
-			d.text("Checksum"+s.Algo, s.Value)
+			d.writeText("Checksum"+s.Algo, s.Value)
 			typ = s.Type
 		}
 	}
-	d.some("ChecksumType", typ)
+	d.writeOptional("ChecksumType", typ)
 }
 
-// quoted returns an ETag with its quotes.
-func quoted(etag string) string { return `"` + etag + `"` }
+// quoteETag encloses an ETag in double quotes.
+func quoteETag(etag string) string { return `"` + etag + `"` }
 
-// unquoted returns an ETag without quotes, as clients send it either way.
-func unquoted(etag string) string { return strings.Trim(strings.TrimSpace(etag), `"`) }
+// unquoteETag strips whitespace and quotes from an ETag, since clients send it with or without them.
+func unquoteETag(etag string) string { return strings.Trim(strings.TrimSpace(etag), `"`) }
 
-// httpTime formats a time for a header.
+// httpTime formats a time as an HTTP date.
 func httpTime(t time.Time) string { return t.UTC().Format(http.TimeFormat) }
 
-// itoa formats a number.
+// itoa formats n in decimal.
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

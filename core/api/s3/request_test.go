@@ -51,18 +51,18 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-// TestCreateAgain creates a bucket twice: its owner may, in one region.
-func TestCreateAgain(t *testing.T) {
+// TestCreateExistingBucket checks that an owner can create an existing bucket again only in us-east-1.
+func TestCreateExistingBucket(t *testing.T) {
 	w := newWorld(t)
 	w.refused(409, "BucketAlreadyOwnedByYou", ask{method: "PUT", target: "/bucket"})
-	w.h.region = firstRegion
+	w.h.region = legacyRegion
 	w.must(200, ask{method: "PUT", target: "/bucket"})
 	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret", CreateBuckets: true}
 	w.refused(409, "BucketAlreadyExists", ask{method: "PUT", target: "/bucket", key: guestKey})
 }
 
-// TestHosts finds the bucket in the host name.
-func TestHosts(t *testing.T) {
+// TestVirtualHostedStyle checks that the bucket name is taken from the host name.
+func TestVirtualHostedStyle(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "PUT", target: "/a/b", body: "x", host: "bucket.s3.example.org:3900"})
 	w.must(200, ask{method: "GET", target: "/bucket/a/b", host: "s3.example.org"})
@@ -148,8 +148,9 @@ func TestPresignedV2(t *testing.T) {
 	}
 }
 
-// TestLinksKeepReadThrough: an owner may write with read-through off, but not who has a link of that owner.
-func TestLinksKeepReadThrough(t *testing.T) {
+// TestPresignedURLCannotDisableReadThrough checks that an owner may write with read-through off, but the
+// holder of the owner's presigned URL may not.
+func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 	w := newWorld(t)
 	b := w.store.buckets["bucket"]
 	b.Source = &bucket.Source{}
@@ -177,9 +178,9 @@ func presign(t *testing.T, s auth.Signer, at time.Time) string {
 	return q
 }
 
-// TestFirstBlock checks that a status is sent only with the first block in hand, and that a later loss
-// resets.
-func TestFirstBlock(t *testing.T) {
+// TestStatusWaitsForFirstBlock checks that the status is sent only after the first block is read, and that a
+// later read failure resets the connection.
+func TestStatusWaitsForFirstBlock(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", strings.Repeat("x", 3*bufferSize))
 	w.store.failAll = true
@@ -200,7 +201,7 @@ func TestFirstBlock(t *testing.T) {
 	}
 }
 
-// TestClientGone checks that what fails because its client went away is no failure of the server's.
+// TestClientGone checks that a client disconnect is not reported as a server error.
 func TestClientGone(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", strings.Repeat("x", 3*bufferSize))
@@ -226,7 +227,7 @@ func TestClientGone(t *testing.T) {
 	}
 }
 
-// TestGetOptions checks that a get says ahead what will be read.
+// TestGetOptions checks that the range to be read is passed to the store in advance.
 func TestGetOptions(t *testing.T) {
 	for value, want := range map[string]int64{"bytes=5-": 5, "bytes=-3": -3, "bytes=7-8": 7, "bytes=-0": 0,
 		"bytes=x": 0} {
@@ -263,7 +264,7 @@ func TestSpan(t *testing.T) {
 			}
 			return
 		}
-		e, err := s.inSize(size)
+		e, err := s.extentInSize(size)
 		if size == 0 && form == 2 && last > 0 { // S3 answers with all of it, which is nothing
 			if err != nil || e.length != 0 || e.partial {
 				t.Fatalf("%s of 0: %+v, %v", value, e, err)
@@ -279,7 +280,7 @@ func TestSpan(t *testing.T) {
 	})
 }
 
-// TestConditions holds S3's table of precedence.
+// TestConditions checks S3's precedence among conditional headers.
 func TestConditions(t *testing.T) {
 	info := object.Info{ETag: "e", Stamp: hlc.At(epoch)}
 	before, at, after := epoch.Add(-time.Hour), epoch, epoch.Add(time.Hour)
@@ -310,21 +311,21 @@ func TestConditions(t *testing.T) {
 		{"", "", after, before, 412},
 	}
 	for _, tt := range tests {
-		c := &call{fields: http.Header{}}
+		c := &call{headers: http.Header{}}
 		for name, value := range map[string]string{"If-Match": tt.match, "If-None-Match": tt.noneMatch} {
 			if value != "" {
-				c.fields.Set(name, value)
+				c.headers.Set(name, value)
 			}
 		}
 		for name, value := range map[string]time.Time{"If-Modified-Since": tt.modified,
 			"If-Unmodified-Since": tt.unmod} {
 			if !value.IsZero() {
-				c.fields.Set(name, value.Format(http.TimeFormat))
+				c.headers.Set(name, value.Format(http.TimeFormat))
 			}
 		}
-		k := c.conditionsOf("")
-		if got := k.verdictOf(&info); got != tt.want {
-			t.Errorf("%v: %d, want %d", c.fields, got, tt.want)
+		k := c.parsePreconditions("")
+		if got := k.evaluate(&info); got != tt.want {
+			t.Errorf("%v: %d, want %d", c.headers, got, tt.want)
 		}
 	}
 }
@@ -363,8 +364,8 @@ func TestFailedCondition(t *testing.T) {
 	}
 }
 
-// TestCopyUnreadable checks that a copy whose source cannot be read now is refused as the node's trouble,
-// which clients answer by trying again.
+// TestCopyUnreadable checks that a copy from a temporarily unreadable source fails with a server error, which
+// clients retry.
 func TestCopyUnreadable(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "x")
@@ -400,8 +401,8 @@ func TestCompositeSum(t *testing.T) {
 	part := object.PartInfo{Number: 1, ETag: md5Of("x"), Size: 1, Checksums: []object.Checksum{
 		{Algo: "SHA256", Value: checksum(auth.SHA256, "x")}}}
 	up := object.UploadInfo{Algo: "SHA256", Type: "COMPOSITE"}
-	var none wholeSum
-	sums, err := none.combine(up, []object.PartInfo{part})
+	var none objectChecksum
+	sums, err := none.combineParts(up, []object.PartInfo{part})
 	if err != nil || !strings.HasSuffix(sums.Checksums[0].Value, "-1") ||
 		!strings.HasSuffix(sums.ETag, "-1") {
 		t.Fatalf("%+v, %v", sums, err)
@@ -411,25 +412,25 @@ func TestCompositeSum(t *testing.T) {
 		strings.TrimSuffix(sums.Checksums[0].Value, "-1"): true,
 		checksum(auth.SHA256, "x"):                        false,
 	} {
-		w := wholeSum{algo: auth.SHA256, value: value}
-		if _, err := w.combine(up, []object.PartInfo{part}); (err == nil) != ok {
+		w := objectChecksum{algo: auth.SHA256, value: value}
+		if _, err := w.combineParts(up, []object.PartInfo{part}); (err == nil) != ok {
 			t.Errorf("%s: %v", value, err)
 		}
 	}
 	bare := object.PartInfo{Number: 2, ETag: md5Of("y"), Size: 1}
-	if _, err := none.combine(up, []object.PartInfo{part, bare}); err == nil {
+	if _, err := none.combineParts(up, []object.PartInfo{part, bare}); err == nil {
 		t.Error("a part without checksum was taken")
 	}
-	w := wholeSum{algo: auth.CRC32, value: checksum(auth.CRC32, "x")}
-	if _, err := w.combine(up, []object.PartInfo{part}); err == nil {
+	w := objectChecksum{algo: auth.CRC32, value: checksum(auth.CRC32, "x")}
+	if _, err := w.combineParts(up, []object.PartInfo{part}); err == nil {
 		t.Error("a checksum of another algorithm was taken")
 	}
-	if _, err := w.combine(object.UploadInfo{}, []object.PartInfo{part}); err == nil {
+	if _, err := w.combineParts(object.UploadInfo{}, []object.PartInfo{part}); err == nil {
 		t.Error("a checksum that no part carries was taken")
 	}
 }
 
-// TestIfRange checks that a range stands only for the object that it was meant for.
+// TestIfRange checks that a range applies only if If-Range matches the object.
 func TestIfRange(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "0123456789")
@@ -449,15 +450,15 @@ func TestEscapes(t *testing.T) {
 			t.Fatalf("%q escaped is %q, which is %q: %v", s, escaped, back, err)
 		}
 		want, err := url.QueryUnescape(s)
-		got, ok := unescape(s, true)
+		got, ok := percentDecode(s, true)
 		if ok != (err == nil) || ok && got != want {
 			t.Fatalf("unescape %q: %q %v, net/url says %q %v", s, got, ok, want, err)
 		}
 	})
 }
 
-// TestQuietHandler checks that what goes well is not logged, and that each request is counted.
-func TestQuietHandler(t *testing.T) {
+// TestSuccessIsNotLogged checks that successful requests are counted but not logged.
+func TestSuccessIsNotLogged(t *testing.T) {
 	w := newWorld(t)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/a", body: "x"})
 	if len(w.env.lines) != 0 {
@@ -471,7 +472,7 @@ func TestQuietHandler(t *testing.T) {
 	}
 }
 
-// TestPanic checks that a panic below becomes an answer.
+// TestPanic checks that a panic in a lower layer becomes an error response.
 func TestPanic(t *testing.T) {
 	w := newWorld(t)
 	w.store.objects = nil // a write to it panics

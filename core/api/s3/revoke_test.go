@@ -21,9 +21,9 @@ func (l late) Read(p []byte) (int, error) {
 	return l.Reader.Read(p)
 }
 
-// TestLateDocuments: what a document asks for is judged by the rights at its end, not by those at the
-// beginning of its request.
-func TestLateDocuments(t *testing.T) {
+// TestBodyIsAuthorizedAfterReading checks that a request body is authorized with the permissions in effect
+// when it ends, not when the request began.
+func TestBodyIsAuthorizedAfterReading(t *testing.T) {
 	for _, a := range []ask{
 		{method: "POST", target: "/bucket?delete", body: "<Delete><Object><Key>a</Key></Object></Delete>"},
 		{method: "PUT", target: "/bucket/a?tagging", body: taggingXML("k", "v")},
@@ -48,9 +48,9 @@ func TestLateDocuments(t *testing.T) {
 	}
 }
 
-// TestRunningNeedsAllItsActions: an upload is no longer allowed when an action is denied that only one of
-// its headers needs.
-func TestRunningNeedsAllItsActions(t *testing.T) {
+// TestRevokingAnyActionCancelsUpload checks that an upload loses authorization when an action that only one
+// of its headers requires is denied.
+func TestRevokingAnyActionCancelsUpload(t *testing.T) {
 	const until = headerLockUntil + ": 2100-01-01T00:00:00Z"
 	for action, headers := range map[string][]string{
 		"s3:PutObject":          nil,
@@ -77,7 +77,7 @@ func TestRunningNeedsAllItsActions(t *testing.T) {
 	}
 }
 
-// TestCreateBucketCanBeRevoked: a request that has no bucket yet ends with its key, too.
+// TestCreateBucketCanBeRevoked checks that revoking a key also cancels a request that has no bucket yet.
 func TestCreateBucketCanBeRevoked(t *testing.T) {
 	const createXML = "<CreateBucketConfiguration></CreateBucketConfiguration>"
 	w := newWorld(t)
@@ -99,7 +99,8 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 	}
 }
 
-// TestCopyKeepsItsTags: a copy that a tag of its source allows goes on, as long as the policy names that tag.
+// TestCopyKeepsItsTags checks that a copy authorized by a source tag continues as long as the policy refers
+// to that tag.
 func TestCopyKeepsItsTags(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "hello", object.Header{Name: object.HeaderTagging, Value: "public=yes"})

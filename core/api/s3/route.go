@@ -12,29 +12,29 @@ import (
 	"granary/core/store/object"
 )
 
-// route finds the bucket and key of the request, and parses its parameters.
-func (c *call) route() error {
+// parseTarget parses the query parameters, bucket name and object key of the request.
+func (c *call) parseTarget() error {
 	var err error
 	if c.params, err = parseParams(c.query); err != nil {
 		return err
 	}
-	if err := c.hoist(); err != nil {
+	if err := c.hoistHeaderParams(); err != nil {
 		return err
 	}
-	return c.locate()
+	return c.parseBucketAndKey()
 }
 
-// requestLine returns path and query as in the request line.
+// requestLine returns the raw path and query from the HTTP request line.
 func requestLine(r *http.Request) (path, query string) {
 	if strings.HasPrefix(r.RequestURI, "/") {
 		path, query, _ = strings.Cut(r.RequestURI, "?")
 		return path, query
 	}
-	return r.URL.EscapedPath(), r.URL.RawQuery // a proxy's absolute form, or no server made the request
+	return r.URL.EscapedPath(), r.URL.RawQuery // absolute form from a proxy, or an in-process request
 }
 
-// presigned reports whether a parameter is part of the signature of a presigned URL.
-func presigned(name string) bool {
+// isPresignParam reports whether a query parameter is part of a presigned URL's signature.
+func isPresignParam(name string) bool {
 	switch name {
 	case "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders",
 		"X-Amz-Signature",
@@ -44,56 +44,57 @@ func presigned(name string) bool {
 	return false
 }
 
-// hoist moves parameters that stand for headers from the parameters to the headers.
-func (c *call) hoist() error {
-	c.fields = c.http.Header
-	kept, own := 0, false
+// hoistHeaderParams moves the x-amz-* query parameters, which presigned URLs use in place of headers, to the
+// request headers.
+func (c *call) hoistHeaderParams() error {
+	c.headers = c.http.Header
+	kept, cloned := 0, false
 	for _, p := range c.params {
-		if presigned(p.name) || len(p.name) < 6 || !strings.EqualFold(p.name[:6], "x-amz-") {
+		if isPresignParam(p.name) || len(p.name) < 6 || !strings.EqualFold(p.name[:6], "x-amz-") {
 			c.params[kept] = p
 			kept++
 			continue
 		}
-		if !own {
-			own, c.fields = true, make(http.Header, len(c.http.Header)+len(c.params))
-			maps.Copy(c.fields, c.http.Header)
+		if !cloned {
+			cloned, c.headers = true, make(http.Header, len(c.http.Header)+len(c.params))
+			maps.Copy(c.headers, c.http.Header)
 		}
 		name := http.CanonicalHeaderKey(p.name)
-		if sent, ok := c.fields[name]; ok && !slices.Equal(sent, []string{p.value}) {
-			return invalidArgument(printable(p.name), printable(p.value),
+		if sent, ok := c.headers[name]; ok && !slices.Equal(sent, []string{p.value}) {
+			return invalidArgument(sanitizeForMessage(p.name), sanitizeForMessage(p.value),
 				"Send it once, as a header or as a parameter.")
 		}
-		c.fields[name] = []string{p.value}
+		c.headers[name] = []string{p.value}
 	}
 	c.params = c.params[:kept]
 	return nil
 }
 
-// locate splits host and path into bucket and key and checks their form.
-func (c *call) locate() error {
+// parseBucketAndKey extracts the bucket name and object key from the host and path, and validates them.
+func (c *call) parseBucketAndKey() error {
 	raw, ok := strings.CutPrefix(c.path, "/")
 	if !ok {
-		return refuse("InvalidURI", "")
+		return newError("InvalidURI", "")
 	}
 	name := c.hostBucket()
 	if name == "" {
 		name, raw, _ = strings.Cut(raw, "/")
-		if name, ok = unescape(name, false); !ok {
-			return refuse("InvalidURI", "")
+		if name, ok = percentDecode(name, false); !ok {
+			return newError("InvalidURI", "")
 		}
 	}
-	key, ok := unescape(raw, false)
+	key, ok := percentDecode(raw, false)
 	switch {
 	case !ok:
-		return refuse("InvalidURI", "")
+		return newError("InvalidURI", "")
 	case name == "" && key != "":
-		return refuse("InvalidBucketName", "")
+		return newError("InvalidBucketName", "")
 	case name == "":
 		return nil
 	}
 	c.at, c.bucketName, c.key = atBucket, name, object.Key(key)
 	if err := bucket.CheckName(name); err != nil {
-		return refuseCause("InvalidBucketName", "", err).with("BucketName", printable(name))
+		return wrapError("InvalidBucketName", "", err).withDetail("BucketName", sanitizeForMessage(name))
 	}
 	if key == "" {
 		return nil
@@ -102,19 +103,19 @@ func (c *call) locate() error {
 	return checkKey(key)
 }
 
-// checkKey checks the form of a key.
+// checkKey checks that an object key is valid UTF-8 and not too long.
 func checkKey(key string) error {
 	if len(key) > object.KeyMax {
-		f := refuse("KeyTooLongError", "").with("Size", itoa(int64(len(key))))
-		return f.with("MaxSizeAllowed", itoa(object.KeyMax))
+		f := newError("KeyTooLongError", "").withDetail("Size", itoa(int64(len(key))))
+		return f.withDetail("MaxSizeAllowed", itoa(object.KeyMax))
 	}
 	if !utf8.ValidString(key) {
-		return refuse("InvalidURI", "The key is not valid UTF-8.")
+		return newError("InvalidURI", "The key is not valid UTF-8.")
 	}
 	return nil
 }
 
-// hostBucket returns the bucket that a virtual-host style request names, "" for path style.
+// hostBucket returns the bucket of a virtual-hosted-style request, or "" for a path-style request.
 func (c *call) hostBucket() string {
 	host := (&url.URL{Host: c.http.Host}).Hostname()
 	for _, root := range c.h.domain {
@@ -126,17 +127,18 @@ func (c *call) hostBucket() string {
 	return ""
 }
 
-// choose finds the operation by method, level, selecting parameter and copy source.
-func (c *call) choose() error {
-	by, err := c.selected()
+// selectOperation determines the S3 operation from the method, resource level, sub-resource parameter and
+// copy source header.
+func (c *call) selectOperation() error {
+	by, err := c.findSelector()
 	if err != nil {
 		return err
 	}
 	id := by.op
 	if id == opNone {
-		id = plainOp(c.http.Method, c.at)
+		id = defaultOp(c.http.Method, c.at)
 	}
-	if _, ok := c.fields["X-Amz-Copy-Source"]; ok {
+	if _, ok := c.headers["X-Amz-Copy-Source"]; ok {
 		switch id {
 		case opPutObject:
 			id = opCopyObject
@@ -145,7 +147,7 @@ func (c *call) choose() error {
 		}
 	}
 	if id == opNone {
-		return refuse("MethodNotAllowed", "").with("Method", printable(c.http.Method))
+		return newError("MethodNotAllowed", "").withDetail("Method", sanitizeForMessage(c.http.Method))
 	}
 	c.opID, c.op = id, &operations[id]
 	if o := settingOps[by.name]; o != nil {
@@ -155,14 +157,15 @@ func (c *call) choose() error {
 	return nil
 }
 
-// selected returns the row of the parameter that selects the operation, the zero one if there is none.
-func (c *call) selected() (chosen selector, err error) {
+// findSelector returns the selector for the request's sub-resource parameter, or the zero selector if there
+// is none.
+func (c *call) findSelector() (chosen selector, err error) {
 	for _, p := range c.params {
 		rows := selectorsOf[p.name]
 		if len(rows) == 0 {
 			continue
 		}
-		row, err := c.pick(rows)
+		row, err := c.matchSelector(rows)
 		if err != nil {
 			return selector{}, err
 		}
@@ -175,26 +178,26 @@ func (c *call) selected() (chosen selector, err error) {
 	return chosen, nil
 }
 
-// pick returns the row for the request's level and method.
-func (c *call) pick(rows []selector) (selector, error) {
+// matchSelector returns the selector among rows that matches the request's resource level and method.
+func (c *call) matchSelector(rows []selector) (selector, error) {
 	for _, row := range rows {
 		if row.at != c.at || row.method != c.http.Method {
 			continue
 		}
 		if row.op == opNone {
 			c.opName = row.name
-			f := refuse("NotImplemented", "The operation "+row.name+" is not implemented.")
-			return selector{}, f.with("Operation", row.name)
+			f := newError("NotImplemented", "The operation "+row.name+" is not implemented.")
+			return selector{}, f.withDetail("Operation", row.name)
 		}
 		return row, nil
 	}
-	f := refuse("MethodNotAllowed",
+	f := newError("MethodNotAllowed",
 		"The parameter "+rows[0].param+" does not go with this method and resource.")
-	return selector{}, f.with("Method", printable(c.http.Method))
+	return selector{}, f.withDetail("Method", sanitizeForMessage(c.http.Method))
 }
 
-// plainOp returns the operation of a method on a level without selecting parameters.
-func plainOp(method string, at level) opID {
+// defaultOp returns the operation for a method and resource level when there is no sub-resource parameter.
+func defaultOp(method string, at resourceLevel) opID {
 	switch method {
 	case http.MethodGet:
 		return [...]opID{opListBuckets, opListObjects, opGetObject}[at]

@@ -63,7 +63,7 @@ func TestSDKs(t *testing.T) {
 type replay struct {
 	*world
 	upload string // the id of the last upload
-	seen   ops
+	seen   opSet
 }
 
 // send sends one record and checks its answer.
@@ -82,10 +82,10 @@ func (r *replay) send(record string) {
 	req := r.request(a)
 	c := &call{h: r.h, http: req, w: httptest.NewRecorder()}
 	c.path, c.query = requestLine(req)
-	if err := c.route(); err != nil {
+	if err := c.parseTarget(); err != nil {
 		r.t.Fatal(lines[0], err)
 	}
-	if err := c.choose(); err != nil {
+	if err := c.selectOperation(); err != nil {
 		r.t.Fatal(lines[0], err)
 	}
 	want, known := rightAnswers[c.opID]
@@ -112,7 +112,7 @@ func (r *replay) stored(c *call) (status int, holds string) {
 		return 404, ""
 	case c.opID == opHeadObject:
 		return 200, ""
-	case c.fields["Range"] != nil:
+	case c.headers["Range"] != nil:
 		return 206, string(o.data)
 	}
 	return 200, string(o.data)

@@ -2,16 +2,17 @@ package s3
 
 import "net/http"
 
-// selector is a query parameter that selects an operation.
+// selector maps a sub-resource query parameter, resource level and method to an operation.
 type selector struct {
 	param  string
-	at     level
+	at     resourceLevel
 	method string
-	op     opID   // opNone: the operation is not implemented
-	name   string // of the operation, if it is not that of op
+	op     opID   // opNone if the operation is not implemented
+	name   string // operation name, if it differs from the name of op
 }
 
-// selectors lists every such parameter of S3. One with a level and method that are not listed is refused.
+// selectors lists every sub-resource parameter of S3. A parameter used with an unlisted resource level or
+// method is rejected.
 var selectors = append(settingSelectors(), []selector{
 	{"location", atBucket, get, opGetBucketLocation, ""},
 	{"object-lock", atBucket, get, opGetObjectLock, ""},
@@ -91,7 +92,7 @@ const (
 	del  = http.MethodDelete
 )
 
-// selectorsOf finds selectors by their parameter.
+// selectorsOf indexes selectors by parameter name.
 var selectorsOf = func() map[string][]selector {
 	m := make(map[string][]selector, len(selectors))
 	for _, s := range selectors {

@@ -9,28 +9,30 @@ import (
 	"granary/core/s3/policy"
 )
 
-// setting is a setting of S3 that has a fixed value here. A Get returns it, and a Put of exactly this value
-// succeeds. So does a Delete, which restores the default. Any other Put is refused.
-type setting struct {
-	param string // selects the operations
-	at    level
-	// action is the needed one, without s3:Get or s3:Put.
+// fixedSetting is an S3 bucket setting that has a fixed value in granary. Get returns the value, and a Put of
+// exactly that value succeeds, as does Delete, which restores the default. Any other Put is rejected.
+type fixedSetting struct {
+	param string // sub-resource parameter
+	at    resourceLevel
+	// action is the required policy action, without the s3:Get or s3:Put prefix.
 	action string
-	ops    [3]string // names of Get, Put and Delete, empty where S3 has none
-	// is is the document of the setting, as plainDocument returns it; empty if no document would be true.
-	is string
-	// code is the error of a Get, where S3 has one for a missing setting; else Get returns is.
+	ops    [3]string // names of the Get, Put and Delete operations; empty if S3 has none
+	// document is the setting's value in the form that canonicalXML returns. It is empty if no document
+	// describes granary's behavior.
+	document string
+	// code is the error code that Get returns, if S3 defines one for a missing setting. Otherwise Get returns
+	// document.
 	code string
-	note string // for the documentation, and the error of a refused Put
+	note string // explanation for the compatibility page and for error messages
 }
 
-// settings lists them in the order of their parameters.
-var settings = []setting{
+// fixedSettings lists the fixed settings, ordered by parameter.
+var fixedSettings = []fixedSetting{
 	{"accelerate", atBucket, "AccelerateConfiguration", [3]string{"GetBucketAccelerateConfiguration",
 		"PutBucketAccelerateConfiguration"}, "<AccelerateConfiguration></AccelerateConfiguration>", "",
 		"any node may be asked"},
 	{"analytics", atBucket, "AnalyticsConfiguration", [3]string{"GetBucketAnalyticsConfiguration",
-		"PutBucketAnalyticsConfiguration", "DeleteBucketAnalyticsConfiguration"}, emptyList("Analytics"),
+		"PutBucketAnalyticsConfiguration", "DeleteBucketAnalyticsConfiguration"}, emptyListDocument("Analytics"),
 		"", "no analytics"},
 	{"encryption", atBucket, "EncryptionConfiguration", [3]string{"GetBucketEncryption",
 		"PutBucketEncryption", "DeleteBucketEncryption"}, "",
@@ -38,15 +40,15 @@ var settings = []setting{
 			"where all do, the answer is AES256"},
 	{"intelligent-tiering", atBucket, "IntelligentTieringConfiguration",
 		[3]string{"GetBucketIntelligentTieringConfiguration", "PutBucketIntelligentTieringConfiguration",
-			"DeleteBucketIntelligentTieringConfiguration"}, emptyList("IntelligentTiering"), "",
+			"DeleteBucketIntelligentTieringConfiguration"}, emptyListDocument("IntelligentTiering"), "",
 		"all objects are stored alike"},
 	{"inventory", atBucket, "InventoryConfiguration", [3]string{"GetBucketInventoryConfiguration",
-		"PutBucketInventoryConfiguration", "DeleteBucketInventoryConfiguration"}, emptyList("Inventory"),
+		"PutBucketInventoryConfiguration", "DeleteBucketInventoryConfiguration"}, emptyListDocument("Inventory"),
 		"", "no inventories: list the bucket"},
 	{"logging", atBucket, "BucketLogging", [3]string{"GetBucketLogging", "PutBucketLogging"},
 		"<BucketLoggingStatus></BucketLoggingStatus>", "", "requests are not logged into buckets"},
 	{"metrics", atBucket, "MetricsConfiguration", [3]string{"GetBucketMetricsConfiguration",
-		"PutBucketMetricsConfiguration", "DeleteBucketMetricsConfiguration"}, emptyList("Metrics"), "",
+		"PutBucketMetricsConfiguration", "DeleteBucketMetricsConfiguration"}, emptyListDocument("Metrics"), "",
 		"nodes have metrics for Prometheus"},
 	{"notification", atBucket, "BucketNotification", [3]string{"GetBucketNotificationConfiguration",
 		"PutBucketNotificationConfiguration"}, "<NotificationConfiguration></NotificationConfiguration>",
@@ -64,14 +66,14 @@ var settings = []setting{
 		"nobody pays"},
 }
 
-// emptyList is the document of an empty list of settings.
-func emptyList(what string) string {
-	root := "ListBucket" + what + "ConfigurationsResult>"
+// emptyListDocument returns the XML document for an empty list of configurations of the given kind.
+func emptyListDocument(kind string) string {
+	root := "ListBucket" + kind + "ConfigurationsResult>"
 	return "<" + root + "<IsTruncated>false</IsTruncated></" + root
 }
 
-// selectors are the rows that select the setting's operations.
-func (s *setting) selectors() (all []selector) {
+// operationSelectors returns the selectors for the setting's Get, Put and Delete operations.
+func (s *fixedSetting) operationSelectors() (all []selector) {
 	ops := [...][3]opID{
 		atBucket: {opGetBucketSetting, opPutBucketSetting, opDeleteBucketSetting},
 		atObject: {opGetObjectSetting, opPutObjectSetting, opDeleteObjectSetting},
@@ -84,19 +86,19 @@ func (s *setting) selectors() (all []selector) {
 	return all
 }
 
-// settingSelectors are those of all settings.
+// settingSelectors returns the selectors of all fixed settings.
 func settingSelectors() (all []selector) {
-	for i := range settings {
-		all = append(all, settings[i].selectors()...)
+	for i := range fixedSettings {
+		all = append(all, fixedSettings[i].operationSelectors()...)
 	}
 	return all
 }
 
-// settingOps are the operations of settings by their names.
+// settingOps maps the name of each operation on a fixed setting to its description.
 var settingOps = func() map[string]*operation {
 	all := map[string]*operation{}
-	for _, s := range settings {
-		for _, by := range s.selectors() {
+	for _, s := range fixedSettings {
+		for _, by := range s.operationSelectors() {
 			o := operations[by.op]
 			o.name, o.action = by.name, policy.Action("s3:Put"+s.action)
 			if by.method == get {
@@ -108,45 +110,46 @@ var settingOps = func() map[string]*operation {
 	return all
 }()
 
-// setting returns the setting that the request names. For an object's setting the object must exist.
-func (c *call) setting() (*setting, error) {
+// findSetting returns the fixed setting that the request addresses. For an object setting, the object must
+// exist.
+func (c *call) findSetting() (*fixedSetting, error) {
 	if c.at == atObject {
 		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
 			return nil, err
 		}
 	}
-	for i := range settings {
-		if _, ok := c.params.lookup(settings[i].param); ok && settings[i].at == c.at {
-			if settings[i].param == encryptedSetting.param && c.h.encrypted() {
+	for i := range fixedSettings {
+		if _, ok := c.params.lookup(fixedSettings[i].param); ok && fixedSettings[i].at == c.at {
+			if fixedSettings[i].param == encryptedSetting.param && c.h.encrypted() {
 				return &encryptedSetting, nil
 			}
-			return &settings[i], nil
+			return &fixedSettings[i], nil
 		}
 	}
-	return nil, refuse("InternalError", "")
+	return nil, newError("InternalError", "")
 }
 
-// getSetting answers with the value of a setting.
+// getSetting responds with the value of a fixed setting.
 func (c *call) getSetting() error {
-	s, err := c.setting()
+	s, err := c.findSetting()
 	if err != nil {
 		return err
 	}
 	if s.code != "" {
-		return refuse(s.code, sentence(s.note))
+		return newError(s.code, toSentence(s.note))
 	}
 	if _, one := c.params.lookup("id"); one {
-		return refuse("NoSuchConfiguration", sentence(s.note))
+		return newError("NoSuchConfiguration", toSentence(s.note))
 	}
-	return c.document(func(d *doc) {
-		d.b = append(d.b, xmlHead...)
-		d.b = append(d.b, strings.Replace(s.is, ">", ` xmlns="`+xmlNamespace+`">`, 1)...)
+	return c.sendDocument(func(d *xmlWriter) {
+		d.b = append(d.b, xmlDeclaration...)
+		d.b = append(d.b, strings.Replace(s.document, ">", ` xmlns="`+xmlNamespace+`">`, 1)...)
 	})
 }
 
-// putSetting accepts the value that a setting has.
+// putSetting accepts a Put of a fixed setting only if it matches the fixed value.
 func (c *call) putSetting() error {
-	s, err := c.setting()
+	s, err := c.findSetting()
 	if err != nil {
 		return err
 	}
@@ -154,39 +157,39 @@ func (c *call) putSetting() error {
 	if err != nil {
 		return err
 	}
-	wanted, err := plainDocument(b)
+	wanted, err := canonicalXML(b)
 	if err != nil {
 		return err
 	}
-	if s.is == "" || strings.Replace(wanted, noBucketKey, "", 1) != s.is {
+	if s.document == "" || strings.Replace(wanted, noBucketKey, "", 1) != s.document {
 		message := "This cannot be changed here: " + s.note + "."
-		if s.is != "" {
-			message += " Accepted is only " + s.is + "."
+		if s.document != "" {
+			message += " Accepted is only " + s.document + "."
 		}
-		return refuse("NotImplemented", message).with("Operation", c.opName)
+		return newError("NotImplemented", message).withDetail("Operation", c.opName)
 	}
-	return c.empty(http.StatusOK)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteSetting leaves a setting at its default.
+// deleteSetting accepts a Delete of a fixed setting, which already has its default value.
 func (c *call) deleteSetting() error {
-	if _, err := c.setting(); err != nil {
+	if _, err := c.findSetting(); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// plainDocument returns an XML document without namespaces, attributes, comments and space around text, so
-// that equal documents are equal strings.
-func plainDocument(b []byte) (string, error) {
-	var d doc
+// canonicalXML strips namespaces, attributes, comments and surrounding whitespace from an XML document, so
+// that equivalent documents compare equal as strings.
+func canonicalXML(b []byte) (string, error) {
+	var d xmlWriter
 	for in := newDecoder(b); ; {
 		token, err := in.Token()
 		if err == io.EOF {
 			return string(d.b), nil
 		}
 		if err != nil {
-			return "", malformed(err)
+			return "", errMalformedXML(err)
 		}
 		switch t := token.(type) {
 		case xml.StartElement:

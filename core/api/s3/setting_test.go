@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestSettings: a Get shows how it is, or that nothing is configured. A Put of what is so changes nothing and
-// succeeds, any other is refused; a Delete leaves the default.
-func TestSettings(t *testing.T) {
-	for _, s := range settings {
+// TestFixedSettings checks that Get returns the fixed value or a not-configured error, that Put succeeds only
+// with that value, and that Delete leaves the default.
+func TestFixedSettings(t *testing.T) {
+	for _, s := range fixedSettings {
 		t.Run(s.ops[0], func(t *testing.T) {
 			w := newWorld(t)
 			w.put("a", "x")
@@ -16,23 +16,23 @@ func TestSettings(t *testing.T) {
 			if s.at == atObject {
 				target = "/bucket/a?" + s.param + "&versionId=null"
 			}
-			for _, by := range s.selectors() {
+			for _, by := range s.operationSelectors() {
 				checkAction(t, settingOps[by.name])
 			}
 			shows := func() {
 				t.Helper()
 				if s.code != "" {
-					w.refused(codeOf[s.code].status, s.code, ask{method: "GET", target: target})
+					w.refused(errorCodeByName[s.code].status, s.code, ask{method: "GET", target: target})
 					return
 				}
 				_, body := w.must(200, ask{method: "GET", target: target})
-				if got, err := plainDocument([]byte(body)); got != s.is || err != nil {
+				if got, err := canonicalXML([]byte(body)); got != s.document || err != nil {
 					t.Errorf("%s, %v", got, err)
 				}
 			}
 			shows()
-			if s.is != "" && s.ops[1] != "" {
-				spaced := strings.Replace(strings.ReplaceAll(s.is, "><", ">\n <"), ">", ` xmlns="x">`, 1)
+			if s.document != "" && s.ops[1] != "" {
+				spaced := strings.Replace(strings.ReplaceAll(s.document, "><", ">\n <"), ">", ` xmlns="x">`, 1)
 				w.must(200, ask{method: "PUT", target: target, body: spaced})
 			}
 			if s.ops[1] != "" {

@@ -12,12 +12,12 @@ func from(address string) func(*http.Request) {
 	return func(r *http.Request) { r.RemoteAddr = address }
 }
 
-// TestRates: a key that exceeds its rate of requests is told when to come again, wherever it comes from. So
-// is an address, whatever its keys. Another key at another address is served.
+// TestRates checks that a key that exceeds its request rate gets Retry-After from any address, as does an
+// address with any key. Another key at another address is served.
 func TestRates(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
-	w.h.rates = limit.NewRates(w.env, 1, 0)
+	w.h.rates = limit.NewClientRates(w.env, 1, 0)
 	get := ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")}
 	for range 5 {
 		w.must(200, get)
@@ -34,7 +34,8 @@ func TestRates(t *testing.T) {
 	w.refused(403, "AccessDenied", get)
 }
 
-// TestBucketsMax: a key may create a number of buckets. One that exists already is told as such.
+// TestBucketsMax checks the limit on buckets per key, and that creating an existing bucket still reports that
+// it exists.
 func TestBucketsMax(t *testing.T) {
 	w := newWorld(t)
 	w.h.bucketsMax = 2
@@ -49,16 +50,16 @@ func TestBucketsMax(t *testing.T) {
 	w.must(200, create("third"))
 }
 
-// TestAnswerMemory: a long listing is refused while others take all the memory for answers. A short one is
-// not.
-func TestAnswerMemory(t *testing.T) {
+// TestResponseMemory checks that a long listing is rejected while the response memory budget is exhausted,
+// but a short one is not.
+func TestResponseMemory(t *testing.T) {
 	w := newWorld(t)
 	for i := range 500 {
 		w.put(itoa(int64(i)), "x")
 	}
 	for range 2 {
-		others := w.h.documents.Answer(t.Context())
-		if err := others.Hold(192 << 20); err != nil {
+		others := w.h.documents.Response(t.Context())
+		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}
 		w.refused(503, "SlowDown", ask{method: "GET", target: "/bucket"})

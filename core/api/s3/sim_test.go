@@ -102,10 +102,10 @@ func TestKeepAlive(t *testing.T) {
 		status     int
 		want, code string
 	}{
-		{4 * time.Second, "here", 200, xmlHead + result, ""},
-		{4 * time.Second, "missing", 404, xmlHead + "<Error>", "NoSuchKey"},
-		{17 * time.Second, "here", 200, xmlHead + "  " + result, ""},
-		{17 * time.Second, "missing", 200, xmlHead + "  <Error>", "NoSuchKey"},
+		{4 * time.Second, "here", 200, xmlDeclaration + result, ""},
+		{4 * time.Second, "missing", 404, xmlDeclaration + "<Error>", "NoSuchKey"},
+		{17 * time.Second, "here", 200, xmlDeclaration + "  " + result, ""},
+		{17 * time.Second, "missing", 200, xmlDeclaration + "  <Error>", "NoSuchKey"},
 	} {
 		s := sched.New(sched.Options{Seed: 7})
 		env := s.NewEnv(rt.NodeID{1}, "node")

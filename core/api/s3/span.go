@@ -9,50 +9,50 @@ import (
 	"granary/core/store/object"
 )
 
-// span is the requested part of an object: all, a part, or a range of bytes.
-type span struct {
-	part        int   // 0: none
-	ranged      bool  // first, last hold
-	first, last int64 // inclusive; first < 0: the last -first bytes; last < 0: to the end
+// readSpan is the portion of an object that a read requests: the whole object, one part, or a byte range.
+type readSpan struct {
+	part        int   // part number, or 0
+	ranged      bool  // first and last are valid
+	first, last int64 // inclusive; first < 0 selects the last -first bytes; last < 0 reads to the end
 }
 
-// extent is a span of an object of known size.
+// extent is a readSpan resolved to an offset and length within a specific object.
 type extent struct {
 	off, length int64
 	partial     bool
-	sums        []object.Checksum // checksums, if it is a part
+	sums        []object.Checksum // checksums of the part, if a part was requested
 }
 
-// parseRange parses the value of a Range header. A malformed one, one of another unit, and several ranges
-// select the whole object (RFC 9110).
-func parseRange(value string) (s span) {
+// parseRange parses a Range header. A malformed range, an unknown unit or multiple ranges select the whole
+// object (RFC 9110).
+func parseRange(value string) (s readSpan) {
 	spec, ok := strings.CutPrefix(strings.TrimSpace(value), "bytes=")
 	if !ok || strings.IndexByte(spec, ',') >= 0 {
-		return span{}
+		return readSpan{}
 	}
 	from, to, ok := strings.Cut(strings.TrimSpace(spec), "-")
 	if !ok {
-		return span{}
+		return readSpan{}
 	}
 	from, to = strings.TrimSpace(from), strings.TrimSpace(to)
 	first, ok1 := parseOffset(from)
 	last, ok2 := parseOffset(to)
 	switch {
 	case ok1 && ok2 && first <= last:
-		return span{ranged: true, first: first, last: last}
+		return readSpan{ranged: true, first: first, last: last}
 	case ok1 && to == "":
-		return span{ranged: true, first: first, last: -1}
-	case ok2 && from == "" && last == 0: // no bytes at all: never satisfiable
-		return span{ranged: true, first: maxOffset, last: -1}
+		return readSpan{ranged: true, first: first, last: -1}
+	case ok2 && from == "" && last == 0: // an empty suffix is never satisfiable
+		return readSpan{ranged: true, first: maxOffset, last: -1}
 	case ok2 && from == "":
-		return span{ranged: true, first: -last, last: -1}
+		return readSpan{ranged: true, first: -last, last: -1}
 	}
-	return span{}
+	return readSpan{}
 }
 
 const maxOffset = 1<<63 - 1
 
-// parseOffset parses decimal digits; larger numbers than 63 bits become the largest offset.
+// parseOffset parses a non-negative decimal number. Values that overflow int64 become maxOffset.
 func parseOffset(s string) (int64, bool) {
 	if s == "" {
 		return 0, false
@@ -69,33 +69,33 @@ func parseOffset(s string) (int64, bool) {
 	return n, err == nil
 }
 
-// span reads the span from Range and partNumber.
-func (c *call) span() (span, error) {
+// parseSpan parses the Range header or the parsePartNumber parameter of a read.
+func (c *call) parseSpan() (readSpan, error) {
 	value, ok := c.params.lookup("partNumber")
 	if !ok {
-		if ranges := c.fields["Range"]; len(ranges) == 1 {
+		if ranges := c.headers["Range"]; len(ranges) == 1 {
 			return parseRange(ranges[0]), nil
 		}
-		return span{}, nil
+		return readSpan{}, nil
 	}
-	if len(c.fields["Range"]) > 0 {
-		return span{}, refuse("InvalidRequest", "Send either a Range header or the parameter partNumber.")
+	if len(c.headers["Range"]) > 0 {
+		return readSpan{}, newError("InvalidRequest", "Send either a Range header or the parameter partNumber.")
 	}
-	n, err := partNumber(value)
-	return span{part: n}, err
+	n, err := parsePartNumber(value)
+	return readSpan{part: n}, err
 }
 
-// partNumber parses a part number.
-func partNumber(value string) (int, error) {
+// parsePartNumber parses a part number between 1 and object.PartMax.
+func parsePartNumber(value string) (int, error) {
 	n, ok := parseOffset(value)
 	if !ok || n < 1 || n > object.PartMax {
-		return 0, invalidArgument("partNumber", printable(value), "A part number is 1 to 10000.")
+		return 0, invalidArgument("partNumber", sanitizeForMessage(value), "A part number is 1 to 10000.")
 	}
 	return int(n), nil
 }
 
-// options returns the options of a Get: the bytes that will be read.
-func (c *call) options(s span) object.GetOptions {
+// getOptions returns the options for a Get, including the position at which reading will start.
+func (c *call) getOptions(s readSpan) object.GetOptions {
 	o := object.GetOptions{Offset: s.first, Part: s.part, SSEC: c.ssec, Version: c.version}
 	if s.first == maxOffset {
 		o.Offset = 0
@@ -103,8 +103,8 @@ func (c *call) options(s span) object.GetOptions {
 	return o
 }
 
-// in returns the extent of the span in an object.
-func (s span) in(o Object, size int64) (extent, error) {
+// extentIn resolves the span against an object of the given size.
+func (s readSpan) extentIn(o Object, size int64) (extent, error) {
 	if s.part > 0 {
 		var off int64
 		for _, p := range o.Parts() {
@@ -113,25 +113,25 @@ func (s span) in(o Object, size int64) (extent, error) {
 			}
 			off += p.Size
 		}
-		return extent{}, refuse("InvalidPartNumber", "")
+		return extent{}, newError("InvalidPartNumber", "")
 	}
-	return s.inSize(size)
+	return s.extentInSize(size)
 }
 
-// inSize returns the extent of a span without part in size bytes.
-func (s span) inSize(size int64) (extent, error) {
+// extentInSize resolves a span that does not select a part against an object size.
+func (s readSpan) extentInSize(size int64) (extent, error) {
 	if !s.ranged {
 		return extent{length: size}, nil
 	}
 	first, last := s.first, s.last
 	if first < 0 {
 		if size == 0 {
-			return extent{}, nil // the last bytes of an empty object: S3 answers 200
+			return extent{}, nil // S3 returns 200 for a suffix range of an empty object
 		}
 		first = max(size+first, 0)
 	}
 	if first >= size {
-		return extent{}, refuse("InvalidRange", "").with("ActualObjectSize", itoa(size))
+		return extent{}, newError("InvalidRange", "").withDetail("ActualObjectSize", itoa(size))
 	}
 	if last < 0 || last >= size {
 		last = size - 1
@@ -139,11 +139,12 @@ func (s span) inSize(size int64) (extent, error) {
 	return extent{off: first, length: last - first + 1, partial: true}, nil
 }
 
-// extentStatus returns the status of an answer with this extent, and sets Content-Range when it is partial.
+// extentStatus returns the HTTP status for a response with this extent, and sets Content-Range for a partial
+// response.
 func (c *call) extentStatus(e extent, size int64) int {
 	if !e.partial {
 		return http.StatusOK
 	}
-	c.set("Content-Range", "bytes "+itoa(e.off)+"-"+itoa(e.off+e.length-1)+"/"+itoa(size))
+	c.setHeader("Content-Range", "bytes "+itoa(e.off)+"-"+itoa(e.off+e.length-1)+"/"+itoa(size))
 	return http.StatusPartialContent
 }

@@ -9,32 +9,33 @@ import (
 	"granary/core/s3/ssec"
 )
 
-// Prefixes of the three headers of a customer's key: for the object, and for a copy's source.
+// Name prefixes of the three SSE-C headers, for the object and for the copy source.
 const (
 	customerHeader       = "X-Amz-Server-Side-Encryption-Customer-"
 	sourceCustomerHeader = "X-Amz-Copy-Source-Server-Side-Encryption-Customer-"
 )
 
-// readKeys reads the customer's keys of the request, and names the object's one in the answer.
-func (c *call) readKeys() (err error) {
-	if c.sourceSSEC, err = c.customerKey(sourceCustomerHeader); err != nil {
+// readSSECKeys parses the request's SSE-C keys, and echoes the algorithm and key MD5 of the object's key in
+// the response.
+func (c *call) readSSECKeys() (err error) {
+	if c.sourceSSEC, err = c.parseSSECKey(sourceCustomerHeader); err != nil {
 		return err
 	}
-	if c.ssec, err = c.customerKey(customerHeader); c.ssec != nil {
-		c.set(customerHeader+"Algorithm", "AES256")
-		c.set(customerHeader+"Key-Md5", c.fields.Get(customerHeader+"Key-Md5"))
+	if c.ssec, err = c.parseSSECKey(customerHeader); c.ssec != nil {
+		c.setHeader(customerHeader+"Algorithm", "AES256")
+		c.setHeader(customerHeader+"Key-Md5", c.headers.Get(customerHeader+"Key-Md5"))
 	}
 	return err
 }
 
-// customerKey reads one customer's key, nil if there is none.
+// parseSSECKey parses the SSE-C headers with the given prefix. It returns nil if they are absent.
 //
 // Source: "Specifying server-side encryption with customer-provided keys" in the S3 user guide.
-func (c *call) customerKey(prefix string) (*ssec.Key, error) {
-	algorithm, key := c.fields.Get(prefix+"Algorithm"), c.fields.Get(prefix+"Key")
-	sum := c.fields.Get(prefix + "Key-Md5")
+func (c *call) parseSSECKey(prefix string) (*ssec.Key, error) {
+	algorithm, key := c.headers.Get(prefix+"Algorithm"), c.headers.Get(prefix+"Key")
+	sum := c.headers.Get(prefix + "Key-Md5")
 	bad := func(code, message string) (*ssec.Key, error) {
-		return nil, refuse(code, message).with("ArgumentName", "x-amz-server-side-encryption")
+		return nil, newError(code, message).withDetail("ArgumentName", "x-amz-server-side-encryption")
 	}
 	const must = "Requests specifying Server Side Encryption with Customer provided keys must "
 	secret, err := base64.StdEncoding.DecodeString(key)
@@ -42,7 +43,7 @@ func (c *call) customerKey(prefix string) (*ssec.Key, error) {
 	switch {
 	case algorithm == "" && key == "" && sum == "":
 		return nil, nil
-	case !secure(c.http):
+	case !isSecureConnection(c.http):
 		return bad("InvalidRequest", must+"be made over a secure connection: use https.")
 	case algorithm == "":
 		return bad("InvalidArgument", must+"provide a valid encryption algorithm.")
@@ -62,8 +63,8 @@ func (c *call) customerKey(prefix string) (*ssec.Key, error) {
 	return ssec.New([ssec.KeySize]byte(secret)), nil
 }
 
-// secure reports whether the request came over an encrypted connection, or from this machine.
-func secure(r *http.Request) bool {
+// isSecureConnection reports whether the request arrived over TLS or from the loopback interface.
+func isSecureConnection(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return r.TLS != nil || err == nil && from.Addr().Unmap().IsLoopback()
 }

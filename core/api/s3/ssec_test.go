@@ -44,9 +44,10 @@ func sha256Of(s string) string {
 // byTLS makes a request one that came over TLS.
 func byTLS(r *http.Request) { r.TLS = &tls.ConnectionState{} }
 
-// TestCustomerKeyRefused holds S3's answer for every wrong combination of headers, object and connection.
+// TestCustomerKeyRefused checks S3's response to every invalid combination of SSE-C headers, object and
+// connection.
 //
-// Source: "Specifying server-side encryption with customer-provided keys"; messages as S3 words them.
+// Source: "Specifying server-side encryption with customer-provided keys"; the messages are S3's.
 func TestCustomerKeyRefused(t *testing.T) {
 	w := newWorld(t)
 	good := customer(ssecPrefix, alice)
@@ -99,8 +100,8 @@ func TestCustomerKeyRefused(t *testing.T) {
 	}
 }
 
-// TestCustomerKey: encrypted objects are written, described, read by ranges and copied as others are; their
-// ETags are no MD5, their checksums are checked and come back.
+// TestCustomerKey checks that SSE-C objects support writes, HEAD, range reads and copies, that their ETags
+// are not MD5 digests, and that their checksums are verified and returned.
 func TestCustomerKey(t *testing.T) {
 	w := newWorld(t)
 	good := customer(ssecPrefix, alice)
@@ -108,7 +109,7 @@ func TestCustomerKey(t *testing.T) {
 	sum := sha256Of(data)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/k", body: data, tamper: local,
 		headers: append(good, "x-amz-checksum-sha256: "+sum)})
-	if etag := unquoted(resp.Header.Get("Etag")); etag == md5Of(data) || len(etag) != 32 {
+	if etag := unquoteETag(resp.Header.Get("Etag")); etag == md5Of(data) || len(etag) != 32 {
 		t.Errorf("ETag %s", etag)
 	}
 	w.refused(400, "BadDigest", ask{method: "PUT", target: "/bucket/k", body: "other", tamper: local,
@@ -144,8 +145,7 @@ func TestCustomerKey(t *testing.T) {
 // local makes a request one that never left the machine.
 func local(r *http.Request) { r.RemoteAddr = "[::1]:4711" }
 
-// TestCustomerKeyUpload: the checksum of an encrypted upload needs the key when it is completed; the upload
-// itself does not.
+// TestCustomerKeyUpload checks that completing an SSE-C upload requires the key only if a checksum is sent.
 func TestCustomerKeyUpload(t *testing.T) {
 	w := newWorld(t)
 	good := customer(ssecPrefix, alice)
@@ -160,7 +160,7 @@ func TestCustomerKeyUpload(t *testing.T) {
 		resp, _ := w.must(200, ask{method: "PUT", target: upload + "&partNumber=1", body: "x", tamper: local,
 			headers: append(good, "x-amz-checksum-sha256: "+sha256Of("x"))})
 		document := "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" +
-			unquoted(resp.Header.Get("Etag")) + "</ETag></Part></CompleteMultipartUpload>"
+			unquoteETag(resp.Header.Get("Etag")) + "</ETag></Part></CompleteMultipartUpload>"
 		_, body = w.must(200, ask{method: "POST", target: upload, body: document, headers: x.headers,
 			tamper: local})
 		if strings.Contains(body, "<ChecksumSHA256>") != x.sum {
@@ -169,7 +169,7 @@ func TestCustomerKeyUpload(t *testing.T) {
 	}
 }
 
-// TestCustomerKeyForm: the fields of a form carry a key, too.
+// TestCustomerKeyForm checks that the fields of a POST form can carry an SSE-C key.
 func TestCustomerKeyForm(t *testing.T) {
 	w := newWorld(t)
 	f := formAsk{file: "hello", fields: []string{"key=up/k"}}

@@ -9,14 +9,14 @@ import (
 
 var _ Buckets = (*bucket.Store)(nil)
 
-// Over returns the Objects of a store.
-func Over(s *object.Store) Objects { return store{s} }
+// NewObjects adapts an object.Store to the Objects interface.
+func NewObjects(s *object.Store) Objects { return storeAdapter{s} }
 
-// store is an object.Store whose Get returns the interface.
-type store struct{ *object.Store }
+// storeAdapter wraps an object.Store so that Get returns the Object interface.
+type storeAdapter struct{ *object.Store }
 
 // Get implements Objects.
-func (s store) Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object,
+func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object,
 	error) {
 	found, err := s.Store.Get(ctx, b, k, o)
 	if err != nil {

@@ -12,165 +12,169 @@ import (
 	"granary/core/store/object"
 )
 
-// judgedTags are the tags of an object by which a policy judged a request. They are read when a policy names
-// one.
-type judgedTags struct {
-	read func() (object.Info, error) // nil: they cannot be read now
-	done bool
-	set  tagging.Set
-	err  error
+// lazyTags holds the object tags that a bucket policy is evaluated against. They are read from the store only
+// if the policy refers to a tag.
+type lazyTags struct {
+	read   func() (object.Info, error) // nil if the tags can no longer be read
+	loaded bool
+	set    tagging.Set
+	err    error
 }
 
-// errTagsUnread refuses a running request if a new policy names tags that the former one did not need.
+// errTagsUnread denies a running request if a new policy refers to object tags that the previous policy did
+// not need.
 var errTagsUnread = errors.New("the policy names the object's tags, which were not read before")
 
-// get returns the tags. Its error is kept.
-func (t *judgedTags) get() tagging.Set {
-	if t.done {
+// get returns the tags, reading them on first use. A read error is stored in t.err.
+func (t *lazyTags) get() tagging.Set {
+	if t.loaded {
 		return t.set
 	}
-	t.done, t.err = true, errTagsUnread
+	t.loaded, t.err = true, errTagsUnread
 	if t.read != nil {
 		var info object.Info
-		var marker *object.DeleteMarker
+		var marker *object.DeleteMarkerError
 		if info, t.err = t.read(); errors.Is(t.err, object.ErrNoSuchKey) || errors.As(t.err, &marker) ||
 			errors.Is(t.err, object.ErrNoSuchVersion) || errors.Is(t.err, object.ErrBadVersion) {
-			t.err = nil // there are no tags; whether that may be known is not decided yet
+			t.err = nil // treat as untagged; the client may not be allowed to learn that the object is missing
 		}
 		t.set = tagsOf(&info)
 	}
 	return t.set
 }
 
-// known returns a copy that reads nothing, for another task.
-func (t *judgedTags) known() *judgedTags { return &judgedTags{done: t.done, set: t.set} }
+// snapshot returns a copy that never reads from the store, for use by another task.
+func (t *lazyTags) snapshot() *lazyTags { return &lazyTags{loaded: t.loaded, set: t.set} }
 
-// tags returns those of an object, or of a version of it, for a policy that names one.
-func (c *call) tags(b *bucket.Bucket, key object.Key, version string) *judgedTags {
-	return &judgedTags{read: func() (object.Info, error) {
+// lazyTagsOf returns the tags of an object or version, to be read when a policy refers to them.
+func (c *call) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *lazyTags {
+	return &lazyTags{read: func() (object.Info, error) {
 		return c.h.objects.Head(c.ctx, b.ID, key, version)
 	}}
 }
 
-// seen judges a request again if its policy named tags, and the object that was read has others: it was
-// replaced, or tagged, in between.
-func (c *call) seen(b *bucket.Bucket, action policy.Action, info *object.Info, judged *judgedTags) error {
-	now := tagsOf(info)
-	if !judged.done || judged.set.String() == now.String() {
+// recheckTags evaluates the policy again if it depended on tags and the object that was read has different
+// tags, because it was overwritten or retagged in the meantime.
+func (c *call) recheckTags(b *bucket.Bucket, action policy.Action, info *object.Info, earlier *lazyTags) error {
+	current := tagsOf(info)
+	if !earlier.loaded || earlier.set.String() == current.String() {
 		return nil
 	}
-	return c.judge(b, action, info.Key, c.fields, &judgedTags{done: true, set: now})
+	return c.evaluatePolicy(b, action, info.Key, c.headers, &lazyTags{loaded: true, set: current})
 }
 
 // tagsOf returns the tags of an object.
 func tagsOf(info *object.Info) tagging.Set {
-	tags, _ := tagging.Parse(object.TaggingOf(info.Headers)) // SetTags and writes store none that is malformed
+	tags, _ := tagging.Parse(object.TaggingOf(info.Headers)) // stored tags are always well-formed
 	return tags
 }
 
-// checkTags checks the tags of an object or a bucket, which may have so many.
-func checkTags(tags tagging.Set, most int) error {
-	if len(tags) > most && most == tagging.ObjectMax {
-		return refuse("BadRequest", "Object tags cannot be greater than "+itoa(int64(most)))
-	} else if len(tags) > most {
-		return refuse("BadRequest", "Bucket tag count cannot be greater than "+itoa(int64(most)))
+// checkTags validates the tags of an object or bucket, which may have at most maxTags.
+func checkTags(tags tagging.Set, maxTags int) error {
+	if len(tags) > maxTags && maxTags == tagging.ObjectMax {
+		return newError("BadRequest", "Object tags cannot be greater than "+itoa(int64(maxTags)))
+	} else if len(tags) > maxTags {
+		return newError("BadRequest", "Bucket tag count cannot be greater than "+itoa(int64(maxTags)))
 	}
 	return tags.Check()
 }
 
-// newHeaders returns the headers to store with a new object, with its tags.
-func (c *call) newHeaders() ([]object.Header, error) {
+// newObjectHeaders returns the headers to store with a new object, including its tags.
+func (c *call) newObjectHeaders() ([]object.Header, error) {
 	headers, err := c.storedHeaders()
 	if err != nil {
 		return nil, err
 	}
-	tags, err := c.sentTags()
+	tags, err := c.requestTags()
 	return object.WithTagging(headers, tags), err
 }
 
-// sentTags returns the tags that the request's header gives an object, in the form of the stored one.
-func (c *call) sentTags() (string, error) {
-	tags, err := tagging.Parse(strings.Join(c.fields[object.HeaderTagging], "&"))
+// requestTags parses and authorizes the x-amz-tagging header, and returns the tags in their stored encoding.
+func (c *call) requestTags() (string, error) {
+	tags, err := tagging.Parse(strings.Join(c.headers[object.HeaderTagging], "&"))
 	if err == nil {
 		err = checkTags(tags, tagging.ObjectMax)
 	}
 	if err != nil || len(tags) == 0 {
 		return "", err
 	}
-	return tags.String(), c.require("s3:PutObjectTagging")
+	return tags.String(), c.requireAction("s3:PutObjectTagging")
 }
 
-// copiedTags returns the tags of a copy, from the request or from the source.
+// copiedTags returns the tags of a copy, taken from the request or the source according to
+// x-amz-tagging-directive.
 func (c *call) copiedTags(from *bucket.Bucket, version string, source *object.Info) (string, error) {
 	if c.replacesTags() {
-		return c.sentTags()
+		return c.requestTags()
 	}
 	tags := object.TaggingOf(source.Headers)
 	if tags == "" {
 		return "", nil
 	}
-	if err := c.judge(from, actionOn("s3:GetObjectTagging", version), source.Key, c.fields,
-		&judgedTags{done: true, set: tagsOf(source)}); err != nil {
+	if err := c.evaluatePolicy(from, actionOn("s3:GetObjectTagging", version), source.Key, c.headers,
+		&lazyTags{loaded: true, set: tagsOf(source)}); err != nil {
 		return "", err
 	}
-	return tags, c.requireWith("s3:PutObjectTagging", c.tagged(tags))
+	return tags, c.requireActionWith("s3:PutObjectTagging", c.headersWithTags(tags))
 }
 
-// tagged returns the headers of the request as if they gave the object these tags.
-func (c *call) tagged(tags string) http.Header {
-	fields := maps.Clone(c.fields)
+// headersWithTags returns a copy of the request headers with x-amz-tagging set to tags, for policy
+// evaluation.
+func (c *call) headersWithTags(tags string) http.Header {
+	fields := maps.Clone(c.headers)
 	fields[object.HeaderTagging] = []string{tags}
 	return fields
 }
 
-// replacesTags reports whether a copy has the tags of the request.
-func (c *call) replacesTags() bool { return c.fields.Get("X-Amz-Tagging-Directive") == "REPLACE" }
+// replacesTags reports whether a copy takes its tags from the request instead of the source.
+func (c *call) replacesTags() bool { return c.headers.Get("X-Amz-Tagging-Directive") == "REPLACE" }
 
-// countTags sets the header with the number of tags, if the client may see these.
-func (c *call) countTags(info *object.Info) {
-	if n := len(tagsOf(info)); n > 0 && c.maySee("s3:GetObjectTagging", info) {
-		c.set("X-Amz-Tagging-Count", itoa(int64(n)))
+// setTagCountHeader sets x-amz-tagging-count if the client is allowed to read the object's tags.
+func (c *call) setTagCountHeader(info *object.Info) {
+	if n := len(tagsOf(info)); n > 0 && c.isAllowedOn("s3:GetObjectTagging", info) {
+		c.setHeader("X-Amz-Tagging-Count", itoa(int64(n)))
 	}
 }
 
-// maySee reports whether the client may do something with the object that the request has read.
-func (c *call) maySee(action policy.Action, info *object.Info) bool {
-	return c.judge(&c.bucket, actionOn(action, c.version), c.key, c.fields,
-		&judgedTags{done: true, set: tagsOf(info)}) == nil
+// isAllowedOn reports whether the client may perform an action on the object that the request has read.
+func (c *call) isAllowedOn(action policy.Action, info *object.Info) bool {
+	return c.evaluatePolicy(&c.bucket, actionOn(action, c.version), c.key, c.headers,
+		&lazyTags{loaded: true, set: tagsOf(info)}) == nil
 }
 
-// getObjectTags answers GetObjectTagging.
+// getObjectTags handles the S3 GetObjectTagging operation.
 func (c *call) getObjectTags() error {
 	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	if err == nil {
-		err = c.seen(&c.bucket, actionOn(c.op.action, c.version), &info, c.judged)
+		err = c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), &info, c.policyTags)
 	}
 	if err != nil {
 		return err
 	}
-	c.tellVersion(info.VersionName)
-	return c.document(func(d *doc) { d.tagging(tagsOf(&info)) })
+	c.setVersionHeader(info.VersionName)
+	return c.sendDocument(func(d *xmlWriter) { d.writeTagging(tagsOf(&info)) })
 }
 
-// putObjectTags answers PutObjectTagging. Only its body says which tags the policy has to judge.
+// putObjectTags handles PutObjectTagging. It authorizes the request after reading the body, because the
+// policy may depend on the new tags.
 func (c *call) putObjectTags() error {
 	tags, err := c.readTags(tagging.ObjectMax)
 	if err != nil {
 		return err
 	}
-	if err := c.judge(&c.bucket, actionOn(c.op.action, c.version), c.key, c.tagged(tags.String()),
-		c.tags(&c.bucket, c.key, c.version)); err != nil {
+	if err := c.evaluatePolicy(&c.bucket, actionOn(c.op.action, c.version), c.key, c.headersWithTags(tags.String()),
+		c.lazyTagsOf(&c.bucket, c.key, c.version)); err != nil {
 		return err
 	}
 	return c.setTags(tags, http.StatusOK)
 }
 
-// deleteObjectTags answers DeleteObjectTagging.
+// deleteObjectTags handles the S3 DeleteObjectTagging operation.
 func (c *call) deleteObjectTags() error {
 	return c.setTags(nil, http.StatusNoContent)
 }
 
-// setTags replaces the tags of the object, or of the version that the request names.
+// setTags replaces the tags of the requested object or version, and responds with the given status.
 func (c *call) setTags(tags tagging.Set, status int) error {
 	if err := c.admitTags(tags.String()); err != nil {
 		return err
@@ -179,20 +183,20 @@ func (c *call) setTags(tags tagging.Set, status int) error {
 		return err
 	}
 	if c.version != "" {
-		c.tellVersion(c.version)
+		c.setVersionHeader(c.version)
 	}
-	return c.empty(status)
+	return c.sendEmpty(status)
 }
 
-// getBucketTags answers GetBucketTagging.
+// getBucketTags handles the S3 GetBucketTagging operation.
 func (c *call) getBucketTags() error {
 	if len(c.bucket.Tags) == 0 {
-		return refuse("NoSuchTagSet", "").with("BucketName", c.bucketName)
+		return newError("NoSuchTagSet", "").withDetail("BucketName", c.bucketName)
 	}
-	return c.document(func(d *doc) { d.tagging(c.bucket.Tags) })
+	return c.sendDocument(func(d *xmlWriter) { d.writeTagging(c.bucket.Tags) })
 }
 
-// putBucketTags answers PutBucketTagging.
+// putBucketTags handles the S3 PutBucketTagging operation.
 func (c *call) putBucketTags() error {
 	tags, err := c.readTags(tagging.BucketMax)
 	if err != nil {
@@ -201,79 +205,79 @@ func (c *call) putBucketTags() error {
 	if err := c.h.buckets.SetTags(c.ctx, c.bucket, tags); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// deleteBucketTags answers DeleteBucketTagging.
+// deleteBucketTags handles the S3 DeleteBucketTagging operation.
 func (c *call) deleteBucketTags() error {
 	if err := c.h.buckets.SetTags(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// readTags reads the document of the request, with at most so many tags.
-func (c *call) readTags(most int) (tagging.Set, error) {
+// readTags reads and parses a Tagging request body with at most maxTags tags.
+func (c *call) readTags(maxTags int) (tagging.Set, error) {
 	b, err := c.readDocument(taggingMax, digestsChecked)
 	if err != nil {
 		return nil, err
 	}
-	return parseTagging(b, most)
+	return parseTagging(b, maxTags)
 }
 
-// tagElement is one tag of a document.
+// tagElement is a Tag element in an XML document.
 type tagElement struct {
 	Key   *string `xml:"Key"`
 	Value *string `xml:"Value"`
 }
 
-// tag returns the tag; both its elements must be there.
-func (x *tagElement) tag() (tagging.Tag, error) {
+// toTag converts the element to a tag. Both Key and Value are required.
+func (x *tagElement) toTag() (tagging.Tag, error) {
 	if x.Key == nil || x.Value == nil {
-		return tagging.Tag{}, malformed(errors.New("a tag needs Key and Value"))
+		return tagging.Tag{}, errMalformedXML(errors.New("a tag needs Key and Value"))
 	}
 	return tagging.Tag{Key: *x.Key, Value: *x.Value}, nil
 }
 
-// parseTagging parses and checks a document with tags.
-func parseTagging(b []byte, most int) (tagging.Set, error) {
+// parseTagging parses and validates a Tagging document.
+func parseTagging(b []byte, maxTags int) (tagging.Set, error) {
 	var x struct {
 		Set *struct {
 			Tag []tagElement `xml:"Tag"`
 		} `xml:"TagSet"`
 	}
-	if err := unmarshal(b, "Tagging", &x); err != nil {
+	if err := unmarshalXML(b, "Tagging", &x); err != nil {
 		return nil, err
 	}
 	if x.Set == nil {
-		return nil, malformed(errors.New("no TagSet"))
+		return nil, errMalformedXML(errors.New("no TagSet"))
 	}
 	var tags tagging.Set
 	for i := range x.Set.Tag {
-		t, err := x.Set.Tag[i].tag()
+		t, err := x.Set.Tag[i].toTag()
 		if err != nil {
 			return nil, err
 		}
 		tags = append(tags, t)
 	}
-	return tags, checkTags(tags, most)
+	return tags, checkTags(tags, maxTags)
 }
 
-// tagging adds the document with tags.
-func (d *doc) tagging(tags tagging.Set) {
-	d.begin("Tagging")
+// writeTagging appends a Tagging document.
+func (d *xmlWriter) writeTagging(tags tagging.Set) {
+	d.openRoot("Tagging")
 	d.open("TagSet")
 	for _, t := range tags {
-		d.tag(t)
+		d.writeTag(t)
 	}
 	d.close("TagSet")
 	d.close("Tagging")
 }
 
-// tag adds one tag.
-func (d *doc) tag(t tagging.Tag) {
+// writeTag appends a Tag element.
+func (d *xmlWriter) writeTag(t tagging.Tag) {
 	d.open("Tag")
-	d.text("Key", t.Key)
-	d.text("Value", t.Value)
+	d.writeText("Key", t.Key)
+	d.writeText("Value", t.Value)
 	d.close("Tag")
 }

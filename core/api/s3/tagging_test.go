@@ -36,7 +36,7 @@ func answersTags(s *transcript) {
 	s.ask(ask{method: "DELETE", target: "/bucket?tagging"})
 }
 
-// TestBadTags: tags beyond S3's limits are refused, however they come.
+// TestBadTags checks that tags beyond S3's limits are rejected in every kind of request.
 func TestBadTags(t *testing.T) {
 	many := func(n int) (tags []string) {
 		for i := range n {
@@ -99,7 +99,8 @@ func (w *world) tags(key object.Key) string {
 	return object.TaggingOf(o.info.Headers)
 }
 
-// TestCopiedTags: a copy has the tags of its source, whatever becomes of the metadata, or the request's.
+// TestCopiedTags checks that a copy gets the source's or the request's tags, independently of the metadata
+// directive.
 func TestCopiedTags(t *testing.T) {
 	for _, tt := range []struct {
 		headers    []string
@@ -135,7 +136,7 @@ func TestCopiedTags(t *testing.T) {
 	}
 }
 
-// TestTagsOfNewObjects: uploads and forms keep the tags that they are given.
+// TestTagsOfNewObjects checks that uploads and forms store their tags.
 func TestTagsOfNewObjects(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "POST", target: "/bucket/u?uploads", headers: []string{"X-Amz-Tagging: a=1"}})
@@ -153,8 +154,8 @@ func TestTagsOfNewObjects(t *testing.T) {
 	}
 }
 
-// TestPolicyOfTags: policies judge by the tags of an object, and by those that a request gives one.
-func TestPolicyOfTags(t *testing.T) {
+// TestPolicyOnTags checks policy conditions on existing object tags and on the tags in a request.
+func TestPolicyOnTags(t *testing.T) {
 	w := newWorld(t)
 	w.put("open", "x", object.Header{Name: object.HeaderTagging, Value: "public=yes"})
 	w.put("shut", "x", object.Header{Name: object.HeaderTagging, Value: "public=no"})
@@ -194,7 +195,8 @@ func TestPolicyOfTags(t *testing.T) {
 	w.refused(403, "AccessDenied", guest("GET", "/bucket/open", ""))
 }
 
-// TestTagsOfVersions: the deletion of a version is judged by its own tags, not by those of the object.
+// TestTagsOfVersions checks that deleting a version is authorized against that version's tags, not the
+// current version's.
 func TestTagsOfVersions(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
@@ -221,13 +223,13 @@ func FuzzTaggingXML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		tags, err := parseTagging(b, tagging.ObjectMax)
 		if err != nil {
-			if f := classify(err, true); f.status >= 500 || len(f.text()) > 9000 {
+			if f := toAPIError(err, true); f.status >= 500 || len(f.clientMessage()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
 		}
-		var d doc
-		d.tagging(tags)
+		var d xmlWriter
+		d.writeTagging(tags)
 		if again, err := parseTagging(d.b, tagging.ObjectMax); err != nil || !slices.Equal(tags, again) {
 			t.Fatalf("%q came back as %q, %v", tags, again, err)
 		}

@@ -12,7 +12,8 @@ import (
 	"granary/core/store/object"
 )
 
-// TestVersions compares the answers about versions and attributes, byte for byte, with testdata/versions.txt.
+// TestVersions compares the responses about versions and attributes, byte for byte, with
+// testdata/versions.txt.
 func TestVersions(t *testing.T) {
 	s := &transcript{w: newWorld(t)}
 	s.comment("Every object has one version, named null.")
@@ -59,7 +60,7 @@ func composite(w *world) {
 		"X-Amz-Checksum-Algorithm: SHA1")
 }
 
-// TestClientVersions empties a bucket by its versions, as many tools do, and asks for settings as they do.
+// TestClientVersions empties a bucket by deleting its versions and queries its settings, as many tools do.
 func TestClientVersions(t *testing.T) {
 	c := newClient(t, minio.Options{})
 	for i := range 1100 {

@@ -8,23 +8,23 @@ import (
 	"granary/core/s3/website"
 )
 
-// getWebsite answers GetBucketWebsite.
+// getWebsite handles the S3 GetBucketWebsite operation.
 func (c *call) getWebsite() error {
-	if c.bucket.Site == nil {
-		return refuse("NoSuchWebsiteConfiguration", "").with("BucketName", c.bucketName)
+	if c.bucket.Website == nil {
+		return newError("NoSuchWebsiteConfiguration", "").withDetail("BucketName", c.bucketName)
 	}
-	c.tellSite()
-	return c.document(func(d *doc) { d.website(c.bucket.Site) })
+	c.setWebsiteHeader()
+	return c.sendDocument(func(d *xmlWriter) { d.writeWebsite(c.bucket.Website) })
 }
 
-// tellSite sends the URL of the bucket's web site in a header.
-func (c *call) tellSite() {
-	if c.h.siteURL != "" {
-		c.set("X-Granary-Website", strings.ReplaceAll(c.h.siteURL, "BUCKET", c.bucketName))
+// setWebsiteHeader sets X-Granary-Website to the URL of the bucket's static website.
+func (c *call) setWebsiteHeader() {
+	if c.h.websiteURL != "" {
+		c.setHeader("X-Granary-Website", strings.ReplaceAll(c.h.websiteURL, "BUCKET", c.bucketName))
 	}
 }
 
-// putWebsite answers PutBucketWebsite.
+// putWebsite handles the S3 PutBucketWebsite operation.
 func (c *call) putWebsite() error {
 	b, err := c.readDocument(websiteMax, digestsChecked)
 	if err != nil {
@@ -34,28 +34,28 @@ func (c *call) putWebsite() error {
 	if err != nil {
 		return err
 	}
-	if err := c.h.buckets.SetSite(c.ctx, c.bucket, site); err != nil {
+	if err := c.h.buckets.SetWebsite(c.ctx, c.bucket, site); err != nil {
 		return err
 	}
-	c.tellSite()
-	return c.empty(http.StatusOK)
+	c.setWebsiteHeader()
+	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteWebsite answers DeleteBucketWebsite.
+// deleteWebsite handles the S3 DeleteBucketWebsite operation.
 func (c *call) deleteWebsite() error {
-	if err := c.h.buckets.SetSite(c.ctx, c.bucket, nil); err != nil {
+	if err := c.h.buckets.SetWebsite(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// websiteTarget is a redirect in the document.
+// websiteTarget is the host and protocol of a redirect in a website configuration.
 type websiteTarget struct {
 	HostName string `xml:"HostName"`
 	Protocol string `xml:"Protocol"`
 }
 
-// websiteRule is one routing rule of the document.
+// websiteRule is a RoutingRule element of a website configuration.
 type websiteRule struct {
 	Condition struct {
 		KeyPrefixEquals             string `xml:"KeyPrefixEquals"`
@@ -69,23 +69,23 @@ type websiteRule struct {
 	} `xml:"Redirect"`
 }
 
-// parseWebsite parses and checks the document of a PutBucketWebsite.
-func parseWebsite(b []byte) (*website.Site, error) {
+// parseWebsite parses and validates the body of a PutBucketWebsite request.
+func parseWebsite(b []byte) (*website.Config, error) {
 	var x struct {
 		Index string         `xml:"IndexDocument>Suffix"`
 		Error string         `xml:"ErrorDocument>Key"`
 		All   *websiteTarget `xml:"RedirectAllRequestsTo"`
 		Rules []websiteRule  `xml:"RoutingRules>RoutingRule"`
 	}
-	if err := unmarshal(b, "WebsiteConfiguration", &x); err != nil {
+	if err := unmarshalXML(b, "WebsiteConfiguration", &x); err != nil {
 		return nil, err
 	}
-	site := &website.Site{Index: x.Index, Error: x.Error}
+	site := &website.Config{Index: x.Index, Error: x.Error}
 	if x.All != nil {
 		site.All = &website.Target{Host: x.All.HostName, Protocol: x.All.Protocol}
 	}
 	for i := range x.Rules {
-		rule, err := x.Rules[i].rule()
+		rule, err := x.Rules[i].toRule()
 		if err != nil {
 			return nil, err
 		}
@@ -94,83 +94,83 @@ func parseWebsite(b []byte) (*website.Site, error) {
 	return site, site.Check()
 }
 
-// rule converts the element to a rule.
-func (x *websiteRule) rule() (r website.Rule, err error) {
+// toRule converts the XML element to a rule.
+func (x *websiteRule) toRule() (r website.Rule, err error) {
 	to, when := &x.Redirect, &x.Condition
 	r = website.Rule{Prefix: when.KeyPrefixEquals, Key: to.ReplaceKeyWith, NewPrefix: to.ReplaceKeyPrefixWith,
 		Target: website.Target{Host: to.HostName, Protocol: to.Protocol}}
-	if r.Status, err = websiteStatus("HttpRedirectCode", to.HttpRedirectCode); err == nil {
-		r.Error, err = websiteStatus("HttpErrorCodeReturnedEquals", when.HttpErrorCodeReturnedEquals)
+	if r.Status, err = parseWebsiteStatus("HttpRedirectCode", to.HttpRedirectCode); err == nil {
+		r.Error, err = parseWebsiteStatus("HttpErrorCodeReturnedEquals", when.HttpErrorCodeReturnedEquals)
 	}
 	return r, err
 }
 
-// websiteStatus parses a status of HTTP; none is 0.
-func websiteStatus(element, text string) (int, error) {
+// parseWebsiteStatus parses an HTTP status code in a routing rule. It returns 0 for empty text.
+func parseWebsiteStatus(element, text string) (int, error) {
 	text = strings.TrimSpace(text)
 	if text == "" {
 		return 0, nil
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 100 || n > 999 {
-		return 0, invalidArgument(element, printable(text), "Give a status of HTTP, as 404.")
+		return 0, invalidArgument(element, sanitizeForMessage(text), "Give a status of HTTP, as 404.")
 	}
 	return n, nil
 }
 
-// website adds the document of a GetBucketWebsite.
-func (d *doc) website(s *website.Site) {
-	d.begin("WebsiteConfiguration")
+// writeWebsite appends the response document of GetBucketWebsite.
+func (d *xmlWriter) writeWebsite(s *website.Config) {
+	d.openRoot("WebsiteConfiguration")
 	if s.All != nil {
 		d.open("RedirectAllRequestsTo")
-		d.websiteTarget(*s.All)
+		d.writeWebsiteTarget(*s.All)
 		d.close("RedirectAllRequestsTo")
 	}
 	if s.Index != "" {
 		d.open("IndexDocument")
-		d.text("Suffix", s.Index)
+		d.writeText("Suffix", s.Index)
 		d.close("IndexDocument")
 	}
 	if s.Error != "" {
 		d.open("ErrorDocument")
-		d.text("Key", s.Error)
+		d.writeText("Key", s.Error)
 		d.close("ErrorDocument")
 	}
 	if len(s.Rules) > 0 {
 		d.open("RoutingRules")
 		for i := range s.Rules {
-			d.websiteRule(&s.Rules[i])
+			d.writeWebsiteRule(&s.Rules[i])
 		}
 		d.close("RoutingRules")
 	}
 	d.close("WebsiteConfiguration")
 }
 
-func (d *doc) websiteTarget(t website.Target) {
-	d.some("HostName", t.Host)
-	d.some("Protocol", t.Protocol)
+func (d *xmlWriter) writeWebsiteTarget(t website.Target) {
+	d.writeOptional("HostName", t.Host)
+	d.writeOptional("Protocol", t.Protocol)
 }
 
-func (d *doc) websiteRule(r *website.Rule) {
+func (d *xmlWriter) writeWebsiteRule(r *website.Rule) {
 	d.open("RoutingRule")
 	if r.Prefix != "" || r.Error != 0 {
 		d.open("Condition")
-		d.some("KeyPrefixEquals", r.Prefix)
+		d.writeOptional("KeyPrefixEquals", r.Prefix)
 		if r.Error != 0 {
-			d.int("HttpErrorCodeReturnedEquals", int64(r.Error))
+			d.writeInt("HttpErrorCodeReturnedEquals", int64(r.Error))
 		}
 		d.close("Condition")
 	}
 	d.open("Redirect")
-	d.websiteTarget(r.Target)
+	d.writeWebsiteTarget(r.Target)
 	if r.Status != 0 {
-		d.int("HttpRedirectCode", int64(r.Status))
+		d.writeInt("HttpRedirectCode", int64(r.Status))
 	}
 	if r.Key != nil {
-		d.text("ReplaceKeyWith", *r.Key)
+		d.writeText("ReplaceKeyWith", *r.Key)
 	}
 	if r.NewPrefix != nil {
-		d.text("ReplaceKeyPrefixWith", *r.NewPrefix)
+		d.writeText("ReplaceKeyPrefixWith", *r.NewPrefix)
 	}
 	d.close("Redirect")
 	d.close("RoutingRule")

@@ -72,13 +72,13 @@ func FuzzWebsiteXML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		site, err := parseWebsite(b)
 		if err != nil {
-			if f := classify(err, true); f.status >= 500 || len(f.text()) > 9000 {
+			if f := toAPIError(err, true); f.status >= 500 || len(f.clientMessage()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
 		}
-		var d doc
-		d.website(site)
+		var d xmlWriter
+		d.writeWebsite(site)
 		again, err := parseWebsite(d.b)
 		if err != nil || !reflect.DeepEqual(site, again) {
 			t.Fatalf("%+v came back as %+v, %v", site, again, err)

@@ -131,7 +131,7 @@ func (w *world) grant(g bucket.Grant) {
 
 // put stores an object behind the endpoint's back.
 func (w *world) put(key, data string, headers ...object.Header) {
-	body := &content{body: auth.NewBody(strings.NewReader(data), auth.Payload{}, auth.BodySpec{Length: -1})}
+	body := &contentReader{body: auth.NewBody(strings.NewReader(data), auth.Payload{}, auth.BodySpec{Length: -1})}
 	if _, err := w.store.Put(context.Background(), &bucket.Bucket{ID: bucketID("bucket")}, object.Key(key), headers, -1,
 		body, object.WriteOptions{}); err != nil {
 		w.t.Fatal(err)
@@ -145,7 +145,7 @@ type ask struct {
 	headers        []string
 	host           string
 	key            string // admin unless set; "-" for none
-	chunks         auth.Mode
+	chunks         auth.PayloadMode
 	trailer        string // "name:value"
 	tamper         func(*http.Request)
 	noSum          bool // sign as UNSIGNED-PAYLOAD

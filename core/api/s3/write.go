@@ -12,21 +12,21 @@ import (
 // fullObject is the checksum type of an object that was written in one request.
 const fullObject = "FULL_OBJECT"
 
-// defaultSum is the default checksum algorithm.
+// defaultChecksum is the checksum algorithm used if the client specifies none.
 //
 // Source: "Checking object integrity in Amazon S3" in the S3 user guide.
-const defaultSum = auth.CRC64NVME
+const defaultChecksum = auth.CRC64NVME
 
-// putObject answers PutObject.
+// putObject handles the S3 PutObject operation.
 func (c *call) putObject() error {
-	headers, err := c.newHeaders()
+	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
 	}
-	if err := c.takeLock(); err != nil {
+	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	body, err := c.content(fullObject)
+	body, err := c.newContentReader(fullObject)
 	if err != nil {
 		return err
 	}
@@ -35,16 +35,16 @@ func (c *call) putObject() error {
 	}
 	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, body.size, body, c.write)
 	if err != nil {
-		return body.blame(err)
+		return body.preferReadError(err)
 	}
-	c.set("Etag", quoted(info.ETag))
-	c.tellVersion(info.VersionName)
-	c.checksums(info.Checksums)
-	c.expiration(&info)
-	return c.empty(http.StatusOK)
+	c.setHeader("Etag", quoteETag(info.ETag))
+	c.setVersionHeader(info.VersionName)
+	c.setChecksumHeaders(info.Checksums)
+	c.setExpirationHeader(&info)
+	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteObject answers DeleteObject. A missing object is an error only under a condition.
+// deleteObject handles DeleteObject. A missing object is an error only for a conditional delete.
 func (c *call) deleteObject() error {
 	if c.write.Condition.IsSet() && c.version != "" {
 		return errVersionCondition()
@@ -55,28 +55,29 @@ func (c *call) deleteObject() error {
 	}
 	defer release()
 	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.Removal{{Key: c.key, Version: c.version,
-		Bypass: c.bypasses(c.key, c.version), Condition: c.write.Condition}})[0]
+		Bypass: c.bypassesGovernance(c.key, c.version), Condition: c.write.Condition}})[0]
 	if done.Err != nil {
-		if f := classify(done.Err, true); f.name != "NoSuchKey" || len(c.fields["If-Match"]) > 0 {
+		if f := toAPIError(done.Err, true); f.name != "NoSuchKey" || len(c.headers["If-Match"]) > 0 {
 			return done.Err
 		}
 	}
 	if done.Marker {
-		c.set("X-Amz-Delete-Marker", "true")
+		c.setHeader("X-Amz-Delete-Marker", "true")
 	}
 	if done.Version != "" {
-		c.tellVersion(done.Version)
+		c.setVersionHeader(done.Version)
 	}
-	return c.empty(http.StatusNoContent)
+	return c.sendEmpty(http.StatusNoContent)
 }
 
-// errVersionCondition refuses a condition on the deletion of a version, whose content never changes.
+// errVersionCondition returns the error for a conditional delete of a specific version. The content of a
+// version never changes, so a condition is meaningless.
 func errVersionCondition() error {
-	return refuse("NotImplemented", "The deletion of a version has no condition: its id says which it is.")
+	return newError("NotImplemented", "The deletion of a version has no condition: its id says which it is.")
 }
 
-// deleteObjects answers DeleteObjects. Keys that are malformed fail alone; an unknown condition on one of
-// them fails the whole request.
+// deleteObjects handles DeleteObjects. A malformed key fails only its own entry, while an unsupported
+// condition on any entry fails the whole request.
 func (c *call) deleteObjects() error {
 	b, err := c.readDocument(deleteMax, digestsRequired)
 	if err != nil {
@@ -86,38 +87,38 @@ func (c *call) deleteObjects() error {
 	if err != nil {
 		return err
 	}
-	done := make([]deletion, len(list.objects))
+	results := make([]deleteResult, len(list.objects))
 	for i := range list.objects {
-		if err := c.mayDelete(&list.objects[i]); err != nil {
-			done[i].failure = classify(err, true)
+		if err := c.authorizeDelete(&list.objects[i]); err != nil {
+			results[i].failure = toAPIError(err, true)
 		}
 	}
-	release := c.admitMarkers(&list, done)
+	release := c.admitMarkers(&list, results)
 	defer release()
 	var plain, conditional []int
 	for i := range list.objects {
 		switch {
-		case done[i].failure != nil:
+		case results[i].failure != nil:
 		case list.objects[i].etag != "":
 			conditional = append(conditional, i)
 		default:
 			plain = append(plain, i)
 		}
 	}
-	c.deletePlain(&list, c.deletable(&list, plain, done), done)
-	c.deleteMatching(&list, c.deletable(&list, conditional, done), done)
-	c.auditDeletions(&list, done)
-	return c.document(func(d *doc) { list.result(d, done) })
+	c.deleteUnconditional(&list, c.filterDeletable(&list, plain, results), results)
+	c.deleteMatching(&list, c.filterDeletable(&list, conditional, results), results)
+	c.auditDeletions(&list, results)
+	return c.sendDocument(func(d *xmlWriter) { list.writeResult(d, results) })
 }
 
-// auditDeletions tells the audit what became of each object.
-func (c *call) auditDeletions(list *deleteList, done []deletion) {
+// auditDeletions writes an audit log entry for each object of a DeleteObjects request.
+func (c *call) auditDeletions(list *deleteList, results []deleteResult) {
 	if c.h.audit == nil {
 		return
 	}
-	e := c.entry()
+	e := c.auditEntry()
 	e.Batch, e.Received, e.Source = true, 0, ""
-	for i, d := range done {
+	for i, d := range results {
 		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
 		e.Version = list.objects[i].version
 		if d.failure != nil {
@@ -127,69 +128,72 @@ func (c *call) auditDeletions(list *deleteList, done []deletion) {
 	}
 }
 
-// deletion is what became of an object of a DeleteObjects.
-type deletion struct {
-	object.Removed
-	failure *failure // nil: it is deleted
+// deleteResult is the outcome for one object of a DeleteObjects request.
+type deleteResult struct {
+	object.RemoveResult
+	failure *apiError // nil on success
 }
 
-// removal is what the store must delete.
-func (c *call) removal(o versionOf) object.Removal {
-	r := object.Removal{Key: object.Key(o.key), Version: versionIn(&c.bucket, o.version),
+// toRemoval converts an entry of a DeleteObjects request to a removal for the store.
+func (c *call) toRemoval(o objectIdentifier) object.Removal {
+	r := object.Removal{Key: object.Key(o.key), Version: normalizeVersion(&c.bucket, o.version),
 		Condition: object.Condition{ETag: o.etag}}
-	r.Bypass = r.Version != "" && c.bypasses(r.Key, r.Version)
+	r.Bypass = r.Version != "" && c.bypassesGovernance(r.Key, r.Version)
 	return r
 }
 
-// deletePlain deletes the listed objects together. A missing one is no failure.
-func (c *call) deletePlain(list *deleteList, which []int, done []deletion) {
-	if len(which) == 0 {
+// deleteUnconditional deletes the objects at the given indexes in one batch. A missing object is not an
+// error.
+func (c *call) deleteUnconditional(list *deleteList, indexes []int, results []deleteResult) {
+	if len(indexes) == 0 {
 		return
 	}
-	all := make([]object.Removal, len(which))
-	for n, i := range which {
-		all[n] = c.removal(list.objects[i])
+	all := make([]object.Removal, len(indexes))
+	for n, i := range indexes {
+		all[n] = c.toRemoval(list.objects[i])
 	}
 	for n, r := range c.h.objects.Remove(c.ctx, &c.bucket, all) {
-		done[which[n]].Removed = r
+		results[indexes[n]].RemoveResult = r
 		if r.Err == nil {
 			continue
 		}
-		if f := classify(r.Err, true); f.name != "NoSuchKey" {
-			done[which[n]].failure = f
+		if f := toAPIError(r.Err, true); f.name != "NoSuchKey" {
+			results[indexes[n]].failure = f
 		}
 	}
 }
 
-// matchTasks is how many objects of one request are compared and deleted at a time.
-const matchTasks = 16
+// deleteConcurrency limits how many objects of one DeleteObjects request are checked or conditionally deleted
+// at a time.
+const deleteConcurrency = 16
 
-// deleteMatching deletes each listed object that has the given ETag.
-func (c *call) deleteMatching(list *deleteList, which []int, done []deletion) {
-	_ = rt.Each(c.ctx, c.h.env, "delete object", matchTasks, len(which), func(ctx context.Context,
+// deleteMatching deletes each object at the given indexes if its ETag matches the request's.
+func (c *call) deleteMatching(list *deleteList, indexes []int, results []deleteResult) {
+	_ = rt.Each(c.ctx, c.h.env, "delete object", deleteConcurrency, len(indexes), func(ctx context.Context,
 		n int) error {
-		o := list.objects[which[n]]
-		r := c.h.objects.Remove(ctx, &c.bucket, []object.Removal{c.removal(o)})[0]
-		if done[which[n]].Removed = r; r.Err != nil {
-			done[which[n]].failure = classify(r.Err, true)
+		o := list.objects[indexes[n]]
+		r := c.h.objects.Remove(ctx, &c.bucket, []object.Removal{c.toRemoval(o)})[0]
+		if results[indexes[n]].RemoveResult = r; r.Err != nil {
+			results[indexes[n]].failure = toAPIError(r.Err, true)
 		}
 		return nil
 	})
 }
 
-// mayDelete checks one object of a DeleteObjects. One with an ETag needs the right to read it, too.
-func (c *call) mayDelete(o *versionOf) error {
+// authorizeDelete validates and authorizes one entry of a DeleteObjects request. An entry with an ETag also
+// requires permission to read the object.
+func (c *call) authorizeDelete(o *objectIdentifier) error {
 	if err := checkKey(o.key); err != nil {
 		return err
 	}
-	version := versionIn(&c.bucket, o.version)
+	version := normalizeVersion(&c.bucket, o.version)
 	if o.etag != "" {
 		if version != "" {
 			return errVersionCondition()
 		}
-		if err := c.allow(&c.bucket, "s3:GetObject", object.Key(o.key)); err != nil {
+		if err := c.checkAction(&c.bucket, "s3:GetObject", object.Key(o.key)); err != nil {
 			return err
 		}
 	}
-	return c.allowVersion(c.op.action, object.Key(o.key), version)
+	return c.checkVersionAction(c.op.action, object.Key(o.key), version)
 }

@@ -7,58 +7,59 @@ import (
 )
 
 const (
-	xmlHead      = `<?xml version="1.0" encoding="UTF-8"?>` + "\n"
-	xmlNamespace = "http://s3.amazonaws.com/doc/2006-03-01/"
+	xmlDeclaration = `<?xml version="1.0" encoding="UTF-8"?>` + "\n"
+	xmlNamespace   = "http://s3.amazonaws.com/doc/2006-03-01/"
 )
 
-// doc builds an XML document by appending; element names are literals of this package. The zero value is
-// empty.
-type doc struct {
-	b   []byte
-	url bool // keys and the like are escaped: encoding-type=url
+// xmlWriter builds an XML document by appending to a buffer. Element names are not escaped, and must be
+// constants. The zero value is an empty document.
+type xmlWriter struct {
+	b          []byte
+	urlEncoded bool // percent-encode keys and prefixes, for encoding-type=url
 }
 
-// begin starts the document with its root in S3's namespace.
-func (d *doc) begin(root string) {
-	d.b = append(d.b, xmlHead...)
+// openRoot writes the XML declaration and opens the root element in the S3 namespace.
+func (d *xmlWriter) openRoot(root string) {
+	d.b = append(d.b, xmlDeclaration...)
 	d.b = append(d.b, '<')
 	d.b = append(d.b, root...)
 	d.b = append(d.b, ` xmlns="`+xmlNamespace+`">`...)
 }
 
-// open starts an element.
-func (d *doc) open(name string) {
+// open appends a start tag.
+func (d *xmlWriter) open(name string) {
 	d.b = append(d.b, '<')
 	d.b = append(d.b, name...)
 	d.b = append(d.b, '>')
 }
 
-// close ends an element.
-func (d *doc) close(name string) {
+// close appends an end tag.
+func (d *xmlWriter) close(name string) {
 	d.b = append(d.b, '<', '/')
 	d.b = append(d.b, name...)
 	d.b = append(d.b, '>')
 }
 
-// text adds an element with text.
-func (d *doc) text(name, value string) {
+// writeText appends an element with escaped text content.
+func (d *xmlWriter) writeText(name, value string) {
 	d.open(name)
 	d.b = appendText(d.b, value)
 	d.close(name)
 }
 
-// some adds an element if its text is not empty.
-func (d *doc) some(name, value string) {
+// writeOptional appends a text element unless value is empty.
+func (d *xmlWriter) writeOptional(name, value string) {
 	if value != "" {
-		d.text(name, value)
+		d.writeText(name, value)
 	}
 }
 
-// key adds an element that encoding-type escapes. Without it, characters that XML 1.0 does not allow are
-// written as references (&#x1;), as S3 does. So the key is exact, and most clients can read it.
-func (d *doc) key(name, value string) {
+// writeKey appends an element that holds an object key or prefix, percent-encoded if encoding-type=url was
+// requested. Otherwise, as in S3, characters that XML 1.0 does not allow are written as character references
+// (&#x1;), which keeps the key exact and is readable by most clients.
+func (d *xmlWriter) writeKey(name, value string) {
 	d.open(name)
-	if d.url {
+	if d.urlEncoded {
 		d.b = appendEscaped(d.b, value)
 	} else {
 		d.b = appendChars(d.b, value, true)
@@ -66,56 +67,57 @@ func (d *doc) key(name, value string) {
 	d.close(name)
 }
 
-// someKey is key unless the text is empty.
-func (d *doc) someKey(name, value string) {
+// writeOptionalKey is like writeKey, but omits the element if value is empty.
+func (d *xmlWriter) writeOptionalKey(name, value string) {
 	if value != "" {
-		d.key(name, value)
+		d.writeKey(name, value)
 	}
 }
 
-// int adds an element with a number.
-func (d *doc) int(name string, value int64) {
+// writeInt appends an element with a decimal integer.
+func (d *xmlWriter) writeInt(name string, value int64) {
 	d.open(name)
 	d.b = strconv.AppendInt(d.b, value, 10)
 	d.close(name)
 }
 
-// bool adds an element with true or false.
-func (d *doc) bool(name string, value bool) {
+// writeBool appends an element with the text true or false.
+func (d *xmlWriter) writeBool(name string, value bool) {
 	d.open(name)
 	d.b = strconv.AppendBool(d.b, value)
 	d.close(name)
 }
 
-// time adds an element with a time in whole seconds, as HTTP's headers show it: tools compare the two.
-func (d *doc) time(name string, value time.Time) {
+// writeTime appends an element with a timestamp truncated to whole seconds. This matches the precision of
+// HTTP headers, which tools compare with listings.
+func (d *xmlWriter) writeTime(name string, value time.Time) {
 	d.open(name)
-	d.b = value.UTC().AppendFormat(d.b, time.RFC3339) // several times faster than any other layout
+	d.b = value.UTC().AppendFormat(d.b, time.RFC3339) // RFC3339 formats several times faster than any other layout
 	d.b = append(d.b[:len(d.b)-len("Z")], ".000Z"...)
 	d.close(name)
 }
 
-// etag adds an ETag with its quotes.
-func (d *doc) etag(value string) {
+// writeETag appends an ETag element with the value in quotes.
+func (d *xmlWriter) writeETag(value string) {
 	d.b = append(d.b, "<ETag>&quot;"...)
 	d.b = appendText(d.b, value)
 	d.b = append(d.b, "&quot;</ETag>"...)
 }
 
-// owner adds an Owner element, or one of another name.
-func (d *doc) owner(name, id string) {
+// writeOwner appends an Owner or Initiator element for an access key ID.
+func (d *xmlWriter) writeOwner(name, id string) {
 	d.open(name)
-	d.text("ID", id)
-	d.text("DisplayName", id)
+	d.writeText("ID", id)
+	d.writeText("DisplayName", id)
 	d.close(name)
 }
 
-// appendText appends character data that every XML parser can read: characters that XML 1.0 does not allow
-// become U+FFFD.
+// appendText appends escaped character data that every XML parser can read. Characters that XML 1.0 does not
+// allow become U+FFFD.
 func appendText(dst []byte, s string) []byte { return appendChars(dst, s, false) }
 
-// appendChars appends character data. Characters that XML 1.0 does not allow become references if exact, else
-// U+FFFD.
+// appendChars appends escaped character data. Characters that XML 1.0 does not allow become character
+// references if exact is set, and U+FFFD otherwise.
 func appendChars(dst []byte, s string, exact bool) []byte {
 	plain := 0
 	for plain < len(s) && isPlain[s[plain]] {
@@ -130,9 +132,9 @@ func appendChars(dst []byte, s string, exact bool) []byte {
 			dst = append(dst, "&lt;"...)
 		case r == '>':
 			dst = append(dst, "&gt;"...)
-		case r == '\r' || exact && !inXML(r):
+		case r == '\r' || exact && !isXMLChar(r):
 			dst = append(strconv.AppendInt(append(dst, "&#x"...), int64(r), 16), ';')
-		case !inXML(r):
+		case !isXMLChar(r):
 			dst = append(dst, "\ufffd"...)
 		case r < utf8.RuneSelf:
 			dst = append(dst, s[i])
@@ -143,7 +145,7 @@ func appendChars(dst []byte, s string, exact bool) []byte {
 	return dst
 }
 
-// isPlain tells the bytes that stand for themselves in character data.
+// isPlain marks the bytes that need no escaping in XML character data.
 var isPlain = func() (is [256]bool) {
 	for c := ' '; c < utf8.RuneSelf; c++ {
 		is[c] = c != '&' && c != '<' && c != '>'
@@ -151,7 +153,7 @@ var isPlain = func() (is [256]bool) {
 	return is
 }()
 
-// inXML reports whether XML 1.0 has a character.
-func inXML(r rune) bool {
+// isXMLChar reports whether XML 1.0 allows the character.
+func isXMLChar(r rune) bool {
 	return r >= ' ' && r != 0xfffe && r != 0xffff || r == '\t' || r == '\n' || r == '\r'
 }

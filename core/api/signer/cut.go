@@ -6,44 +6,45 @@ import (
 	"time"
 )
 
-// longAgo is a deadline that has passed on every clock.
-var longAgo = time.Unix(1, 0).UTC()
+// expiredDeadline is a deadline that is in the past on every clock.
+var expiredDeadline = time.Unix(1, 0).UTC()
 
-// Cutter interrupts the transfers of one request, however slow its client is. The zero value is ready for
-// use. Safe for concurrent use.
+// Interrupter aborts the transfers of one HTTP request, however slow its client is. The zero value is ready
+// for use. It is safe for concurrent use.
 //
-// net/http takes an expired read deadline for a disconnect, and cancels the context of the request and of all
-// later requests on the connection. So the deadline is set only while a body may be in transit, and the
-// connection is then not reused.
-type Cutter struct {
-	bodyCut, cut, responding atomic.Bool
+// net/http treats an expired read deadline as a disconnect, and cancels the context of the request and of all
+// later requests on the connection. The read deadline is therefore set only while a body may be in transit,
+// and the connection is not reused afterwards.
+type Interrupter struct {
+	bodyInterrupted, interrupted, responding atomic.Bool
 }
 
-// Func returns the function that cuts the request. It ends the transfer of the request's body. It ends that
-// of the response only if it has begun and keepResponse is false, so that an error can still be sent. The
-// caller repeats the call until the request has ended.
-func (c *Cutter) Func(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
+// Func returns a function that interrupts the request. The function aborts the transfer of the request body.
+// It aborts the response only if the response has begun and keepResponse is false, so that an error can still
+// be sent. The caller must call it repeatedly until the request has ended.
+func (c *Interrupter) Func(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
 	connection, hasBody := http.NewResponseController(w), r.ContentLength != 0
 	return func() {
-		c.bodyCut.Store(hasBody) // before responding is read; BeginResponse has the opposite order
-		c.cut.Store(true)
+		c.bodyInterrupted.Store(hasBody) // must precede the load of responding; BeginResponse uses the opposite order
+		c.interrupted.Store(true)
 		switch responding := c.responding.Load(); {
 		case !responding && hasBody:
-			connection.SetReadDeadline(longAgo)
+			connection.SetReadDeadline(expiredDeadline)
 		case responding && !keepResponse:
-			connection.SetWriteDeadline(longAgo)
+			connection.SetWriteDeadline(expiredDeadline)
 		}
 	}
 }
 
-// BeginResponse must be called before the header of the response is written.
-func (c *Cutter) BeginResponse(header http.Header) {
+// BeginResponse records that the response is starting. It must be called before the response header is
+// written.
+func (c *Interrupter) BeginResponse(header http.Header) {
 	c.responding.Store(true)
-	if c.bodyCut.Load() {
+	if c.bodyInterrupted.Load() {
 		header.Set("Connection", "close")
 	}
 }
 
-// WasCut reports whether the server has cut the request. Its context may then be cancelled although the
-// client is still waiting.
-func (c *Cutter) WasCut() bool { return c.cut.Load() }
+// Interrupted reports whether the server has interrupted the request. If so, the request's context may be
+// cancelled even though the client is still connected.
+func (c *Interrupter) Interrupted() bool { return c.interrupted.Load() }

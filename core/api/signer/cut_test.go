@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-// TestCut: a request whose body never comes ends when it is cut, and is answered unless its
-// response had begun and may be cut too.
-func TestCut(t *testing.T) {
+// TestInterrupt checks that a request whose body never arrives ends when it is interrupted, and that it still
+// gets a response unless the response had begun and may be aborted too.
+func TestInterrupt(t *testing.T) {
 	for _, answer := range []bool{true, false} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			var c Cutter
+			var c Interrupter
 			cut := c.Func(w, r, answer)
 			cut()
 			if _, err := io.ReadAll(r.Body); err == nil {

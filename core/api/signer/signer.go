@@ -1,4 +1,5 @@
-// Package signer finds the access keys that sign requests, and cuts off requests that are revoked.
+// Package signer looks up the access key that signed a request, and interrupts requests whose access has been
+// revoked.
 package signer
 
 import (
@@ -9,21 +10,22 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Keys has the access keys; *bucket.Store implements it.
+// Keys looks up access keys. *bucket.Store implements it.
 type Keys interface {
-	// Secrets finds an access key, and returns the secrets that may sign for it now.
+	// Secrets returns an access key and its currently valid secrets.
 	Secrets(context.Context, bucket.KeyID) (bucket.Key, []string, error)
 }
 
-// Lookup returns the look-up for a signature, which stores the access key in found.
+// Lookup returns an auth.Lookup for signature verification that is backed by keys. It stores the access key
+// that it finds in found.
 func Lookup(ctx context.Context, keys Keys, found *bucket.Key) auth.Lookup {
 	return func(id auth.KeyID) ([]auth.Secret, error) {
 		k, valid, err := keys.Secrets(ctx, bucket.KeyID(id))
 		switch {
 		case errors.Is(err, bucket.ErrNoSuchKey):
 			return nil, auth.ErrUnknownKey
-		case errors.Is(err, bucket.ErrKeyEnded):
-			return nil, auth.ErrKeyEnded
+		case errors.Is(err, bucket.ErrKeyExpired):
+			return nil, auth.ErrKeyExpired
 		case err != nil:
 			return nil, err
 		}

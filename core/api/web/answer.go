@@ -12,22 +12,22 @@ import (
 	"granary/core/s3/website"
 )
 
-// passed are the headers of a visitor's request that the S3 endpoint sees.
-var passed = []string{
+// forwardedHeaders lists the request headers that are forwarded to the S3 endpoint.
+var forwardedHeaders = []string{
 	"Access-Control-Request-Headers", "Access-Control-Request-Method", "If-Match", "If-Modified-Since",
 	"If-None-Match", "If-Range", "If-Unmodified-Since", "Origin", "Range", "Referer", "User-Agent",
 }
 
-// request returns the visitor's request as one of S3 for a key, unsigned.
-func (v *visit) request(method, key string) *http.Request {
+// s3Request converts the visitor's request to an anonymous S3 request for an object key.
+func (v *pageRequest) s3Request(method, key string) *http.Request {
 	r := new(http.Request)
 	*r = *v.http
 	r.Method, r.Host, r.Body, r.ContentLength = method, "", http.NoBody, 0
 	r.TransferEncoding, r.Trailer, r.Form, r.PostForm = nil, nil, nil, nil
 	r.RequestURI = "/" + v.bucket.Name + website.Path(key)
 	r.URL = &url.URL{Path: "/" + v.bucket.Name + "/" + key}
-	r.Header = make(http.Header, len(passed))
-	for _, name := range passed {
+	r.Header = make(http.Header, len(forwardedHeaders))
+	for _, name := range forwardedHeaders {
 		if values := v.http.Header[name]; len(values) > 0 {
 			r.Header[name] = values
 		}
@@ -35,24 +35,24 @@ func (v *visit) request(method, key string) *http.Request {
 	return r
 }
 
-// refusal is why there is no page.
-type refusal struct {
-	Status  int    `xml:"-"` // 0: none
-	Code    string `xml:"Code"`
-	Message string `xml:"Message"`
-	Bucket  string `xml:"BucketName"`
-	Wait    string `xml:"-"` // Retry-After
-	Range   string `xml:"-"` // Content-Range
+// pageError describes why a page cannot be served. It can be decoded from an S3 error document.
+type pageError struct {
+	Status     int    `xml:"-"` // 0 if there is no error
+	Code       string `xml:"Code"`
+	Message    string `xml:"Message"`
+	Bucket     string `xml:"BucketName"`
+	RetryAfter string `xml:"-"` // Retry-After
+	Range      string `xml:"-"` // Content-Range
 }
 
-// absent reports whether the visitor may not see a page, or there is none: S3 tells these apart only to those
-// who may list the bucket.
-func (r refusal) absent() bool {
+// isNotFoundOrDenied reports whether the page is missing or access to it is denied. S3 distinguishes the two
+// only for clients that may list the bucket.
+func (r pageError) isNotFoundOrDenied() bool {
 	return r.Status == http.StatusNotFound || r.Status == http.StatusForbidden
 }
 
-// write answers with a page that says why.
-func (r refusal) write(w http.ResponseWriter, method string) {
+// writeHTML sends the error as a default HTML error page.
+func (r pageError) writeHTML(w http.ResponseWriter, method string) {
 	title := strconv.Itoa(r.Status) + " " + http.StatusText(r.Status)
 	var b strings.Builder
 	b.WriteString("<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"utf-8\"><title>" + title +
@@ -66,44 +66,47 @@ func (r refusal) write(w http.ResponseWriter, method string) {
 	h := w.Header()
 	h["Content-Type"] = []string{"text/html; charset=utf-8"}
 	h["Content-Length"] = []string{strconv.Itoa(b.Len())}
-	for name, value := range map[string]string{"Retry-After": r.Wait, "Content-Range": r.Range} {
+	for name, value := range map[string]string{"Retry-After": r.RetryAfter, "Content-Range": r.Range} {
 		if value != "" {
 			h[name] = []string{value}
 		}
 	}
 	w.WriteHeader(r.Status)
 	if method != http.MethodHead {
-		w.Write([]byte(b.String())) // who has gone needs no page
+		w.Write([]byte(b.String())) // an error means that the client has disconnected
 	}
 }
 
-// documentMax bounds what is read of the document of an error, in bytes.
-const documentMax = 8 << 10
+// errorBodyMax limits the bytes that are buffered of an S3 error document.
+const errorBodyMax = 8 << 10
 
-// answer is the http.ResponseWriter of one request to the S3 endpoint. What is found goes to the visitor;
-// what is refused is kept, so that something else can be answered.
-type answer struct {
-	*visit
-	hidden   bool        // the visitor sees nothing of it
-	status   int         // in place of 200; 0: 200
-	vary     bool        // another browser may get the page compressed otherwise
-	coding   string      // of an object that is another one compressed; empty: it is none
-	original http.Header // that of the other one
+// responseInterceptor is the http.ResponseWriter for one request to the S3 endpoint. It forwards a successful
+// response to the visitor, but captures an error so that the handler can send a redirect or error page
+// instead.
+type responseInterceptor struct {
+	*pageRequest
+	probe    bool        // the response is only inspected, not forwarded
+	status   int         // status to send instead of 200; 0 keeps it
+	vary     bool        // the response depends on Accept-Encoding
+	coding   string      // content coding of a precompressed variant; empty for the original
+	original http.Header // headers of the original, uncompressed object
 
-	header  http.Header
-	refused refusal
-	silent  bool // what is written goes nowhere
-	text    []byte
+	header    http.Header
+	failure   pageError
+	discard   bool // the body is discarded
+	errorBody []byte
 }
 
-// found reports whether there was an object.
-func (a *answer) found() bool { return a.refused.Status == 0 }
+// found reports whether the S3 request succeeded.
+func (a *responseInterceptor) found() bool { return a.failure.Status == 0 }
 
-// redirect returns where the object sends its readers; empty: it has content.
-func (a *answer) redirect() string { return a.Header().Get("X-Amz-Website-Redirect-Location") }
+// redirectLocation returns the object's website redirect location, or "" if it has none.
+func (a *responseInterceptor) redirectLocation() string {
+	return a.Header().Get("X-Amz-Website-Redirect-Location")
+}
 
 // Header implements http.ResponseWriter.
-func (a *answer) Header() http.Header {
+func (a *responseInterceptor) Header() http.Header {
 	if a.header == nil {
 		a.header = http.Header{}
 	}
@@ -111,20 +114,20 @@ func (a *answer) Header() http.Header {
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *answer) WriteHeader(status int) {
+func (a *responseInterceptor) WriteHeader(status int) {
 	h := a.Header()
 	switch {
 	case status < 200:
 		a.w.WriteHeader(status)
 	case status >= 400:
-		a.refused = refusal{Status: status, Code: codes[status], Message: http.StatusText(status),
-			Wait: h.Get("Retry-After"), Range: h.Get("Content-Range")}
-	case a.hidden:
-	case a.redirect() != "" && a.status == 0:
-		a.silent = true
-		a.leave(website.Redirect{Status: http.StatusMovedPermanently, Location: a.redirect()})
+		a.failure = pageError{Status: status, Code: codeByStatus[status], Message: http.StatusText(status),
+			RetryAfter: h.Get("Retry-After"), Range: h.Get("Content-Range")}
+	case a.probe:
+	case a.redirectLocation() != "" && a.status == 0:
+		a.discard = true
+		a.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: a.redirectLocation()})
 	default:
-		a.describe()
+		a.forwardHeaders()
 		if a.status != 0 {
 			status = a.status
 		}
@@ -132,10 +135,11 @@ func (a *answer) WriteHeader(status int) {
 	}
 }
 
-// describe gives the visitor the headers of the object.
-func (a *answer) describe() {
+// forwardHeaders copies the object's headers to the visitor's response. A precompressed variant gets the
+// content headers of the original.
+func (a *responseInterceptor) forwardHeaders() {
 	h := a.Header()
-	delete(h, "Content-Security-Policy") // a site has an origin of its own
+	delete(h, "Content-Security-Policy") // a website has its own origin and needs no sandbox
 	if a.coding != "" {
 		for _, name := range []string{"Content-Type", "Content-Language", "Cache-Control", "Expires"} {
 			if value, ok := a.original[name]; ok {
@@ -150,31 +154,32 @@ func (a *answer) describe() {
 	maps.Copy(a.w.Header(), h)
 }
 
-// codes are those of refusals that came without a document, as those of HEAD do.
-var codes = map[int]string{http.StatusForbidden: "AccessDenied", http.StatusNotFound: "NoSuchKey",
+// codeByStatus supplies the error code for responses without an error document, such as responses to HEAD.
+var codeByStatus = map[int]string{http.StatusForbidden: "AccessDenied", http.StatusNotFound: "NoSuchKey",
 	http.StatusPreconditionFailed: "PreconditionFailed", http.StatusServiceUnavailable: "ServiceUnavailable",
 	http.StatusRequestedRangeNotSatisfiable: "InvalidRange"}
 
 // Write implements http.ResponseWriter.
-func (a *answer) Write(p []byte) (int, error) {
+func (a *responseInterceptor) Write(p []byte) (int, error) {
 	switch {
 	case !a.found():
-		a.text = append(a.text, p[:min(len(p), documentMax-len(a.text))]...)
+		a.errorBody = append(a.errorBody, p[:min(len(p), errorBodyMax-len(a.errorBody))]...)
 		return len(p), nil
-	case a.silent:
+	case a.discard:
 		return len(p), nil
 	}
 	return a.w.Write(p)
 }
 
-// Unwrap serves http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.w }
+// Unwrap returns the underlying ResponseWriter, for http.ResponseController.
+func (a *responseInterceptor) Unwrap() http.ResponseWriter { return a.w }
 
-// reason returns why there was no object, as the document of the error tells it; zero: there was one.
-func (a *answer) reason() refusal {
-	told := a.refused
-	if len(a.text) > 0 && xml.Unmarshal(a.text, &told) == nil {
-		return told
+// parseError returns the captured S3 error, with details from its error document. It returns the zero value
+// if the request succeeded.
+func (a *responseInterceptor) parseError() pageError {
+	parsed := a.failure
+	if len(a.errorBody) > 0 && xml.Unmarshal(a.errorBody, &parsed) == nil {
+		return parsed
 	}
-	return a.refused
+	return a.failure
 }

@@ -1,14 +1,15 @@
-// Package web serves buckets as web sites: an http.Handler that converts requests of browsers to unsigned
-// GetObject requests of the S3 endpoint.
+// Package web implements static website hosting: an http.Handler that translates browser requests into
+// anonymous GetObject requests to the S3 endpoint.
 //
 // The contract with the caller:
 //
-//  1. The host of a request names the bucket: BUCKET.DOMAIN for one of the domains, else a bucket that is
-//     named like the host. It is served if it has a website configuration (package website), and the
-//     host is not reserved. All other hosts get the same answer, whether or not their bucket exists.
-//  2. A site shows what an unsigned GetObject may read, and nothing else: every object comes from the S3
-//     endpoint, which knows nothing of the site. Ranges, conditions and checks are the endpoint's.
+//  1. The request's host names the bucket: BUCKET.DOMAIN for one of the configured domains, and otherwise the
+//     bucket with the same name as the host. A bucket is served if it has a website configuration (see
+//     package website) and the host is not reserved. All other hosts get the same response, whether or not
+//     their bucket exists.
+//  2. A website exposes only what an anonymous GetObject may read. Every object comes from the S3 endpoint,
+//     which is unaware of the website and handles ranges, conditional requests and authorization.
 //  3. Credentials in a request are ignored.
-//  4. An object KEY.br, KEY.zst or KEY.gz is KEY compressed: a browser that accepts it gets it in place of a
-//     text. Its owner keeps the two alike.
+//  4. An object KEY.br, KEY.zst or KEY.gz is a precompressed variant of KEY. For compressible file types, it
+//     is served to browsers that accept its encoding. The bucket's owner must keep the variants in sync.
 package web

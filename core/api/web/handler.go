@@ -17,126 +17,128 @@ import (
 	"granary/core/store/object"
 )
 
-// Buckets has the operations on buckets.
+// Buckets looks up the buckets of websites.
 type Buckets interface {
-	// Local finds a bucket for a request without a signature.
-	Local(ctx context.Context, name string) (bucket.Bucket, error)
+	// ByNameLocal looks up a bucket in this node's local state, for an anonymous request.
+	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
 }
 
-// Objects has the operations on objects besides S3.
+// Objects lists objects directly, bypassing S3, to find precompressed variants.
 type Objects interface {
-	// List returns a page of a listing.
+	// List returns one page of an object listing.
 	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error)
 }
 
-// Config has the parts of a Handler. Those up to S3 must be set.
+// Config holds the dependencies and settings of a Handler. Env, Buckets, Objects and S3 are required.
 type Config struct {
 	Env     rt.Env
 	Buckets Buckets
 	Objects Objects
-	// S3 answers path-style requests, as package s3 does.
+	// S3 serves path-style S3 requests, like the Handler of package s3.
 	S3 http.Handler
-	// Domains are the parents of buckets' host names, without ports.
+	// Domains lists the base domains, without ports, under which each bucket has a host name.
 	Domains []string
-	// Reserved are the operator's host names, under which no bucket is served, nor under Domains themselves.
-	// "*.example.org" reserves all names below example.org, unless an equal or longer domain has sites.
+	// Reserved lists the operator's host names. No bucket is served under them, or under the Domains
+	// themselves. "*.example.org" reserves all names below example.org, except those under an equal or longer
+	// entry in Domains.
 	Reserved []string
-	// Rates are those of S3. A visit counts as one request, whatever it asks of S3.
-	Rates *limit.Rates
-	// Audit takes an entry for each visit that asked nothing of S3.
+	// Rates is the rate limiter shared with S3. A page request counts once, however many S3 requests it
+	// causes.
+	Rates *limit.ClientRates
+	// Audit receives an entry for each page request that caused no S3 request.
 	Audit audit.Sink
 }
 
-// Handler serves the web sites of all buckets. Safe for concurrent use.
+// Handler serves the static websites of all buckets. It is safe for concurrent use.
 type Handler struct{ Config }
 
 // New returns a Handler.
 func New(c Config) *Handler { return &Handler{c} }
 
-// visit is one request for a page.
-type visit struct {
-	h      *Handler
-	http   *http.Request
-	w      http.ResponseWriter
-	bucket bucket.Bucket
-	site   *website.Site
-	key    string // as in the path: that of a folder ends with a slash, or is empty
-	status int    // of an answer that is not from S3
-	asked  bool   // a request went to S3
+// pageRequest holds the state of one browser request for a page.
+type pageRequest struct {
+	h         *Handler
+	http      *http.Request
+	w         http.ResponseWriter
+	bucket    bucket.Bucket
+	site      *website.Config
+	key       string // key from the URL path; empty or ending in a slash for a directory
+	status    int    // status of a response that did not come from S3
+	forwarded bool   // at least one request was sent to S3
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP handles one website request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx := limit.Arrived(r)
-	v := &visit{h: h, http: r.WithContext(limit.Counted(ctx)), w: w}
-	defer v.audit()
+	ctx := limit.RequestContext(r)
+	v := &pageRequest{h: h, http: r.WithContext(limit.WithAdmitted(ctx)), w: w}
+	defer v.auditRequest()
 	w.Header()["Server"] = []string{"granary"}
-	if fast, ok := errors.AsType[*limit.TooFast](h.Rates.Enter(ctx)); ok {
-		v.explain(refusal{Status: http.StatusServiceUnavailable, Code: "SlowDown",
-			Message: "Too many requests have come from your address.", Wait: strconv.Itoa(fast.RetryAfter())})
+	if fast, ok := errors.AsType[*limit.RateError](h.Rates.AdmitByAddress(ctx)); ok {
+		v.sendErrorPage(pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
+			Message: "Too many requests have come from your address.", RetryAfter: strconv.Itoa(fast.RetryAfter())})
 		return
 	}
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
 	if err != nil {
-		v.explain(refusal{Status: http.StatusBadRequest, Code: "InvalidURI",
+		v.sendErrorPage(pageError{Status: http.StatusBadRequest, Code: "InvalidURI",
 			Message: "The URI does not parse."})
 		return
 	}
 	v.key = key
-	if refused := v.enter(); refused.Status != 0 {
-		v.explain(refused)
+	if failure := v.resolveWebsite(); failure.Status != 0 {
+		v.sendErrorPage(failure)
 		return
 	}
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		v.serve()
 	case http.MethodOptions:
-		v.ask(w, v.request(http.MethodOptions, v.key))
+		v.callS3(w, v.s3Request(http.MethodOptions, v.key))
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
-		v.explain(refusal{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
+		v.sendErrorPage(pageError{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
 			Message: "A web site is read by GET and HEAD."})
 	}
 }
 
-// ask makes a request of the S3 endpoint.
-func (v *visit) ask(w http.ResponseWriter, r *http.Request) {
-	v.asked = true
+// callS3 sends a request to the S3 endpoint.
+func (v *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
+	v.forwarded = true
 	v.h.S3.ServeHTTP(w, r)
 }
 
-// audit tells of the visit, unless the S3 endpoint has.
-func (v *visit) audit() {
-	if !v.asked && v.h.Audit != nil {
+// auditRequest writes an audit log entry for the request, unless the S3 endpoint has already written one.
+func (v *pageRequest) auditRequest() {
+	if !v.forwarded && v.h.Audit != nil {
 		v.h.Audit(audit.Entry{API: "web", From: v.http.RemoteAddr, Operation: v.http.Method,
 			Bucket: v.h.bucketName(v.http.Host), Object: v.key, Status: v.status,
 			Error: v.w.Header().Get("X-Amz-Error-Code")})
 	}
 }
 
-// ErrNoSite means that no web site is served under a host name. It does not say whether a bucket of that name
-// exists, which strangers must not learn.
-var ErrNoSite = errors.New("there is no web site of this name")
+// ErrNoWebsite is returned if no website is served under a host name. It deliberately does not reveal whether
+// a bucket of that name exists.
+var ErrNoWebsite = errors.New("there is no web site of this name")
 
-// Find returns the bucket of a host's site.
+// Find returns the bucket whose website is served under a host name.
 //
-// Errors: ErrNoSite; *quorum.Error.
+// Errors: ErrNoWebsite; *quorum.Error.
 func (h *Handler) Find(ctx context.Context, host string) (bucket.Bucket, error) {
 	if h.isReserved(host) {
-		return bucket.Bucket{}, ErrNoSite
+		return bucket.Bucket{}, ErrNoWebsite
 	}
-	b, err := h.Buckets.Local(ctx, h.bucketName(host))
-	if err == nil && b.Site == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
+	b, err := h.Buckets.ByNameLocal(ctx, h.bucketName(host))
+	if err == nil && b.Website == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
 		errors.Is(err, bucket.ErrInvalidName) {
-		return bucket.Bucket{}, ErrNoSite
+		return bucket.Bucket{}, ErrNoWebsite
 	}
 	return b, err
 }
 
-// isReserved reports whether a host is one of the operator's names.
+// isReserved reports whether a host is one of the operator's names, under which no bucket is served.
 func (h *Handler) isReserved(host string) bool {
 	host = normalizeHost(host)
-	matched := 0 // length of the longest domain of sites that the host is in
+	matched := 0 // length of the longest website domain that contains the host
 	for _, domain := range h.Domains {
 		if domain = normalizeHost(domain); host == domain {
 			return true
@@ -157,28 +159,29 @@ func normalizeHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
 }
 
-// enter finds the site that the host names. The zero refusal means that there is one.
-func (v *visit) enter() refusal {
-	if website.IsValidationKey(v.key) { // before the site's redirects, which an authority would follow
-		return refusal{Status: http.StatusNotFound, Code: "NoSuchKey",
+// resolveWebsite looks up the bucket and website configuration for the request's host. It returns the zero
+// pageError on success.
+func (v *pageRequest) resolveWebsite() pageError {
+	if website.IsValidationKey(v.key) { // check before redirect rules, which a certificate authority would follow
+		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
 			Message: "This path is reserved for the validation of certificates."}
 	}
 	b, err := v.h.Find(v.http.Context(), v.http.Host)
 	name := v.h.bucketName(v.http.Host)
 	switch {
-	case errors.Is(err, ErrNoSite):
-		return refusal{Status: http.StatusNotFound, Code: "NoSuchBucket",
+	case errors.Is(err, ErrNoWebsite):
+		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",
 			Message: "There is no web site of this name.", Bucket: name}
 	case err != nil:
 		v.h.Env.Warn("the bucket of a web site could not be looked up", "bucket", name, "err", err)
-		return refusal{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
-			Message: "The site cannot be served now: try again.", Wait: "2"}
+		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
+			Message: "The site cannot be served now: try again.", RetryAfter: "2"}
 	}
-	v.bucket, v.site = b, b.Site
-	return refusal{}
+	v.bucket, v.site = b, b.Website
+	return pageError{}
 }
 
-// bucketName returns the name of the bucket that a host stands for.
+// bucketName returns the name of the bucket that a host name refers to.
 func (h *Handler) bucketName(host string) string {
 	host = normalizeHost(host)
 	for _, domain := range h.Domains {
@@ -189,38 +192,39 @@ func (h *Handler) bucketName(host string) string {
 	return host
 }
 
-// serve answers with a page, a redirect, or an error page.
-func (v *visit) serve() {
-	if v.redirect(0) {
+// serve responds with a page, a redirect or an error page.
+func (v *pageRequest) serve() {
+	if v.applyRedirectRules(0) {
 		return
 	}
-	document := v.site.Document(v.key)
-	refused := v.page(document)
-	if refused.Status == 0 {
+	document := v.site.ObjectKey(v.key)
+	failure := v.serveObject(document)
+	if failure.Status == 0 {
 		return
 	}
-	if refused.absent() && document == v.key && v.head(v.site.Document(v.key+"/"), false).found() {
-		v.leave(website.Redirect{Status: http.StatusFound, Location: website.Path(v.key + "/")})
+	if failure.isNotFoundOrDenied() && document == v.key && v.headObject(v.site.ObjectKey(v.key+"/"), false).found() {
+		v.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.Path(v.key + "/")})
 		return
 	}
-	if !v.redirect(refused.Status) {
-		v.explain(refused)
+	if !v.applyRedirectRules(failure.Status) {
+		v.sendErrorPage(failure)
 	}
 }
 
-// redirect redirects the client, if a rule of the site matches.
-func (v *visit) redirect(status int) bool {
+// applyRedirectRules sends a redirect if one of the website's rules matches, and reports whether it did.
+// status is the error status, or 0 before the object is fetched.
+func (v *pageRequest) applyRedirectRules(status int) bool {
 	to, ok := v.site.Redirect(website.Request{Key: v.key, Host: v.http.Host, TLS: v.http.TLS != nil}, status)
 	if ok {
-		v.leave(to)
+		v.sendRedirect(to)
 	}
 	return ok
 }
 
-// leave answers with a redirect, which takes the query along.
-func (v *visit) leave(to website.Redirect) {
+// sendRedirect responds with a redirect. It preserves the query unless the location has its own.
+func (v *pageRequest) sendRedirect(to website.Redirect) {
 	if v.http.URL.RawQuery != "" && !strings.Contains(to.Location, "?") {
-		to.Location += "?" + strings.ReplaceAll(v.http.URL.RawQuery, "#", "%23") // which begins a fragment
+		to.Location += "?" + strings.ReplaceAll(v.http.URL.RawQuery, "#", "%23") // a literal # would start a fragment
 	}
 	h := v.w.Header()
 	h["Location"] = []string{to.Location}
@@ -229,19 +233,19 @@ func (v *visit) leave(to website.Redirect) {
 	v.w.WriteHeader(to.Status)
 }
 
-// explain answers with an error: by the site's document for those that are about what was asked for, else by
-// a plain page.
-func (v *visit) explain(r refusal) {
+// sendErrorPage responds with the website's error document for 403 and 404 errors, if one is configured, and
+// otherwise with a default page.
+func (v *pageRequest) sendErrorPage(r pageError) {
 	v.w.Header()["X-Amz-Error-Code"] = []string{r.Code}
 	v.w.Header()["X-Amz-Error-Message"] = []string{r.Message}
-	if r.absent() && v.site != nil && v.site.Error != "" {
-		a := &answer{visit: v, status: r.Status}
-		request := v.request(v.http.Method, v.site.Error)
-		request.Header = http.Header{} // a whole document, without ranges and conditions
-		if v.ask(a, request); a.found() {
+	if r.isNotFoundOrDenied() && v.site != nil && v.site.Error != "" {
+		a := &responseInterceptor{pageRequest: v, status: r.Status}
+		request := v.s3Request(v.http.Method, v.site.Error)
+		request.Header = http.Header{} // fetch the whole document, without ranges or conditions
+		if v.callS3(a, request); a.found() {
 			return
 		}
 	}
 	v.status = r.Status
-	r.write(v.w, v.http.Method)
+	r.writeHTML(v.w, v.http.Method)
 }

@@ -22,18 +22,18 @@ import (
 
 // shelf is a store with the objects of one bucket, which serves them as package s3 does.
 type shelf struct {
-	site    *website.Site
+	site    *website.Config
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
 	secret  map[string]bool        // keys that need a signature
-	rates   *limit.Rates
+	rates   *limit.ClientRates
 	lists   int
 }
 
-func (s *shelf) Local(_ context.Context, name string) (bucket.Bucket, error) {
+func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
 	case "blog", "www.example.net":
-		return bucket.Bucket{Name: "blog", Site: s.site}, nil
+		return bucket.Bucket{Name: "blog", Website: s.site}, nil
 	case "plain":
 		return bucket.Bucket{Name: "plain"}, nil
 	case "down":
@@ -57,7 +57,7 @@ func (s *shelf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	data, ok := s.objects[key]
 	status, code := 0, ""
 	switch {
-	case s.rates.Enter(r.Context()) != nil:
+	case s.rates.AdmitByAddress(r.Context()) != nil:
 		status, code = 503, "SlowDown"
 	case r.Header.Get("Authorization") != "" || r.URL.RawQuery != "" || r.Host != "":
 		status, code = 400, "NotAnonymous"
@@ -105,7 +105,7 @@ func newShelf() *shelf {
 		return http.Header{"X-Amz-Website-Redirect-Location": {to}}
 	}
 	return &shelf{
-		site: &website.Site{Index: "index.html", Error: "oops.html", Rules: []website.Rule{
+		site: &website.Config{Index: "index.html", Error: "oops.html", Rules: []website.Rule{
 			{Prefix: "old/", NewPrefix: new(string)},
 			{Prefix: "archive/", Error: 404, Target: website.Target{Host: "archive.example"}, Status: 302},
 		}},
@@ -118,7 +118,7 @@ func newShelf() *shelf {
 	}
 }
 
-func TestSites(t *testing.T) {
+func TestWebsites(t *testing.T) {
 	type headers = map[string]string
 	tests := []struct {
 		ask    string // method, host and path
@@ -200,11 +200,11 @@ func TestSites(t *testing.T) {
 	}
 }
 
-// TestPlainErrors: without a document of its own a site explains errors by a page in which nothing of the
-// request or the store is markup.
+// TestPlainErrors checks that a website without an error document serves a default error page that escapes
+// all text from the request and the store.
 func TestPlainErrors(t *testing.T) {
 	s := newShelf()
-	s.site = &website.Site{Index: "index.html"}
+	s.site = &website.Config{Index: "index.html"}
 	w := httptest.NewRecorder()
 	New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s}).ServeHTTP(w,
 		httptest.NewRequest("GET", "http://blog/none", nil))
@@ -217,12 +217,13 @@ func TestPlainErrors(t *testing.T) {
 	}
 }
 
-// TestRatesAndAudit: a visit counts once, before it costs anything. Each is in the audit, by S3 or by itself.
+// TestRatesAndAudit checks that a page request is rate-limited once, before any work, and is recorded in the
+// audit log by either S3 or the handler.
 func TestRatesAndAudit(t *testing.T) {
 	world := sched.New(sched.Options{})
 	defer world.Stop()
 	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
-	s.rates = limit.NewRates(env, 1, 0)
+	s.rates = limit.NewClientRates(env, 1, 0)
 	var got []string
 	h := New(Config{Env: env, Buckets: s, Objects: s, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
@@ -273,10 +274,10 @@ func FuzzPage(f *testing.F) {
 	})
 }
 
-func TestAccepted(t *testing.T) {
+func TestParseAcceptEncoding(t *testing.T) {
 	for text, want := range map[string][]float64{"": {0, 0, 0}, "gzip": {0, 0, 1}, "*": {1, 1, 1},
 		"BR ; q=0.3, zstd;q=x": {0.3, 0, 0}, "gzip;q=0,*;q=0.5": {0.5, 0.5, 0}} {
-		got := accepted([]string{text})
+		got := parseAcceptEncoding([]string{text})
 		if list := []float64{got["br"], got["zstd"], got["gzip"]}; !slices.Equal(list, want) {
 			t.Errorf("%q: %v, want %v", text, list, want)
 		}

@@ -13,8 +13,8 @@ import (
 // squatter has created a site under every bucket name.
 type squatter struct{ *shelf }
 
-func (s squatter) Local(ctx context.Context, _ string) (bucket.Bucket, error) {
-	return s.shelf.Local(ctx, "blog")
+func (s squatter) ByNameLocal(ctx context.Context, _ string) (bucket.Bucket, error) {
+	return s.shelf.ByNameLocal(ctx, "blog")
 }
 
 func get(h *Handler, page string) *httptest.ResponseRecorder {
@@ -23,7 +23,7 @@ func get(h *Handler, page string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestReservedHosts: no bucket is served under the operator's host names.
+// TestReservedHosts checks that no bucket is served under the operator's host names.
 func TestReservedHosts(t *testing.T) {
 	s := newShelf()
 	h := New(Config{Env: quiet{}, Buckets: squatter{s}, Objects: s, S3: s,
@@ -38,8 +38,8 @@ func TestReservedHosts(t *testing.T) {
 	}
 }
 
-// TestValidationPaths: a site answers a certificate authority neither with an object, nor with its error
-// document, nor with a redirect.
+// TestValidationPaths checks that certificate validation paths never return an object, an error document or a
+// redirect.
 func TestValidationPaths(t *testing.T) {
 	s := newShelf()
 	s.objects[".well-known/acme-challenge/a"], s.objects[".well-known/security.txt"] = "proof", "contact"
@@ -55,7 +55,8 @@ func TestValidationPaths(t *testing.T) {
 	}
 }
 
-// TestPrivateBucketsAreHidden: a bucket that is no site gets the same answer as one that does not exist.
+// TestPrivateBucketsAreHidden checks that a bucket without a website gets the same response as a missing
+// bucket.
 func TestPrivateBucketsAreHidden(t *testing.T) {
 	s := newShelf()
 	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s})

@@ -11,66 +11,68 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// decideTimeout bounds the choice of a version.
+// decideTimeout is the timeout for reaching consensus on a layout version.
 const decideTimeout = 15 * time.Second
 
-// Agreement decides one value for each key, for good. A *register.Registers over the voters of the live
-// layout implements it.
+// Agreement is a consensus service that decides one permanent value per key. It is implemented by
+// *paxos.Registers over the voters of the live layout.
 type Agreement interface {
-	// Decide returns the value that is decided for key: value, unless another one was decided before.
+	// Decide proposes value for key and returns the decided value, which differs from value if another one
+	// was decided first.
 	Decide(ctx context.Context, key string, value []byte) ([]byte, error)
-	// Accepted calls f for the keys that begin with prefix, in order, until f returns false. value is what
-	// this node accepted last; it may be undecided.
+	// Accepted calls f, in key order, for each key that begins with prefix, until f returns false. value is
+	// the last value that this node accepted; it may not be decided.
 	Accepted(prefix string, f func(key string, value []byte) bool) error
 }
 
-// runPeriodicTasks removes expired tokens, disconnects removed members, updates this node's progress, and
-// finishes a layout choice that its proposer left behind. The founder applies the first layout once the
-// cluster is complete.
+// runPeriodicTasks performs the maintenance of each gossip round. It expires join tokens, disconnects removed
+// members, updates this node's migration progress, and completes a layout decision that its proposer
+// abandoned. On the founder, it applies the first layout once enough nodes have joined.
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	c.expireTokens(ctx)
 	c.disconnectRemoved()
-	if err := c.Update(ctx); err != nil && ctx.Err() == nil {
+	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {
 		c.env.Warn("this node's address could not be announced", "err", err)
 	}
 	c.updateProgress(ctx)
 	doc, _ := c.snapshot()
-	c.finish(doc)
-	c.repairInTurn(doc)
-	c.growInTurn(doc)
-	if len(doc.ID) == 0 || doc.Founder != c.env.Self() || doc.Layout != nil || doc.missing() != "" {
+	c.finishAbandonedChoice(doc)
+	c.maybeRepairLayout(doc)
+	c.maybeGrow(doc)
+	if len(doc.ID) == 0 || doc.Founder != c.env.Self() || doc.Layout != nil || doc.firstLayoutBlocker() != "" {
 		return
 	}
-	if number, err := c.apply(ctx, nil); err == nil {
+	if number, err := c.applyVersion(ctx, nil); err == nil {
 		c.env.Info("first layout applied", "version", number)
 	} else if ctx.Err() == nil {
 		c.env.Warn("the first layout could not be applied", "err", err)
 	}
 }
 
-// Missing returns, in words, what the cluster lacks for its first layout, or that this node was removed. It
-// is empty if neither is so.
-func (c *Cluster) Missing() string {
+// NotReadyReason explains to an operator why the node cannot serve requests: the cluster has no layout yet,
+// or this node was removed. It returns an empty string if neither applies.
+func (c *Cluster) NotReadyReason() string {
 	doc, _ := c.snapshot()
-	if doc.removed(c.env.Self()) {
+	if doc.isRemoved(c.env.Self()) {
 		return "this node was removed from its cluster for good: switch it off; the machine can join again " +
 			"with an empty data folder, by granary join"
 	}
 	if doc.Layout != nil {
 		return ""
 	}
-	if why := doc.missing(); why != "" {
+	if why := doc.firstLayoutBlocker(); why != "" {
 		return why
 	}
 	return "the first layout is being computed"
 }
 
-// missing returns what the first layout lacks; empty if nothing.
-func (d document) missing() string {
+// firstLayoutBlocker describes the nodes or zones still needed for the first layout, or returns an empty
+// string if there are enough.
+func (d document) firstLayoutBlocker() string {
 	if len(d.ID) == 0 {
 		return "this node belongs to no cluster yet: run granary init or granary join"
 	}
-	roles, params := d.staged().Wanted(nil)
+	roles, params := d.effectiveStaged().Desired(nil)
 	storing, zones := 0, map[layout.ZoneName]bool{}
 	for _, r := range roles {
 		if r.Stores() {
@@ -81,83 +83,83 @@ func (d document) missing() string {
 	switch {
 	case storing < params.Replicas:
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
-			count(params.Replicas-storing, "more node"),
+			pluralize(params.Replicas-storing, "more node"),
 			storing, params.Replicas)
 	case len(zones) < params.MinZones:
 		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones",
-			count(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
+			pluralize(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
 	}
 	return ""
 }
 
-func count(n int, what string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Apply makes a new layout version from the staged changes and returns its number. If nothing is staged, it
-// returns the number of the present version. Data moves in the background then, while reads and writes go on;
-// see DESIGN.md.
+// Apply creates a new layout version from the staged changes and returns its number. If no changes are
+// staged, it returns the number of the current version. Data then migrates in the background while reads and
+// writes continue; see DESIGN.md.
 //
-// Errors: ErrNoCluster; ErrNotReady and ErrUnsuitable with the reason; ErrUnsettled; ErrChanged if another
-// change was chosen instead; those of the Agreement. After an error of unknown outcome the version may be
-// chosen already, or soon.
+// Errors: ErrNoCluster; ErrNotReady and ErrUnsuitable, with the reason; ErrMigrating; ErrChanged if a
+// different version was chosen; errors from the Agreement. After an error with an unknown outcome, the
+// version may already be chosen, or may be chosen later.
 func (c *Cluster) Apply(ctx context.Context) (number uint64, err error) {
 	if err := c.Sync(ctx); err != nil {
 		return 0, err
 	}
-	return c.apply(ctx, nil)
+	return c.applyVersion(ctx, nil)
 }
 
-// Adopt applies a version that was computed before, so that a person could look at it. It must follow the
-// live version, and have the roles and parameters that are staged. It may also have those of the live
-// version, to place the same data again. So Adopt never applies a change that was staged after v was made. A
-// Sync before v is made makes a refusal rare.
+// ApplyVersion applies a version that was computed in advance, so that an operator could review it. v must be
+// the successor of the live version, and must have either the staged roles and parameters or, for a
+// rebalance, those of the live version. ApplyVersion therefore never applies a change that was staged after v
+// was computed. Calling Sync before computing v makes a rejection unlikely.
 //
-// Errors: ErrChanged if v does not follow from the present state; those of Apply.
-func (c *Cluster) Adopt(ctx context.Context, v *layout.Version) error {
+// Errors: ErrChanged if v does not match the current state; otherwise as for Apply.
+func (c *Cluster) ApplyVersion(ctx context.Context, v *layout.Version) error {
 	if err := c.Sync(ctx); err != nil {
 		return err
 	}
-	_, err := c.apply(ctx, v)
+	_, err := c.applyVersion(ctx, v)
 	return err
 }
 
-// apply does the work of Apply and Adopt. A nil version stands for the staged changes.
-func (c *Cluster) apply(ctx context.Context, version *layout.Version) (number uint64, err error) {
+// applyVersion implements Apply and ApplyVersion. If version is nil, it is computed from the staged changes.
+func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (number uint64, err error) {
 	if doc, _ := c.snapshot(); len(doc.ID) == 0 {
 		return 0, ErrNoCluster
 	}
-	if err := c.applying.Lock(ctx); err != nil {
+	if err := c.applyMu.Lock(ctx); err != nil {
 		return 0, err
 	}
-	defer c.applying.Unlock()
+	defer c.applyMu.Unlock()
 	doc, _ := c.snapshot()
 	switch {
-	case doc.Layout == nil && doc.missing() != "":
-		return 0, fmt.Errorf("%w: %s", ErrNotReady, doc.missing())
+	case doc.Layout == nil && doc.firstLayoutBlocker() != "":
+		return 0, fmt.Errorf("%w: %s", ErrNotReady, doc.firstLayoutBlocker())
 	case doc.Layout == nil && doc.Founder != c.env.Self():
 		return 0, fmt.Errorf("%w: %s makes the first layout", ErrNotReady, c.Describe(doc.Founder))
 	}
 	if version == nil {
-		if roles, params := doc.staged().Pending(doc.Layout); len(roles) == 0 && !params {
+		if roles, params := doc.effectiveStaged().Pending(doc.Layout); len(roles) == 0 && !params {
 			return doc.Number(), nil
 		}
-		if version, err = doc.staged().Next(doc.Layout); err != nil {
+		if version, err = doc.effectiveStaged().Next(doc.Layout); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 	}
-	if err := doc.fits(version); err != nil {
+	if err := doc.checkSuccessor(version); err != nil {
 		return 0, err
 	}
 	if doc.Migrating() {
-		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrUnsettled,
+		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrMigrating,
 			doc.Before.Number)
 	}
-	c.verify(version, doc.Layout)
-	chosen, err := c.makeLayout(ctx, version)
+	c.verifyLayout(version, doc.Layout)
+	chosen, err := c.decideAndInstall(ctx, version)
 	if err != nil {
 		return 0, err
 	}
@@ -167,21 +169,21 @@ func (c *Cluster) apply(ctx context.Context, version *layout.Version) (number ui
 	return chosen.Number, nil
 }
 
-// makeLayout proposes v as the version after the live one, and makes the chosen version the layout. It
-// returns the chosen version, which may be another than v.
-func (c *Cluster) makeLayout(ctx context.Context, v *layout.Version) (*layout.Version, error) {
-	chosen, err := c.choose(ctx, v)
+// decideAndInstall proposes v as the successor of the live version and installs the chosen version in the
+// document. It returns the chosen version, which may differ from v.
+func (c *Cluster) decideAndInstall(ctx context.Context, v *layout.Version) (*layout.Version, error) {
+	chosen, err := c.decideVersion(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	return chosen, c.change(ctx, func(now document, stamp hlc.Stamp) (document, error) {
-		return now.with(chosen, stamp), nil
+	return chosen, c.updateDocument(ctx, func(now document, stamp hlc.Stamp) (document, error) {
+		return now.layoutDelta(chosen, stamp), nil
 	})
 }
 
-// choose lets the voters of the live layout decide the next version, and returns that. The founder alone
-// decides the first layout, since no voters exist yet.
-func (c *Cluster) choose(ctx context.Context, v *layout.Version) (*layout.Version, error) {
+// decideVersion proposes v to the voters of the live layout and returns the version they choose. The founder
+// decides the first layout alone, since there are no voters yet.
+func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout.Version, error) {
 	if v.Number == 1 {
 		return v, nil
 	}
@@ -191,7 +193,7 @@ func (c *Cluster) choose(ctx context.Context, v *layout.Version) (*layout.Versio
 	if err != nil {
 		return nil, err
 	}
-	decided, err := c.agree.Decide(ctx, registerOf(v.Number), raw)
+	decided, err := c.agreement.Decide(ctx, registerKey(v.Number), raw)
 	if err != nil {
 		if c.LayoutNumber() >= v.Number || errors.Is(err, migration.ErrOldLayout) {
 			return nil, fmt.Errorf("version %d was chosen by others: %w", v.Number, ErrChanged)
@@ -201,9 +203,9 @@ func (c *Cluster) choose(ctx context.Context, v *layout.Version) (*layout.Versio
 	return layout.OpenVersion(decided)
 }
 
-// with returns what a chosen version adds to the document. The stores of the first version are in sync with
-// it at once, since no data exists yet.
-func (d document) with(v *layout.Version, stamp hlc.Stamp) document {
+// layoutDelta returns the document delta that installs a chosen version. For the first version it also marks
+// the storage nodes as in sync, since no data exists yet.
+func (d document) layoutDelta(v *layout.Version, stamp hlc.Stamp) document {
 	delta := document{Layouts: d.Next(v, stamp)}
 	if delta.Number() == 1 {
 		for _, id := range v.StorageNodes() {
@@ -214,9 +216,9 @@ func (d document) with(v *layout.Version, stamp hlc.Stamp) document {
 	return delta
 }
 
-// fits refuses a version that is invalid, does not follow the live one, or has roles and parameters that are
-// neither staged nor live. Removed nodes have no role.
-func (d document) fits(v *layout.Version) error {
+// checkSuccessor returns an error if v is invalid, does not follow the live version, or has roles and
+// parameters that are neither the staged nor the live ones. Removed nodes count as having no role.
+func (d document) checkSuccessor(v *layout.Version) error {
 	if err := v.Validate(); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsuitable, err)
 	}
@@ -228,11 +230,11 @@ func (d document) fits(v *layout.Version) error {
 		return fmt.Errorf("version %d does not follow version %d, which is live: %w", v.Number, d.Number(),
 			ErrChanged)
 	}
-	roles, params := d.staged().Wanted(d.Layout)
+	roles, params := d.effectiveStaged().Desired(d.Layout)
 	if v.Params == params && len(layout.Changes(roles, v.Roles)) == 0 {
 		return nil
 	}
-	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.Changes(d.remaining(), v.Roles)) == 0 {
+	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.Changes(d.remainingRoles(), v.Roles)) == 0 {
 		return nil
 	}
 	return fmt.Errorf("version %d was made from other staged changes: %w", v.Number, ErrChanged)

@@ -21,7 +21,7 @@ func changing(b *testing.B, partitions int) document {
 		id := rt.NodeID{byte(i + 1)}
 		roles = append(roles, layout.Role{Node: id, Capacity: 1 << 40,
 			Zone: layout.ZoneName(fmt.Sprint("z", i%4))})
-		doc.Members = doc.Members.Join(aMember(id, 1, Member{Addr: "a", Name: fmt.Sprint("n", i)},
+		doc.Members = doc.Members.Join(memberDelta(id, 1, Member{Addr: "a", Name: fmt.Sprint("n", i)},
 			migration.NodeProgress{Generation: 1, Store: []byte("s"), Synced: 1}))
 	}
 	var err error
@@ -44,9 +44,9 @@ func BenchmarkDerive(b *testing.B) {
 		for name, doc := range map[string]document{"amidst": amidst, "after": after} {
 			b.Run(fmt.Sprint(partitions, " ", name), func(b *testing.B) {
 				b.ReportAllocs()
-				was := derive(doc, encode(doc), &derived{})
+				was := deriveState(doc, encodeDocument(doc), &derivedState{})
 				for b.Loop() {
-					was = derive(doc, encode(doc), was)
+					was = deriveState(doc, encodeDocument(doc), was)
 					was.Retired()
 					was.FenceableStep(rt.NodeID{1}, all, all)
 				}

@@ -9,7 +9,8 @@ import (
 	"granary/core/rt"
 )
 
-// CheckRecord checks a record of this package in a store at rest. known is false if another package wrote it.
+// CheckRecord validates one of this package's records during an offline check of a store. known is false if
+// the record belongs to another package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if bytes.Equal(key, keyDocument) {
 		doc, err := codec.Load[document](value, kindDocument)

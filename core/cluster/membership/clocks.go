@@ -9,53 +9,56 @@ import (
 )
 
 const (
-	// ClockWarn is the offset of this node's wall clock from the median at which the node logs a warning.
+	// ClockWarn is the offset between this node's wall clock and the cluster median above which the node logs
+	// a warning.
 	ClockWarn = time.Second
-	// readingAge is how long the reading of a peer's wall clock counts.
-	readingAge = time.Minute
+	// readingMaxAge is how long a reading of a peer's wall clock remains valid.
+	readingMaxAge = time.Minute
 )
 
-// clocks has what peers said of their clocks in their answers to gossip.
-type clocks struct {
+// peerClocks holds the clock readings that peers reported in their gossip responses.
+type peerClocks struct {
 	readings map[rt.NodeID]clockReading
-	offset   time.Duration // of our wall clock from the median
-	// correction is what a majority last said that our wall clock needs.
+	offset   time.Duration // of the local wall clock from the median
+	// correction is the adjustment to the local wall clock that a majority last agreed on.
 	correction time.Duration
 	warned     bool
 }
 
 type clockReading struct {
-	at    time.Duration // when it was read, on our monotonic clock
-	ahead time.Duration // of the peer's wall clock, relative to ours
-	stamp hlc.Stamp     // the peer's newest
-	// date is the peer's wall clock when our monotonic clock was zero. So no jump of ours changes it.
-	date time.Time
-	// compliance is how far the peer's compliance clock is ahead of our monotonic clock.
+	at    time.Duration // time of the reading, on the local monotonic clock
+	ahead time.Duration // peer's wall clock minus the local wall clock
+	stamp hlc.Stamp     // peer's newest HLC timestamp
+	// wallAtZero is the peer's wall clock at the moment when the local monotonic clock was zero, so jumps of
+	// the local wall clock do not affect it.
+	wallAtZero time.Time
+	// compliance is the peer's compliance clock minus the local monotonic clock.
 	compliance time.Duration
 }
 
-// onClockReading stores a peer's clock reading, and updates this node's clock. took is the round trip of the
-// answer that had it.
+// onClockReading records the clock readings in a peer's gossip response and adjusts this node's clocks. rtt
+// is the round-trip time of the exchange.
 //
-// hlc.Clock.Hear merges the stamps of messages only within hlc.SkewMax, so that one bad clock does not move
-// all others. A stamp that a majority of the storage nodes has reached is merged without a limit. So a node
-// that is far behind catches up, and so does a new node of a cluster whose clocks were once far ahead. If a
-// majority of the wall clocks is more than hlc.SkewMax from this node's, on one side, it corrects its own
-// before it makes stamps.
-func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time.Duration) {
+// Timestamps in ordinary messages advance the HLC by at most hlc.SkewMax (see hlc.Clock.MergeBounded), so
+// that one bad clock cannot move all others. Here, a timestamp that a majority of the storage nodes has
+// reached is merged without that limit. This lets a node that is far behind catch up, including a new node in
+// a cluster whose clocks were once far ahead. If a majority of the wall clocks differs from this node's by
+// more than hlc.SkewMax in the same direction, the node corrects its wall clock reading before it issues
+// timestamps.
+func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, rtt time.Duration) {
 	now, wall, own := c.env.Now(), c.env.Wall(), c.clock.Reached()
 	peers := time.UnixMilli(resp.Wall).UTC()
-	ahead := peers.Add(took / 2).Sub(wall)
+	ahead := peers.Add(rtt / 2).Sub(wall)
 	c.lock.Lock()
 	c.clocks.readings[peer] = clockReading{now, ahead, resp.Stamp, peers.Add(-now),
 		rt.AddDurations(resp.Compliance, -now)}
 	for id := range c.clocks.readings { //det:ok the keys are deleted, in any order
-		if !c.doc.present(id) {
+		if !c.doc.isMember(id) {
 			delete(c.clocks.readings, id)
 		}
 	}
-	voters := c.doc.judges(rt.NodeID{}).Nodes
-	offset, correction, reached := c.clocks.compare(voters, c.env.Self(), now, own)
+	voters := c.doc.votersExcept(rt.NodeID{}).Nodes
+	offset, correction, reached := c.clocks.compareClocks(voters, c.env.Self(), now, own)
 	c.clocks.offset, c.clocks.correction = offset, correction
 	c.adoptCompliance(voters)
 	warn := max(offset, -offset) > ClockWarn
@@ -65,9 +68,9 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time
 
 	c.clock.Merge(reached)
 	if max(correction, -correction) > hlc.SkewMax {
-		c.clock.Correct(correction)
+		c.clock.SetCorrection(correction)
 	} else {
-		c.clock.Correct(0)
+		c.clock.SetCorrection(0)
 	}
 	c.env.Gauge("clock_offset_seconds", offset.Seconds())
 	switch {
@@ -80,13 +83,14 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, took time
 	}
 }
 
-// compare returns how far our wall clock is ahead of the median of all fresh readings, ours included. A
-// majority of the voters agrees that it needs at least the correction, in its direction. reached is the
-// newest stamp that a majority is known to have reached.
+// compareClocks compares the local clock with the voters' readings. offset is how far the local wall clock is
+// ahead of the median of all fresh readings, including its own. correction is the largest adjustment that a
+// majority of the voters agrees the local clock needs. reached is the newest HLC timestamp that a majority is
+// known to have reached.
 //
-// While a voter is silent, this node votes with its corrected clock. Else one of three would fall back to its
-// wrong clock as soon as another one stops.
-func (k *clocks) compare(voters []rt.NodeID, self rt.NodeID, now time.Duration, own hlc.Stamp) (
+// While a voter has no fresh reading, this node votes with its corrected clock. Otherwise one node of three
+// would fall back to its wrong clock as soon as another node stopped.
+func (k *peerClocks) compareClocks(voters []rt.NodeID, self rt.NodeID, now time.Duration, own hlc.Stamp) (
 	offset, correction time.Duration, reached hlc.Stamp) {
 	var walls []time.Duration
 	var stamps []hlc.Stamp
@@ -99,7 +103,7 @@ func (k *clocks) compare(voters []rt.NodeID, self rt.NodeID, now time.Duration, 
 			continue
 		}
 		stamps = append(stamps, r.stamp)
-		if now-r.at <= readingAge {
+		if now-r.at <= readingMaxAge {
 			walls = append(walls, r.ahead)
 		}
 	}
@@ -124,7 +128,7 @@ func (k *clocks) compare(voters []rt.NodeID, self rt.NodeID, now time.Duration, 
 	return -(walls[(len(walls)-1)/2] + walls[len(walls)/2]) / 2, correction, reached
 }
 
-// ClockOffset returns how far this node's wall clock is ahead of the median of all members' clocks; negative
+// ClockOffset returns how far this node's wall clock is ahead of the median of the members' clocks, negative
 // if it is behind. It is zero before the first comparison.
 func (c *Cluster) ClockOffset() time.Duration {
 	c.lock.Lock()

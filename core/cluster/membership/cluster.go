@@ -15,13 +15,13 @@ import (
 	"granary/core/rt"
 )
 
-// Local keys of this package; rows of tables have greater ones.
+// Local store keys used by this package. Table rows sort after them.
 var (
 	keyDocument = []byte("\x01cluster/document")
 	keyTokens   = []byte("\x01cluster/token/")
 )
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors for use with errors.Is.
 var (
 	ErrNoCluster = errors.New("this node belongs to no cluster")
 	ErrNoLayout  = errors.New("the cluster has no layout yet")
@@ -30,112 +30,117 @@ var (
 	ErrBadMember = rpc.RegisterError("cluster.bad_member", errors.New("malformed member"))
 	ErrRemoved   = rpc.RegisterError("cluster.removed", errors.New("the node was removed for good"))
 	ErrFounder   = errors.New("the founder of a cluster without a layout cannot be removed")
-	// ErrHasData means that a member may have the last copy of something, so it is not removed.
+	// ErrHasData indicates that a member cannot be removed because it may hold the last replica of some data.
 	ErrHasData = errors.New(
 		"the node holds data: take its role, apply the layout, wait until its data has moved")
-	// ErrLost means that an operator marked the node as lost.
+	// ErrLost indicates that an operator has marked the node as lost.
 	ErrLost = errors.New("the node was marked as lost")
-	// ErrAnswers means that a node is not lost.
-	ErrAnswers = errors.New(
+	// ErrReachable indicates that a node cannot be marked as lost because it still responds.
+	ErrReachable = errors.New(
 		"the node is in reach, and so not lost; if it was stolen, granary node remove --now")
-	// ErrUnsettled means that the last migration still runs, so the layout cannot change.
-	ErrUnsettled = errors.New("the last change of the layout is not finished")
-	// ErrChanged means that the state from which a layout was made has changed. Make it again.
+	// ErrMigrating indicates that the layout cannot change because the previous migration is still running.
+	ErrMigrating = errors.New("the last change of the layout is not finished")
+	// ErrChanged indicates that the live layout or the staged changes were modified after a version was
+	// computed from them. The caller should compute the version again.
 	ErrChanged = rpc.RegisterError("cluster.layout_changed",
 		errors.New("the layout, or what is staged, changed meanwhile"))
 	ErrNotReady   = rpc.RegisterError("cluster.not_ready", errors.New("the cluster is not complete"))
 	ErrUnsuitable = rpc.RegisterError("cluster.unsuitable", errors.New("unsuitable layout"))
 )
 
-// Config has what a Cluster needs.
+// Config holds the dependencies and settings of a Cluster.
 type Config struct {
 	Env      rt.Env
 	Store    kv.Store
 	Clock    *hlc.Clock
-	Group    *rt.Group    // of the node
-	Identity rpc.Identity // the node's own seed
+	Group    *rt.Group    // runs the node's background tasks
+	Identity rpc.Identity // seed of the node's private key
 	Self     Member       // this node's address and name
-	// Program is what this node runs. The endpoint must announce its level.
+	// Program describes the running build. The RPC endpoint must announce its feature level.
 	Program Program
-	// Stored returns the bytes of the objects that this node has. nil: none.
-	Stored func() (uint64, error)
-	// StoreID identifies Store. Each store of a node has another id.
+	// StoredBytes returns the total size of the objects on this node. If it is nil, the node is assumed to
+	// hold none.
+	StoredBytes func() (uint64, error)
+	// StoreID identifies Store. A node whose store is replaced must use a new ID.
 	StoreID []byte
-	// Incarnation returns the durable identity and age of the store. If it is nil, the node does not detect
-	// rollbacks, and Kept and RolledBack are unused.
+	// Incarnation returns the store's durable identity, start count and commit count. If it is nil, the node
+	// does not detect rollbacks, and UncountedStore and OnRollback are unused.
 	Incarnation func() Incarnation
-	// Base is the number of commits that the store had at its first start since it was trusted last; see
-	// Started.
-	Base uint64
-	// Kept is Store, but writes through it do not count as commits of the store. nil: Store itself.
-	Kept kv.Store
-	// RolledBack is called once, when the store turns out to be rolled back. It must not wait. The caller
-	// then opens the node again with another store id.
-	RolledBack func(error)
+	// BaseSeq is the store's commit count at its first start after it was last verified; see MarkUnverified.
+	BaseSeq uint64
+	// UncountedStore is a view of Store whose writes do not increase the commit count. If it is nil, Store is
+	// used.
+	UncountedStore kv.Store
+	// OnRollback is called once if the store is found to have been rolled back. It must not block. The caller
+	// should then reopen the node with a new store ID.
+	OnRollback func(error)
 }
 
-// Cluster is one node's membership. Safe for concurrent use.
+// Cluster is one node's view of the cluster's members and layout, kept up to date by gossip. It is safe for
+// concurrent use.
 type Cluster struct {
-	env      rt.Env
-	store    kv.Store
-	clock    *hlc.Clock
-	group    *rt.Group
-	identity rpc.Identity
-	self     Member
-	storeID  []byte
-	program  Program
-	stored   func() (uint64, error)
-	endpoint *rpc.Endpoint
-	agree    Agreement
+	env         rt.Env
+	store       kv.Store
+	clock       *hlc.Clock
+	group       *rt.Group
+	identity    rpc.Identity
+	self        Member
+	storeID     []byte
+	program     Program
+	storedBytes func() (uint64, error)
+	endpoint    *rpc.Endpoint
+	agreement   Agreement
 
-	entering   *rt.Mutex     // held by Found and JoinWith
-	applying   *rt.Mutex     // held by apply
-	write      *rt.Mutex     // held while the document changes
-	broadcasts *rt.Semaphore // exchanges that a change has started
-	kick       rt.Waiter     // wakes the gossip
-	// since when a version that this node accepted is undecided; 0: none. Only runGossip uses it
-	unheard time.Duration
-	// when this node tries next to apply a layout by itself. Only runGossip uses it
-	repairAt time.Duration
+	joinMu      *rt.Mutex     // held by Bootstrap and JoinWith
+	applyMu     *rt.Mutex     // held by applyVersion
+	writeMu     *rt.Mutex     // serializes updates of the document
+	broadcasts  *rt.Semaphore // limits concurrent background gossip exchanges
+	gossipWaker rt.Waiter     // wakes runGossip early
+	// undecidedSince is when this node first noticed that a version it accepted is undecided, or 0. Only
+	// runGossip accesses it.
+	undecidedSince time.Duration
+	// nextAutoApply is the earliest time at which this node may next apply a layout automatically. Only
+	// runGossip accesses it.
+	nextAutoApply time.Duration
 
-	lock         rt.Locker // guards the fields below
-	doc          document
-	cache        *derived
-	tokens       map[rt.NodeID]time.Time // expiry by key
-	joining      map[rt.NodeID]rpc.Route // peers to which this node connects with a token's identity
-	ahead        rt.NodeID               // a peer that knows a newer layout; zero if none does
-	clocks       clocks
-	compliance   complianceClock
-	incarnations incarnations
-	disks        map[rt.NodeID]DiskState     // of nodes whose disks have a fault
-	atCapacity   bool                        // this node
-	away         map[rt.NodeID]time.Duration // since when a straggler is unreachable
-	absent       map[rt.NodeID]time.Duration // since when a member is unreachable
-	// since when stragglers block reads; 0 if they do not
-	readsBlocked time.Duration
-	removals     removals
-	consents     consents
-	contested    hlc.Stamp // the newest at which others said something of this node
-	testimony    map[rt.NodeID]testimony
-	introduced   map[rt.NodeID]introduction
-	versions     map[rt.NodeID]string // of the programs of members
-	onChange     []func()             // called when the document changes
+	lock             rt.Locker // guards the fields below
+	doc              document
+	cache            *derivedState
+	tokens           map[rt.NodeID]time.Time // expiry of join tokens, by public key
+	joining          map[rt.NodeID]rpc.Route // peers that this node dials with a join token's identity
+	newerPeer        rt.NodeID               // a peer that has a newer layout; zero if none is known
+	clocks           peerClocks
+	compliance       complianceClock
+	incarnations     rollbackDetector
+	disks            map[rt.NodeID]DiskState     // only nodes that report a disk problem
+	atCapacity       bool                        // whether this node is at capacity
+	stragglerSince   map[rt.NodeID]time.Duration // when each straggler became unreachable
+	unreachableSince map[rt.NodeID]time.Duration // when each member became unreachable
+	// readsBlockedSince is when stragglers began to block reads, or 0 if they do not.
+	readsBlockedSince time.Duration
+	removals          removalNotices
+	consents          consentState
+	contestedStamp    hlc.Stamp // newest timestamp of a peer's claim about this node
+	claims            map[rt.NodeID]peerClaims
+	introduced        map[rt.NodeID]introductionCount
+	versions          map[rt.NodeID]string // program version of each member
+	onChange          []func()             // called when the document changes
 }
 
-// Open loads the cluster document from the store and stores the guard that belongs to it. The result answers
-// look-ups at once; Start begins gossip.
+// Open loads the cluster document from the store and writes the matching migration guard. The returned
+// Cluster serves lookups immediately; call Start to begin gossip.
 //
-// Errors: of the store; codec.ErrCorrupt if the document is damaged; ErrOldProgram.
+// Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldProgram.
 func Open(c Config) (*Cluster, error) {
 	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
-		self: c.Self, storeID: c.StoreID, program: c.Program, stored: c.Stored,
+		self: c.Self, storeID: c.StoreID, program: c.Program, storedBytes: c.StoredBytes,
 		versions: map[rt.NodeID]string{},
-		entering: rt.NewMutex(c.Env), applying: rt.NewMutex(c.Env), write: rt.NewMutex(c.Env),
-		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), kick: c.Env.NewWaiter(),
+		joinMu:   rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
+		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
 		lock: c.Env.NewLock(), tokens: map[rt.NodeID]time.Time{}, joining: map[rt.NodeID]rpc.Route{},
-		away: map[rt.NodeID]time.Duration{}, absent: map[rt.NodeID]time.Duration{},
+		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
 		disks:  map[rt.NodeID]DiskState{},
-		clocks: clocks{readings: map[rt.NodeID]clockReading{}}, incarnations: newIncarnations(c)}
+		clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}, incarnations: newRollbackDetector(c)}
 	var guard migration.Guard
 	err := c.Store.View(func(r kv.Reader) error {
 		guard, _ = migration.ReadGuard(r)
@@ -156,20 +161,20 @@ func Open(c Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cl.doc.admits(c.Program.Level); err != nil {
+	if err := cl.doc.checkLevel(c.Program.Level); err != nil {
 		return nil, err
 	}
-	cl.cache = derive(cl.doc, encode(cl.doc), &derived{})
-	cl.removals, cl.testimony = newRemovals(cl.doc), map[rt.NodeID]testimony{}
-	cl.introduced = map[rt.NodeID]introduction{}
+	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
+	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]peerClaims{}
+	cl.introduced = map[rt.NodeID]introductionCount{}
 	if err := cl.restoreGuard(guard); err != nil {
 		return nil, err
 	}
 	return cl, nil
 }
 
-// restoreGuard replaces the guard that a store was opened with, if it differs from that of the document. A
-// store that was restored from a copy has the guard of another store.
+// restoreGuard rewrites the store's migration guard if it does not match the document. This happens when the
+// store was restored from a backup, which contains the guard of the original store.
 func (c *Cluster) restoreGuard(stored migration.Guard) error {
 	now := c.guardOf(c.cache)
 	if len(c.doc.ID) == 0 || now == stored {
@@ -182,14 +187,14 @@ func (c *Cluster) restoreGuard(stored migration.Guard) error {
 	return nil
 }
 
-// Hooks returns the functions that the endpoint calls.
+// Hooks returns the routing, authorization and layout callbacks for the RPC endpoint.
 func (c *Cluster) Hooks() rpc.Hooks {
-	return rpc.Hooks{Route: c.route, Permit: c.permit, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout}
+	return rpc.Hooks{Route: c.routeTo, Permit: c.permitCall, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout}
 }
 
-// Start registers the cluster's methods and begins gossip. agree decides the next layout.
+// Start registers the cluster's RPC handlers and starts gossip. agree is used to decide new layout versions.
 func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Agreement) {
-	c.endpoint, c.agree = endpoint, agree
+	c.endpoint, c.agreement = endpoint, agree
 	rpc.Handle(endpoint, methodGossip, c.handleGossip)
 	rpc.Handle(endpoint, methodJoin, c.handleJoin)
 	rpc.Handle(endpoint, methodConsent, c.handleConsent)
@@ -198,12 +203,13 @@ func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Agreement) {
 	c.group.Keep("cluster marks", c.runStoreLastHeard)
 }
 
-// Admits reports whether a key may connect: that of a member, or of an unexpired token.
-func (c *Cluster) Admits(peer rt.NodeID) bool { return c.permit(peer, methodJoin.Name(), 0) }
+// Admits reports whether a peer may connect, which requires the key of a member or of an unexpired join
+// token.
+func (c *Cluster) Admits(peer rt.NodeID) bool { return c.permitCall(peer, methodJoin.Name(), 0) }
 
-// permit reports whether a peer may call a method. A member may call all methods, the key of a token only
-// cluster.join, with few bytes.
-func (c *Cluster) permit(peer rt.NodeID, method string, bytes int64) bool {
+// permitCall reports whether a peer may call an RPC method. Members may call any method. A join token's key
+// may call only cluster.join, with a request of at most joinBytesMax bytes.
+func (c *Cluster) permitCall(peer rt.NodeID, method string, bytes int64) bool {
 	c.lock.Lock()
 	m, ok := c.doc.Members.Get(peer)
 	until, issued := c.tokens[peer]
@@ -211,99 +217,101 @@ func (c *Cluster) permit(peer rt.NodeID, method string, bytes int64) bool {
 	if ok {
 		return !m.Removed
 	}
-	return issued && method == methodJoin.Name() && bytes <= joinMax && until.After(c.env.Wall())
+	return issued && method == methodJoin.Name() && bytes <= joinBytesMax && until.After(c.env.Wall())
 }
 
-func (c *Cluster) route(peer rt.NodeID) (rpc.Route, bool) {
+func (c *Cluster) routeTo(peer rt.NodeID) (rpc.Route, bool) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if r, ok := c.joining[peer]; ok {
 		return r, true
 	}
 	m, ok := c.doc.Members.Get(peer)
-	return rpc.Route{Addr: m.Info.Value.Addr}, ok && (!m.Removed || c.removals.parting[peer])
+	return rpc.Route{Addr: m.Info.Value.Addr}, ok && (!m.Removed || c.removals.inProgress[peer])
 }
 
-// snapshot returns the document and the values derived from it.
-func (c *Cluster) snapshot() (document, *derived) {
+// snapshot returns the current document and the state derived from it.
+func (c *Cluster) snapshot() (document, *derivedState) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	return c.doc, c.cache
 }
 
-func (c *Cluster) document() document {
+func (c *Cluster) currentDocument() document {
 	doc, _ := c.snapshot()
 	return doc
 }
 
-// change joins the result of f into the document, stores the document, and sends it to all members. f gets
-// the document and a stamp above all stamps in it. An empty result changes nothing.
-func (c *Cluster) change(ctx context.Context, f func(document, hlc.Stamp) (document, error)) error {
-	if err := c.write.Lock(ctx); err != nil {
+// updateDocument merges the delta returned by f into the document, persists the result and broadcasts it to
+// all members. f receives the current document and a timestamp later than any in it. An empty delta has no
+// effect.
+func (c *Cluster) updateDocument(ctx context.Context, f func(document, hlc.Stamp) (document, error)) error {
+	if err := c.writeMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.write.Unlock()
+	defer c.writeMu.Unlock()
 	doc, _ := c.snapshot()
 	delta, err := f(doc, c.stampAfter(doc))
 	if err != nil {
 		return err
 	}
-	changed, err := c.commit(doc.Join(delta))
+	changed, err := c.commitDocument(doc.Join(delta))
 	if err != nil || !changed {
 		return err
 	}
-	c.broadcast()
-	c.kick.Unpark()
+	c.broadcastDocument()
+	c.gossipWaker.Unpark()
 	return nil
 }
 
-// stampAfter returns the stamp of a change: above all stamps in the document, and not before the wall clock.
-// A node that has compared its clock with no peer yet goes by the document alone.
+// stampAfter returns a timestamp for a document update: later than every timestamp in the document, and no
+// earlier than the wall clock. The wall clock is ignored until the node has compared it with a peer's.
 func (c *Cluster) stampAfter(doc document) hlc.Stamp {
 	c.lock.Lock()
-	compared := len(c.clocks.readings) > 0 || len(c.others()) == 0
+	compared := len(c.clocks.readings) > 0 || len(c.otherMembers()) == 0
 	c.lock.Unlock()
-	next := doc.stamp() + 1
+	next := doc.newestStamp() + 1
 	if compared {
 		next = max(next, c.clock.Wall())
 	}
 	return next
 }
 
-// mergeRaw is merge of an encoded document.
+// mergeRaw decodes a peer's document and merges it with mergeDocument.
 func (c *Cluster) mergeRaw(ctx context.Context, from rt.NodeID, raw []byte) (bool, error) {
 	var theirs document
 	if err := codec.Unmarshal(raw, &theirs); err != nil {
 		return false, err
 	}
-	return c.merge(ctx, from, theirs)
+	return c.mergeDocument(ctx, from, theirs)
 }
 
-// merge joins a peer's document into this node's, and reports whether that changed.
-func (c *Cluster) merge(ctx context.Context, from rt.NodeID, theirs document) (bool, error) {
-	if err := c.write.Lock(ctx); err != nil {
+// mergeDocument merges the credible entries of a peer's document into this node's, and reports whether the
+// document changed.
+func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs document) (bool, error) {
+	if err := c.writeMu.Lock(ctx); err != nil {
 		return false, err
 	}
-	defer c.write.Unlock()
+	defer c.writeMu.Unlock()
 	doc, _ := c.snapshot()
 	if len(doc.ID) > 0 && len(theirs.ID) > 0 && string(doc.ID) != string(theirs.ID) {
 		return false, fmt.Errorf("peer belongs to cluster %x, this node to %x", theirs.ID, doc.ID)
 	}
-	if theirs.Newer(doc.Layouts) { // first, since its numbers bound loops
+	if theirs.NewerThan(doc.Layouts) { // validate first, since later loops are bounded by its values
 		if err := theirs.Layouts.Validate(); err != nil {
 			return false, fmt.Errorf("from a peer: %w", err)
 		}
 	}
-	c.remind(from, doc, theirs)
-	if theirs = c.credible(from, doc, theirs); theirs.Newer(doc.Layouts) {
-		c.verify(theirs.Layout, doc.Layout)
+	c.resendConsentRequests(from, doc, theirs)
+	if theirs = c.filterGossip(from, doc, theirs); theirs.NewerThan(doc.Layouts) {
+		c.verifyLayout(theirs.Layout, doc.Layout)
 	}
-	return c.commit(doc.Join(theirs))
+	return c.commitDocument(doc.Join(theirs))
 }
 
-// verify computes a peer's layout again, if it follows the version that this node knows. A different result
-// means that one of the two programs has a fault; the layout is valid all the same.
-func (c *Cluster) verify(theirs, ours *layout.Version) {
+// verifyLayout recomputes a peer's layout if it directly follows this node's version. A mismatch indicates a
+// bug in one of the two programs, but the layout is still valid.
+func (c *Cluster) verifyLayout(theirs, ours *layout.Version) {
 	if ours == nil && theirs.Number != 1 || ours != nil && theirs.Parent != ours.Hash() {
 		return
 	}
@@ -312,22 +320,22 @@ func (c *Cluster) verify(theirs, ours *layout.Version) {
 	}
 }
 
-// commit stores a document, and uses it from then on. The caller holds c.write.
+// commitDocument persists a document and makes it current. The caller must hold c.writeMu.
 //
-// The guard changes in the same transaction. So every write that was planned without the new layout is either
-// in the store before any later read, or refused. commit has no context: a transaction that was abandoned
-// might still be stored, and leave the guard ahead of the document in use.
-func (c *Cluster) commit(after document) (changed bool, err error) {
+// The migration guard is updated in the same transaction, so a write planned without the new layout is either
+// stored before any later read or rejected. commitDocument takes no context, because an abandoned transaction
+// could still commit and leave the guard ahead of the in-memory document.
+func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	before, cache := c.snapshot()
-	after = c.signed(before, after)
-	form := encode(after)
+	after = c.signOwnProgress(before, after)
+	form := encodeDocument(after)
 	if form.digest == cache.digest {
 		return false, nil
 	}
-	next := derive(after, form, cache)
+	next := deriveState(after, form, cache)
 	if after.Stable < after.Number() && next.Retired() {
 		after.Stable = after.Number()
-		next = derive(after, encode(after), next)
+		next = deriveState(after, encodeDocument(after), next)
 	}
 	sealed, err := codec.Seal(kindDocument, after.storedVersion(), next.raw)
 	if err != nil {
@@ -349,8 +357,8 @@ func (c *Cluster) commit(after document) (changed bool, err error) {
 	for _, f := range onChange {
 		f()
 	}
-	if next.FenceableStep(c.env.Self(), c.reaches, c.waitsForStragglers) > 0 {
-		c.kick.Unpark()
+	if next.FenceableStep(c.env.Self(), c.isReachable, c.waitsForStragglers) > 0 {
+		c.gossipWaker.Unpark()
 	}
 	c.disconnectRemoved()
 	return true, nil

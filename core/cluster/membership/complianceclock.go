@@ -13,53 +13,55 @@ import (
 	"granary/core/rt"
 )
 
-// complianceEvery is how often the reading of the compliance clock is stored.
-const complianceEvery = time.Minute
+// complianceStoreInterval is the interval at which the compliance clock is persisted.
+const complianceStoreInterval = time.Minute
 
-// keyCompliance is the key of the reading, 8 bytes, and of hlc.Clock.Reached, 8 bytes.
+// keyCompliance is the key under which the compliance clock (8 bytes) and the value of hlc.Clock.Reached (8
+// bytes) are stored.
 var keyCompliance = []byte("\x01cluster/compliance")
 
-// complianceClock counts how long the cluster has run. It advances with the monotonic clock alone, so no
-// change of a wall clock moves it. It may be late, and never early.
+// complianceClock measures how long the cluster has been running, for object lock retention. It is driven
+// only by the monotonic clock, so changing a wall clock does not affect it. It may lag but never runs ahead.
 type complianceClock struct {
-	ahead  time.Duration // of this process's monotonic clock; negative if it is behind
-	stored time.Duration // the last reading in the store
+	offset time.Duration // compliance clock minus this process's monotonic clock
+	stored time.Duration // last persisted reading
 }
 
-// load reads what storeCompliance wrote. reached is for the clock: a restart of all nodes must not make those
-// behind that once were far ahead.
+// load restores the state written by storeCompliance. The caller merges reached into the HLC, so that
+// restarting all nodes does not set back clocks that were once far ahead.
 func (k *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stamp) {
 	if raw := r.Get(keyCompliance); len(raw) == 16 {
 		k.stored = time.Duration(binary.BigEndian.Uint64(raw))
 		reached = hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
 	}
-	k.ahead = rt.AddDurations(k.stored, -now)
+	k.offset = rt.AddDurations(k.stored, -now)
 	return reached
 }
 
-// ComplianceTime returns the reading of the compliance clock. After a start it stands where it was stored
-// last, until a majority of the members has told a later reading.
+// ComplianceTime returns the current reading of the compliance clock. After a restart the clock resumes from
+// its last persisted reading, and catches up once a majority of the members reports a later one.
 func (c *Cluster) ComplianceTime() time.Duration {
 	now := c.env.Now()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return rt.AddDurations(now, c.compliance.ahead)
+	return rt.AddDurations(now, c.compliance.offset)
 }
 
-// ErrClocks means that nobody can tell how long it is until a date.
+// ErrClocks indicates that the time remaining until a date cannot be determined reliably from the nodes'
+// clocks.
 var ErrClocks = errors.New("the clocks of most nodes do not agree, or are not known yet")
 
 const (
-	// complianceSpread is how far one compliance clock may be ahead of most others. Each start loses
-	// complianceEvery at most.
+	// complianceSpread is how far one node's compliance clock may be ahead of the majority. A clock loses at
+	// most complianceStoreInterval per restart.
 	complianceSpread = time.Hour
-	// retentionAge is how long the readings of a peer's clocks count for retentions.
-	retentionAge = 10 * time.Minute
+	// retentionReadingMaxAge is how long a reading of a peer's clocks remains valid for retention decisions.
+	retentionReadingMaxAge = 10 * time.Minute
 )
 
-// RetentionTime returns the reading of the compliance clock that a majority of the nodes has reached, at most
-// this node's own. So no retention ends early because the monotonic clock of one machine has jumped. It is
-// zero while too few readings are known.
+// RetentionTime returns the compliance clock reading that a majority of the nodes has reached, capped at this
+// node's own. A jump in one machine's monotonic clock therefore cannot end a retention period early. It
+// returns zero while too few readings are available.
 func (c *Cluster) RetentionTime() time.Duration {
 	now := c.env.Now()
 	c.lock.Lock()
@@ -69,27 +71,29 @@ func (c *Cluster) RetentionTime() time.Duration {
 	for _, r := range fresh {
 		readings = append(readings, r.compliance)
 	}
-	reached, ok := reachedBy(len(voters), readings)
+	reached, ok := majorityReading(len(voters), readings)
 	if !ok {
 		return 0
 	}
-	return rt.AddDurations(now, min(reached, c.compliance.ahead))
+	return rt.AddDurations(now, min(reached, c.compliance.offset))
 }
 
-// RetentionEnd returns the reading that no compliance clock has before a date. The present date comes from a
-// majority of the wall clocks. The reading saturates for dates that are about 292 years away.
+// RetentionEnd converts a date to a compliance clock reading that no node's clock will reach before that
+// date. The current date is taken from a majority of the wall clocks. The result saturates for dates about
+// 292 years away.
 //
-// Errors: ErrClocks while too few clocks are known, or while they disagree by more than hlc.SkewMax.
+// Errors: ErrClocks while too few clock readings are available, or while they disagree by more than
+// hlc.SkewMax.
 func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	now, wall := c.env.Now(), c.env.Wall()
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	voters, fresh := c.retentionReadings(now, wall)
-	var dates []time.Time // when our monotonic clock was zero
-	latest := c.compliance.ahead
+	var dates []time.Time // wall clocks at local monotonic time zero
+	latest := c.compliance.offset
 	for _, r := range fresh {
-		dates = append(dates, r.date)
-		if r.compliance <= rt.AddDurations(c.compliance.ahead, complianceSpread) {
+		dates = append(dates, r.wallAtZero)
+		if r.compliance <= rt.AddDurations(c.compliance.offset, complianceSpread) {
 			latest = max(latest, r.compliance)
 		}
 	}
@@ -106,26 +110,26 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	return rt.AddDurations(latest, date.Sub(first)), nil
 }
 
-// retentionReadings returns the voters, and the clocks of those that are known, ours included. The caller
-// holds c.lock.
+// retentionReadings returns the voters and the fresh clock readings among them, including this node's. The
+// caller must hold c.lock.
 func (c *Cluster) retentionReadings(now time.Duration, wall time.Time) (voters []rt.NodeID,
 	fresh []clockReading) {
-	voters = c.doc.judges(rt.NodeID{}).Nodes
+	voters = c.doc.votersExcept(rt.NodeID{}).Nodes
 	for _, id := range voters {
 		r, ok := c.clocks.readings[id]
 		if id == c.env.Self() {
-			r, ok = clockReading{at: now, date: wall.Add(-now), compliance: c.compliance.ahead}, true
+			r, ok = clockReading{at: now, wallAtZero: wall.Add(-now), compliance: c.compliance.offset}, true
 		}
-		if ok && now-r.at <= retentionAge {
+		if ok && now-r.at <= retentionReadingMaxAge {
 			fresh = append(fresh, r)
 		}
 	}
 	return voters, fresh
 }
 
-// reachedBy returns the reading that a majority of so many nodes has reached; ok is false if too few readings
-// are known.
-func reachedBy(nodes int, readings []time.Duration) (reading time.Duration, ok bool) {
+// majorityReading returns the highest reading that a majority of the given number of nodes has reached. ok is
+// false if there are too few readings.
+func majorityReading(nodes int, readings []time.Duration) (reading time.Duration, ok bool) {
 	majority := nodes/2 + 1
 	if len(readings) < majority {
 		return 0, false
@@ -134,33 +138,33 @@ func reachedBy(nodes int, readings []time.Duration) (reading time.Duration, ok b
 	return readings[len(readings)-majority], true
 }
 
-// adoptCompliance moves the compliance clock to the reading that a majority of the voters has reached. The
-// caller holds c.lock.
+// adoptCompliance advances the compliance clock to the reading that a majority of the voters has reached. The
+// caller must hold c.lock.
 func (c *Cluster) adoptCompliance(voters []rt.NodeID) {
 	var readings []time.Duration
 	for _, id := range voters {
 		if id == c.env.Self() {
-			readings = append(readings, c.compliance.ahead)
+			readings = append(readings, c.compliance.offset)
 		} else if r, ok := c.clocks.readings[id]; ok {
 			readings = append(readings, r.compliance)
 		}
 	}
-	if reached, ok := reachedBy(len(voters), readings); ok {
-		c.compliance.ahead = max(c.compliance.ahead, reached)
+	if reached, ok := majorityReading(len(voters), readings); ok {
+		c.compliance.offset = max(c.compliance.offset, reached)
 	}
 }
 
-// storeCompliance stores the reading of the compliance clock, and what the clock of stamps has reached, every
-// complianceEvery.
+// storeCompliance persists the compliance clock and the HLC's reached timestamp, at most once per
+// complianceStoreInterval.
 func (c *Cluster) storeCompliance(ctx context.Context) error {
 	now := c.ComplianceTime()
 	c.lock.Lock()
-	due := now >= rt.AddDurations(c.compliance.stored, complianceEvery)
+	due := now >= rt.AddDurations(c.compliance.stored, complianceStoreInterval)
 	c.lock.Unlock()
 	if !due {
 		return nil
 	}
-	err := c.incarnations.kept.Update(ctx, func(w kv.Writer) error {
+	err := c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
 		raw := binary.BigEndian.AppendUint64(nil, uint64(now))
 		w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(c.clock.Reached())))
 		return nil

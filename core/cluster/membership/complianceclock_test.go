@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestComplianceClock: the compliance clock counts how long the cluster has run, whatever the wall clocks
-// say. After a start, a node takes the reading that a majority of the members has reached.
+// TestComplianceClock checks that the compliance clock measures the cluster's running time regardless of the
+// wall clocks, and that a restarted node adopts the reading that a majority has reached.
 func TestComplianceClock(t *testing.T) {
 	w := newTestCluster(t, 1, 3)
 	w.form(3)
@@ -27,13 +27,13 @@ func TestComplianceClock(t *testing.T) {
 	}
 	a.env.Kill()
 	w.boot(a)
-	check("after a start", a, time.Hour-2*complianceEvery, time.Hour)
+	check("after a start", a, time.Hour-2*complianceStoreInterval, time.Hour)
 	w.run(time.Minute)
 	check("after gossip", a, time.Hour+time.Minute-time.Second, time.Hour+time.Minute)
 }
 
-// TestRetentionClocks: a retention lasts until its date by the clocks of a majority. If the clocks of one
-// node jump ahead, it still takes as long, whichever node is asked.
+// TestRetentionClocks checks that a retention period lasts until its date according to a majority of the
+// clocks, on every node, even if one node's clocks jump ahead.
 func TestRetentionClocks(t *testing.T) {
 	w := newTestCluster(t, 2, 3)
 	w.form(3)
@@ -42,7 +42,7 @@ func TestRetentionClocks(t *testing.T) {
 	date := a.env.Wall().Add(time.Hour)
 	a.env.SetWallOffset(50 * time.Minute)
 	a.c.lock.Lock()
-	a.c.compliance.ahead += 50 * time.Minute
+	a.c.compliance.offset += 50 * time.Minute
 	a.c.lock.Unlock()
 	w.run(time.Minute)
 	for _, m := range w.machines {
@@ -61,14 +61,14 @@ func TestRetentionClocks(t *testing.T) {
 		t.Errorf("a date beyond all durations: %v, %v", end, err)
 	}
 	w.machines[1].env.Kill()
-	w.run(2 * retentionAge)
+	w.run(2 * retentionReadingMaxAge)
 	if end, err := a.c.RetentionEnd(date); !errors.Is(err, ErrClocks) {
 		t.Errorf("two clocks that differ by 50 minutes, and a silent one: %v, %v", end, err)
 	}
 }
 
-// TestRetentionEndInNewCluster covers a first start, after which the compliance clock is behind the monotonic
-// clock: the offset between them is negative.
+// TestRetentionEndInNewCluster covers a first start, where the compliance clock is behind the monotonic clock
+// and their offset is negative.
 func TestRetentionEndInNewCluster(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		w := newTestCluster(t, 3, nodes)

@@ -17,15 +17,17 @@ import (
 )
 
 const (
-	// consentFor is how long a consent to a removal is valid.
-	consentFor = time.Minute
-	// removalsPer is the time in which the removals that one member asks for are bounded.
-	removalsPer = time.Hour
-	// requestSkew is how far the time of a request may be from this node's. So it counts for most of an hour.
+	// consentTTL is how long consent to a removal remains valid.
+	consentTTL = time.Minute
+	// removalWindow is the period over which the removals requested by one member are limited.
+	removalWindow = time.Hour
+	// requestSkew is the maximum difference between a removal request's timestamp and the local clock. It
+	// ensures that a request counts toward the limit for most of removalWindow.
 	requestSkew = 15 * time.Minute
-	// compareTime bounds the wait for what the other voters were asked.
-	compareTime = 2 * time.Second
-	// requestsMax bounds the known requests of one member. Up to tokensMax are about nodes without data.
+	// compareTimeout is the timeout for comparing removal requests with the other voters.
+	compareTimeout = 2 * time.Second
+	// requestsMax limits the removal requests recorded per member. Up to tokensMax of them may concern nodes
+	// without data.
 	requestsMax = 2 * tokensMax
 )
 
@@ -34,7 +36,7 @@ var (
 	keyRequests  = []byte("\x01cluster/removals")
 )
 
-// Refusals of a consent, for errors.Is.
+// Reasons for denying consent to a removal, for use with errors.Is.
 var (
 	ErrManyRemovals = rpc.RegisterError("cluster.many_removals", errors.New(
 		"the node has asked for too many removals in an hour: ask another one"))
@@ -44,38 +46,40 @@ var (
 		"the clocks of the nodes differ by more than 15 minutes: set them, for example by NTP"))
 )
 
-// consentRequest asks for a removal. It is signed, so that members can show it to each other.
+// consentRequest asks for consent to remove a node. It is signed so that members can forward it to each other
+// as evidence.
 type consentRequest struct {
 	Node   rt.NodeID `cbor:"1,keyasint"`
 	By     rt.NodeID `cbor:"2,keyasint"`
-	At     hlc.Stamp `cbor:"3,keyasint"`           // by the wall clock
-	Stores bool      `cbor:"4,keyasint,omitempty"` // the node stores data in a live layout
-	Proof  []byte    `cbor:"5,keyasint,omitempty"` // by By's key
+	At     hlc.Stamp `cbor:"3,keyasint"`           // requester's wall clock
+	Stores bool      `cbor:"4,keyasint,omitempty"` // whether Node stores data in a live layout
+	Proof  []byte    `cbor:"5,keyasint,omitempty"` // signature of By
 }
 
-// shownRequests are the recent requests of one member that a node knows.
-type shownRequests struct {
+// requestLog lists the recent removal requests of one member that a node has seen.
+type requestLog struct {
 	By       rt.NodeID        `cbor:"1,keyasint"`
 	Requests []consentRequest `cbor:"2,keyasint"`
 }
 
 var (
-	// methodConsent goes from the node that removes a member to another one: it agrees to the removal,
-	// without which it would not believe in it.
+	// methodConsent is sent by the node that removes a member to each other member, to obtain consent.
+	// Without having consented, the receiver would not accept the removal from that node's gossip.
 	methodConsent = rpc.NewMethod[consentRequest, struct{}]("cluster.consent", rpc.Meta)
-	// methodRequests goes from a node that is asked for its consent to the other voters: it compares which
-	// removals that member has asked them for.
-	methodRequests = rpc.NewMethod[shownRequests, shownRequests]("cluster.requests", rpc.Meta)
+	// methodRequests is sent by a node that was asked for consent to the other voters, to compare the removal
+	// requests that each has received from the same member.
+	methodRequests = rpc.NewMethod[requestLog, requestLog]("cluster.requests", rpc.Meta)
 )
 
-// consents has what members have asked for, and got. The cluster's lock guards it.
-type consents struct {
-	// requests are stored, since a member can have the others restarted.
+// consentState records the removal requests that members have made and the consent they were given. It is
+// guarded by Cluster.lock.
+type consentState struct {
+	// requests is persisted, because a malicious member could cause the others to restart.
 	requests []consentRequest
-	given    map[[2]rt.NodeID]time.Duration // when, by the asker and the node
+	given    map[[2]rt.NodeID]time.Duration // time of consent, keyed by requester and target node
 }
 
-func (s *consents) load(r kv.Reader) (err error) {
+func (s *consentState) load(r kv.Reader) (err error) {
 	s.given = map[[2]rt.NodeID]time.Duration{}
 	if raw := r.Get(keyRequests); raw != nil {
 		s.requests, err = codec.Load[[]consentRequest](raw, kindRequests)
@@ -83,39 +87,41 @@ func (s *consents) load(r kv.Reader) (err error) {
 	return err
 }
 
-// message returns what the asker signs.
-func (r consentRequest) message() []byte {
+// signedBytes returns the message that the requester signs.
+func (r consentRequest) signedBytes() []byte {
 	return fmt.Appendf(nil, "granary removal\x00%x %d %t", r.Node[:], uint64(r.At), r.Stores)
 }
 
-func (r consentRequest) proved() bool { return ed25519.Verify(r.By[:], r.message(), r.Proof) }
+func (r consentRequest) hasValidProof() bool {
+	return ed25519.Verify(r.By[:], r.signedBytes(), r.Proof)
+}
 
-// newRequest returns a request of a member at this moment, without a proof.
+// newRequest returns an unsigned request by one member to remove node, with the current time.
 func (c *Cluster) newRequest(by, node rt.NodeID) consentRequest {
-	doc := c.document()
+	doc := c.currentDocument()
 	return consentRequest{Node: node, By: by, At: c.clock.Wall(),
 		Stores: doc.Layout != nil && (doc.Layout.Stores(node) || doc.Migrating() && doc.Before.Stores(node))}
 }
 
-// signedRequest returns this node's request for a removal.
+// signedRequest returns this node's signed request to remove node.
 func (c *Cluster) signedRequest(node rt.NodeID) *consentRequest {
 	r := c.newRequest(c.env.Self(), node)
-	r.Proof = c.sign(r.message())
+	r.Proof = c.signMessage(r.signedBytes())
 	return &r
 }
 
-// handleConsent agrees to the removal of a member. The asker removes it once a majority has agreed. One asker
-// gets consent for less than half of the storage nodes in an hour, from all members together. So a stolen
-// node cannot remove the others.
+// handleConsent handles a request for consent to remove a member. The requester proceeds once a majority has
+// consented. Across all members, one requester can obtain consent to remove fewer than half of the storage
+// nodes per hour, so a stolen node cannot remove all the others.
 //
 // Errors: ErrNoVoter, ErrManyRemovals, ErrChanged, ErrSkew.
 func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consentRequest) (*struct{}, error) {
 	if c.newRequest(from, req.Node).Stores && !req.Stores {
-		c.exchange(ctx, from, false) // the asker may know that a migration has ended
+		c.gossipWith(ctx, from, false) // the requester may already know that a migration has finished
 	}
-	voters := c.document().judges(rt.NodeID{}).Nodes
+	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
 	switch here := c.newRequest(from, req.Node); {
-	case !slices.Contains(voters, from) || req.By != from || !req.proved():
+	case !slices.Contains(voters, from) || req.By != from || !req.hasValidProof():
 		return nil, ErrNoVoter
 	case here.Stores && !req.Stores:
 		return nil, ErrChanged
@@ -123,10 +129,10 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 		return nil, fmt.Errorf("node %s is %v off: %w", c.env.Self().Short(),
 			here.At.Sub(req.At).Round(time.Second), ErrSkew)
 	}
-	ok := c.grant(*req)
+	ok := c.grantRequest(*req)
 	if ok && req.Stores {
 		c.compareRequests(ctx, req, voters)
-		ok = c.grant(*req)
+		ok = c.grantRequest(*req)
 	}
 	if !ok {
 		c.env.Warn("a member asks for too many removals: was it stolen?", "member", from.Short(), "node",
@@ -136,7 +142,7 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	now := c.env.Now()
 	c.lock.Lock()
 	maps.DeleteFunc(c.consents.given, func(_ [2]rt.NodeID, at time.Duration) bool {
-		return now-at >= consentFor
+		return now-at >= consentTTL
 	})
 	c.consents.given[[2]rt.NodeID{from, req.Node}] = now
 	c.lock.Unlock()
@@ -144,20 +150,21 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 	return &struct{}{}, nil
 }
 
-// remind asks a peer for its consent again, if its document lacks a removal that this node made in the last
-// hour. The peer was away, or has restarted. Without this, two such peers would wait for each other's word.
-func (c *Cluster) remind(peer rt.NodeID, ours, theirs document) {
+// resendConsentRequests asks a peer for consent again if its document lacks a removal that this node made
+// within the last hour, which happens if the peer was offline or has restarted. Otherwise two such peers
+// would each wait for the other to confirm the removal.
+func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 	c.lock.Lock()
 	requests := c.consents.requests
 	c.lock.Unlock()
 	now := c.clock.Wall()
 	for _, r := range requests {
-		if r.By != c.env.Self() || now.Sub(r.At) >= removalsPer || r.Node == peer || !ours.removed(r.Node) ||
-			!theirs.present(r.Node) {
+		if r.By != c.env.Self() || now.Sub(r.At) >= removalWindow || r.Node == peer || !ours.isRemoved(r.Node) ||
+			!theirs.isMember(r.Node) {
 			continue
 		}
 		r.At = now
-		r.Proof = c.sign(r.message())
+		r.Proof = c.signMessage(r.signedBytes())
 		c.group.Go("cluster remind", func(ctx context.Context) error {
 			ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 			defer cancel()
@@ -169,25 +176,25 @@ func (c *Cluster) remind(peer rt.NodeID, ours, theirs document) {
 	}
 }
 
-// consented reports whether this node has lately agreed that a member removes another one.
-func (c *Cluster) consented(by, node rt.NodeID) bool {
+// hasConsented reports whether this node has consented, within consentTTL, to member by removing node.
+func (c *Cluster) hasConsented(by, node rt.NodeID) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	at, ok := c.consents.given[[2]rt.NodeID{by, node}]
-	return ok && c.env.Now()-at < consentFor
+	return ok && c.env.Now()-at < consentTTL
 }
 
-// grant notes a request and returns true, unless its asker would then have too many. A storage node grants no
-// removal of itself.
-func (c *Cluster) grant(r consentRequest) bool {
-	voters := c.document().judges(rt.NodeID{}).Nodes
-	return c.changeRequests(r.By, func(known []consentRequest) ([]consentRequest, bool) {
+// grantRequest records a removal request and returns true, unless it would exceed the requester's limit. A
+// storage node never grants its own removal.
+func (c *Cluster) grantRequest(r consentRequest) bool {
+	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
+	return c.updateRequests(r.By, func(known []consentRequest) ([]consentRequest, bool) {
 		known = withRequest(known, r)
 		storing, total := 0, len(voters)
 		for _, k := range known {
 			if k.Stores {
 				if storing++; !slices.Contains(voters, k.Node) {
-					total++ // it was one
+					total++ // count former voters too
 				}
 			}
 		}
@@ -198,7 +205,7 @@ func (c *Cluster) grant(r consentRequest) bool {
 	})
 }
 
-// withRequest adds a request to those of its asker, which have one for each node.
+// withRequest adds r to its requester's list, which holds one request per target node.
 func withRequest(known []consentRequest, r consentRequest) []consentRequest {
 	i := slices.IndexFunc(known, func(k consentRequest) bool { return k.Node == r.Node })
 	if i < 0 {
@@ -210,14 +217,14 @@ func withRequest(known []consentRequest, r consentRequest) []consentRequest {
 	return known
 }
 
-// changeRequests calls f with a copy of the recent requests of a member. If f returns true, its result
-// replaces them.
-func (c *Cluster) changeRequests(by rt.NodeID, f func([]consentRequest) ([]consentRequest, bool)) (ok bool) {
+// updateRequests calls f with a copy of a member's recent removal requests, and replaces them with f's result
+// if f returns true.
+func (c *Cluster) updateRequests(by rt.NodeID, f func([]consentRequest) ([]consentRequest, bool)) (ok bool) {
 	var own, others []consentRequest
 	now := c.clock.Wall()
 	c.lock.Lock()
 	for _, r := range c.consents.requests {
-		if recent := now.Sub(r.At).Abs() < removalsPer; recent && r.By == by {
+		if recent := now.Sub(r.At).Abs() < removalWindow; recent && r.By == by {
 			own = append(own, r)
 		} else if recent {
 			others = append(others, r)
@@ -233,7 +240,7 @@ func (c *Cluster) changeRequests(by rt.NodeID, f func([]consentRequest) ([]conse
 	return ok
 }
 
-// storeRequests stores the requests. A removal does not depend on that.
+// storeRequests persists the removal requests. A failure is only logged and does not block the removal.
 func (c *Cluster) storeRequests() {
 	err := c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		c.lock.Lock()
@@ -250,40 +257,42 @@ func (c *Cluster) storeRequests() {
 	}
 }
 
-// compareRequests shows the requests of a member to the other voters in reach, and learns theirs. Else a
-// stolen node could name other nodes to each one. The node that is to be removed is not warned.
+// compareRequests exchanges a member's removal requests with the other reachable voters. Without this, a
+// stolen node could evade the limit by asking each voter to remove different nodes. The node to be removed is
+// not contacted.
 func (c *Cluster) compareRequests(ctx context.Context, r *consentRequest, voters []rt.NodeID) {
-	ctx, cancel := c.env.WithTimeout(ctx, compareTime)
+	ctx, cancel := c.env.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	ours := c.learnRequests(r.By, nil)
+	ours := c.mergeRequests(r.By, nil)
 	others := slices.DeleteFunc(slices.Clone(voters), func(id rt.NodeID) bool {
-		return id == r.By || id == r.Node || id == c.env.Self() || !c.reaches(id)
+		return id == r.By || id == r.Node || id == c.env.Self() || !c.isReachable(id)
 	})
-	c.askAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
+	c.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
 		theirs, err := methodRequests.Call(ctx, c.endpoint, id, ours)
 		if err == nil {
-			c.learnRequests(r.By, theirs.Requests)
+			c.mergeRequests(r.By, theirs.Requests)
 		}
 		return err
 	})
 }
 
-// handleRequests learns the requests of a member, and answers with all that it knows.
-func (c *Cluster) handleRequests(_ context.Context, _ rt.NodeID, req *shownRequests) (*shownRequests, error) {
-	if !c.document().present(req.By) {
+// handleRequests merges the removal requests that a voter has seen from a member, and responds with all of
+// that member's known requests.
+func (c *Cluster) handleRequests(_ context.Context, _ rt.NodeID, req *requestLog) (*requestLog, error) {
+	if !c.currentDocument().isMember(req.By) {
 		return nil, ErrNotMember
 	}
-	return c.learnRequests(req.By, req.Requests), nil
+	return c.mergeRequests(req.By, req.Requests), nil
 }
 
-// learnRequests notes the recent requests for storage nodes that a member has signed, and returns all that
-// are known of it.
-func (c *Cluster) learnRequests(by rt.NodeID, shown []consentRequest) *shownRequests {
+// mergeRequests records a member's recent, validly signed requests to remove storage nodes, and returns all
+// of that member's known requests.
+func (c *Cluster) mergeRequests(by rt.NodeID, shown []consentRequest) *requestLog {
 	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r consentRequest) bool {
-		return r.By != by || !r.Stores || c.clock.Wall().Sub(r.At).Abs() >= removalsPer || !r.proved()
+		return r.By != by || !r.Stores || c.clock.Wall().Sub(r.At).Abs() >= removalWindow || !r.hasValidProof()
 	})
-	all := &shownRequests{By: by}
-	c.changeRequests(by, func(known []consentRequest) ([]consentRequest, bool) {
+	all := &requestLog{By: by}
+	c.updateRequests(by, func(known []consentRequest) ([]consentRequest, bool) {
 		for _, r := range shown {
 			if len(known) < requestsMax {
 				known = withRequest(known, r)

@@ -14,55 +14,57 @@ import (
 )
 
 const (
-	// stampsUnseen is how far a change may be above all stamps that this node knows, whatever its clock:
-	// 65,536 changes that it has not seen yet.
-	stampsUnseen = 1 << 16
-	// lossAfter is how long a node must be out of reach before another member's word that it is lost counts.
-	// A restart takes less.
-	lossAfter = 2 * time.Minute
-	// storeIDMax bounds the id of a store, in bytes.
+	// unseenChangesMax is how far a timestamp may exceed the newest one in this node's document, regardless
+	// of the local clock. It allows for 65,536 updates that the node has not yet seen.
+	unseenChangesMax = 1 << 16
+	// lossTimeout is how long a node must be unreachable before this node accepts another member's claim that
+	// it is lost. It is longer than a restart.
+	lossTimeout = 2 * time.Minute
+	// storeIDMax is the maximum length of a store ID, in bytes.
 	storeIDMax = 64
 )
 
-// credible returns what this node believes of a peer's document, entry by entry. So a lie blocks no honest
-// change. A node without a layout believes all but the level: the token names the key of the member that
-// admits it, and no data exists yet that a lie could harm.
-func (c *Cluster) credible(from rt.NodeID, ours, theirs document) document {
-	if theirs.Level > ours.Level && (theirs.Level > c.program.Level || len(c.older(ours, theirs.Level)) > 0) {
+// filterGossip returns a peer's document without the entries that this node cannot verify. Filtering entry by
+// entry ensures that a forged entry does not block honest ones. A node without a layout accepts everything
+// except the feature level, because its join token authenticated the admitting member and there is no data to
+// harm yet.
+func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
+	if theirs.Level > ours.Level && (theirs.Level > c.program.Level ||
+		len(c.membersBelowLevel(ours, theirs.Level)) > 0) {
 		theirs.Level = ours.Level
 	}
 	if ours.Layout == nil {
 		return theirs
 	}
-	removed, newLayout := c.hear(from, ours, theirs)
-	latest := max(c.clock.Limit(), ours.stamp()+stampsUnseen)
-	theirs.Members = theirs.Members.Select(func(id rt.NodeID, m membership) (membership, bool) {
+	removed, newLayout := c.verifyGossip(from, ours, theirs)
+	latest := max(c.clock.Limit(), ours.newestStamp()+unseenChangesMax)
+	theirs.Members = theirs.Members.Select(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
 		known, ok := ours.Members.Get(id)
 		if ok && reflect.DeepEqual(known, m) {
 			return m, true
 		}
-		m.Removed, m.Info = m.Removed && removed[id], timely(latest, m.Info)
+		m.Removed, m.Info = m.Removed && removed[id], dropFutureWrite(latest, m.Info)
 		if id == c.env.Self() {
-			c.contest(m.Info.Stamp)
+			c.noteContested(m.Info.Stamp)
 		}
-		if m.Info.Value.Validate() != nil || ok && id != from && c.reaches(id) {
-			m.Info = known.Info // a node that answers speaks for itself
+		if m.Info.Value.Validate() != nil || ok && id != from && c.isReachable(id) {
+			m.Info = known.Info // only a reachable node itself may change its address and name
 		}
-		m.Progress = c.credibleProgress(id, known.Progress, m.Progress)
-		return m, ok || m.Info.Stamp > 0 && c.introduces(from)
+		m.Progress = c.filterProgress(id, known.Progress, m.Progress)
+		return m, ok || m.Info.Stamp > 0 && c.allowIntroduction(from)
 	})
 	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).Select(
-		func(id rt.NodeID, w crdt.LWW[layout.Wish]) (crdt.LWW[layout.Wish], bool) {
+		func(id rt.NodeID, w crdt.LWW[layout.StagedRole]) (crdt.LWW[layout.StagedRole], bool) {
 			_, known := ours.Members.Get(id)
-			_, told := theirs.Members.Get(id)
-			return w, (known || told) && w.Value.Validate(id) == nil
+			_, claimed := theirs.Members.Get(id)
+			return w, (known || claimed) && w.Value.Validate(id) == nil
 		})
-	theirs.Staged.Params = timely(latest, theirs.Staged.Params)
+	theirs.Staged.Params = dropFutureWrite(latest, theirs.Staged.Params)
 	if theirs.Staged.Params.Value.Validate() != nil {
 		theirs.Staged.Params = crdt.LWW[layout.Params]{}
 	}
 	theirs.Past = entriesUpTo(latest, theirs.Past)
-	theirs.Stable = 0 // it follows from the progress of the nodes
+	theirs.Stable = 0 // recomputed locally from the nodes' progress
 	if !newLayout {
 		theirs.Layout, theirs.Before = ours.Layout, ours.Before
 	}
@@ -70,56 +72,59 @@ func (c *Cluster) credible(from rt.NodeID, ours, theirs document) document {
 	return theirs
 }
 
-// credibleProgress returns what this node believes of a node's progress: what the node itself has signed, and
-// the first store of a new one. It believes a loss after lossAfter.
-func (c *Cluster) credibleProgress(id rt.NodeID, known, told migration.NodeProgress) migration.NodeProgress {
-	lost := told.Lost && (known.Lost || c.absentFor(id, lossAfter))
-	told.Lost = false
-	first := migration.NodeProgress{Generation: 1, Store: told.Store}
-	isNew := known.Generation == 0 && reflect.DeepEqual(told, first)
-	if len(told.Store) > storeIDMax || !isNew && !proved(id, told) {
-		told = migration.NodeProgress{}
+// filterProgress returns the verifiable part of a node's claimed migration progress: progress signed by that
+// node, or the first store of a new node. A claim that the node is lost is accepted once it has been
+// unreachable for lossTimeout.
+func (c *Cluster) filterProgress(id rt.NodeID, known, claimed migration.NodeProgress) migration.NodeProgress {
+	lost := claimed.Lost && (known.Lost || c.unreachableFor(id, lossTimeout))
+	claimed.Lost = false
+	first := migration.NodeProgress{Generation: 1, Store: claimed.Store}
+	isNew := known.Generation == 0 && reflect.DeepEqual(claimed, first)
+	if len(claimed.Store) > storeIDMax || !isNew && !isProgressSigned(id, claimed) {
+		claimed = migration.NodeProgress{}
 	}
-	told.Lost = lost
-	return told
+	claimed.Lost = lost
+	return claimed
 }
 
-// introduction counts the members that this node has first heard of from one member.
-type introduction struct {
+// introductionCount counts the new members that this node first learned of from one peer in the current
+// period.
+type introductionCount struct {
 	since time.Duration
 	count int
 }
 
-// introduces counts a new member that another one tells of, and reports whether there are not too many: in an
-// hour one member can admit tokensMax nodes.
-func (c *Cluster) introduces(from rt.NodeID) bool {
+// allowIntroduction counts a new member reported by a peer, and reports whether the peer is within its limit
+// of tokensMax new members per hour.
+func (c *Cluster) allowIntroduction(from rt.NodeID) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	i, now := c.introduced[from], c.env.Now()
 	if now-i.since >= TokenTTL {
-		i = introduction{since: now}
+		i = introductionCount{since: now}
 	}
 	i.count++
 	c.introduced[from] = i
 	return i.count <= tokensMax
 }
 
-// contest notes that others say something else of this node, with a stamp. Update then says it again.
-func (c *Cluster) contest(stamp hlc.Stamp) {
+// noteContested records the timestamp of a peer's claim about this node's address or name, so that
+// AnnounceSelf overrides it with a later one.
+func (c *Cluster) noteContested(stamp hlc.Stamp) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.contested = max(c.contested, stamp)
+	c.contestedStamp = max(c.contestedStamp, stamp)
 }
 
-// absentFor reports whether this node has not reached a member for so long.
-func (c *Cluster) absentFor(id rt.NodeID, d time.Duration) bool {
+// unreachableFor reports whether a member has been unreachable from this node for at least d.
+func (c *Cluster) unreachableFor(id rt.NodeID, d time.Duration) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	since, absent := c.absent[id]
+	since, absent := c.unreachableSince[id]
 	return absent && c.env.Now()-since >= d
 }
 
-// progressMessage returns what a node signs of its progress.
+// progressMessage returns the message that a node signs to authenticate its migration progress.
 func progressMessage(s migration.NodeProgress) []byte {
 	raw, err := codec.Marshal(s.Claims())
 	if err != nil {
@@ -128,27 +133,27 @@ func progressMessage(s migration.NodeProgress) []byte {
 	return append([]byte("granary progress\x00"), raw...)
 }
 
-// proved reports whether a node has signed its progress.
-func proved(id rt.NodeID, s migration.NodeProgress) bool {
+// isProgressSigned reports whether s carries a valid signature of node id.
+func isProgressSigned(id rt.NodeID, s migration.NodeProgress) bool {
 	return ed25519.Verify(id[:], progressMessage(s), s.Proof)
 }
 
-// sign signs a message with this node's key.
-func (c *Cluster) sign(message []byte) []byte {
+// signMessage signs message with this node's private key.
+func (c *Cluster) signMessage(message []byte) []byte {
 	return ed25519.Sign(ed25519.NewKeyFromSeed(c.identity.Seed[:]), message)
 }
 
-// signed returns a document in which this node has signed its own progress, if that has changed.
-func (c *Cluster) signed(before, after document) document {
+// signOwnProgress returns after with this node's migration progress signed again if it has changed.
+func (c *Cluster) signOwnProgress(before, after document) document {
 	self := c.env.Self()
 	was, _ := before.Members.Get(self)
 	is, ok := after.Members.Get(self)
 	same := is.Progress.Proof != nil && reflect.DeepEqual(was.Progress, is.Progress)
-	if !ok || same || proved(self, is.Progress) {
+	if !ok || same || isProgressSigned(self, is.Progress) {
 		return after
 	}
-	is.Progress.Proof = c.sign(progressMessage(is.Progress))
-	after.Members = after.Members.Select(func(id rt.NodeID, m membership) (membership, bool) {
+	is.Progress.Proof = c.signMessage(progressMessage(is.Progress))
+	after.Members = after.Members.Select(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
 		if id == self {
 			m = is
 		}
@@ -157,16 +162,16 @@ func (c *Cluster) signed(before, after document) document {
 	return after
 }
 
-// timely returns a register, or an empty one if its stamp is after latest: no honest member has written it.
-// Its stamp would be in the way of all later changes.
-func timely[T any](latest hlc.Stamp, r crdt.LWW[T]) crdt.LWW[T] {
+// dropFutureWrite returns r, or an empty register if its timestamp is after latest. No honest member writes
+// such a timestamp, and accepting it would block all later updates.
+func dropFutureWrite[T any](latest hlc.Stamp, r crdt.LWW[T]) crdt.LWW[T] {
 	if r.Stamp > latest {
 		return crdt.LWW[T]{}
 	}
 	return r
 }
 
-// entriesUpTo returns the entries of a map that are timely.
+// entriesUpTo returns the entries of m whose timestamps are not after latest.
 func entriesUpTo[K crdt.Key[K], T any](latest hlc.Stamp,
 	m crdt.Map[K, crdt.LWW[T]]) crdt.Map[K, crdt.LWW[T]] {
 	return m.Select(func(_ K, r crdt.LWW[T]) (crdt.LWW[T], bool) { return r, r.Stamp <= latest })

@@ -11,20 +11,20 @@ import (
 	"granary/core/rt"
 )
 
-// derived has the values that follow from a document. They are computed once per change.
-type derived struct {
+// derivedState caches the values computed from a document. It is rebuilt once per change.
+type derivedState struct {
 	*migration.State
-	encoded
+	encodedDocument
 	zones map[rt.NodeID]layout.ZoneName
-	// encrypted is as Encrypted returns it.
+	// encrypted is the result of Cluster.Encrypted.
 	encrypted bool
 }
 
-// derive computes the values that follow from a document. prev has those of the document before it.
-func derive(d document, form encoded, prev *derived) *derived {
-	v := &derived{migration.NewState(d.Layouts, d.progressOf, prev.State), form,
-		map[rt.NodeID]layout.ZoneName{}, d.encrypted()}
-	roles, _ := d.staged().Wanted(d.Layout)
+// deriveState computes the derived state of a document. prev is the derived state of the previous document.
+func deriveState(d document, form encodedDocument, prev *derivedState) *derivedState {
+	v := &derivedState{migration.NewState(d.Layouts, d.progressOf, prev.State), form,
+		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted()}
+	roles, _ := d.effectiveStaged().Desired(d.Layout)
 	for _, r := range roles {
 		v.zones[r.Node] = r.Zone
 	}
@@ -35,7 +35,7 @@ func derive(d document, form encoded, prev *derived) *derived {
 		v.zones[r.Node] = r.Zone
 	}
 	voters := v.Global.Targets()
-	for _, id := range d.members() {
+	for _, id := range d.memberIDs() {
 		if !slices.Contains(voters, id) {
 			v.Global.Learners = append(v.Global.Learners, id)
 		}
@@ -43,8 +43,8 @@ func derive(d document, form encoded, prev *derived) *derived {
 	return v
 }
 
-// encrypted reports whether every node that stores data of a live layout encrypts it.
-func (d document) encrypted() bool {
+// allEncrypted reports whether every storage node of the live layouts encrypts data at rest.
+func (d document) allEncrypted() bool {
 	if d.Layout == nil {
 		return false
 	}
@@ -52,22 +52,22 @@ func (d document) encrypted() bool {
 	if d.Migrating() {
 		nodes = append(nodes, d.Before.StorageNodes()...)
 	}
-	return !slices.ContainsFunc(nodes, d.plain)
+	return !slices.ContainsFunc(nodes, d.isUnencrypted)
 }
 
-// plain reports whether a node stores data without encryption.
-func (d document) plain(id rt.NodeID) bool {
+// isUnencrypted reports whether a node stores data without encryption at rest.
+func (d document) isUnencrypted(id rt.NodeID) bool {
 	m, _ := d.Members.Get(id)
 	return !m.Info.Value.Encrypted
 }
 
-// Encrypted reports whether every node that stores data of a live layout encrypts what it stores.
+// Encrypted reports whether every storage node of the live layouts encrypts data at rest.
 func (c *Cluster) Encrypted() bool {
 	_, cache := c.snapshot()
 	return cache.encrypted
 }
 
-// LayoutNumber returns the number of the newest layout version that this node knows; 0 if there is none.
+// LayoutNumber returns the number of the newest layout version known to this node, or 0 if there is none.
 func (c *Cluster) LayoutNumber() uint64 {
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -75,49 +75,51 @@ func (c *Cluster) LayoutNumber() uint64 {
 }
 
 // Layouts returns the live versions of the layout.
-func (c *Cluster) Layouts() migration.Layouts { return c.document().Layouts }
+func (c *Cluster) Layouts() migration.Layouts { return c.currentDocument().Layouts }
 
-// History returns the newest versions of the layout, oldest first, at most migration.PastMax.
-func (c *Cluster) History() []migration.PastVersion { return c.document().History() }
+// History returns up to migration.PastMax of the most recent layout versions, oldest first.
+func (c *Cluster) History() []migration.PastVersion { return c.currentDocument().History() }
 
-// PendingMigration returns what this node still has to do for the live layouts, and whether that is anything.
-func (c *Cluster) PendingMigration() (p migration.Pending, pending bool) {
+// PendingMigration returns this node's outstanding migration work for the live layouts. pending is false if
+// there is none.
+func (c *Cluster) PendingMigration() (p migration.PendingWork, pending bool) {
 	doc, cache := c.snapshot()
-	if !doc.present(c.env.Self()) {
+	if !doc.isMember(c.env.Self()) {
 		return p, false
 	}
 	return cache.Pending(c.env.Self(), c.storeID)
 }
 
-// Surplus returns the hash prefixes whose data this node may drop, how many partitions they are, and the
-// newest version of the layout.
+// Surplus returns the newest layout version number, the hash prefix ranges whose data this node may drop, and
+// the number of partitions in them.
 func (c *Cluster) Surplus() (version uint64, surplus []migration.Range, partitions int) {
 	_, cache := c.snapshot()
 	surplus, partitions = cache.Surplus(c.env.Self())
 	return cache.Number(), surplus, partitions
 }
 
-// View returns the live replica sets of the partition that a key with this hash prefix belongs to.
+// View returns the live replica sets of the partition that contains prefix.
 //
-// Errors: ErrNoLayout with what is missing.
+// Errors: ErrNoLayout, with the reason.
 func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
 	doc, cache := c.snapshot()
 	if doc.Layout == nil {
-		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.Missing())
+		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.NotReadyReason())
 	}
 	return cache.Parts[layout.PartitionOf(prefix, len(cache.Parts))], nil
 }
 
-// First returns the node that does what one replica of a partition has to do: the first one that this node
-// reaches and that holds all acknowledged data. While nodes see each other differently, there may be two.
-func (c *Cluster) First(prefix layout.Prefix) (id rt.NodeID, ok bool) {
+// FirstInSyncReplica picks the replica responsible for work that only one replica of a partition should do:
+// the first one that is reachable from this node and holds all acknowledged data. Nodes with different views
+// of reachability may pick different replicas.
+func (c *Cluster) FirstInSyncReplica(prefix layout.Prefix) (id rt.NodeID, ok bool) {
 	_, cache := c.snapshot()
-	return cache.First(prefix, c.reaches)
+	return cache.FirstInSyncReplica(prefix, c.isReachable)
 }
 
-// EachView calls f for every partition, in order, with its first and last hash prefix and its live replica
-// sets. It calls f for none before the first layout. If the live versions differ in their number of
-// partitions, it goes by the greater one.
+// EachView calls f for every partition in order, with its first and last hash prefix and its live replica
+// sets. Before the first layout it does not call f. If the live versions have different partition counts, it
+// uses the larger count.
 func (c *Cluster) EachView(f func(first, last layout.Prefix, v migration.View)) {
 	_, cache := c.snapshot()
 	for p := range cache.Parts {
@@ -126,20 +128,21 @@ func (c *Cluster) EachView(f func(first, last layout.Prefix, v migration.View)) 
 	}
 }
 
-// GlobalView returns the view of the global tables: the voters, whose quorums decide, and the members that
-// only learn.
+// GlobalView returns the replica sets of the global tables: the voters, which form quorums, and the other
+// members, which are learners.
 //
-// Errors: ErrNoLayout with what is missing.
+// Errors: ErrNoLayout, with the reason.
 func (c *Cluster) GlobalView() (migration.View, error) {
 	doc, cache := c.snapshot()
 	if doc.Layout == nil {
-		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.Missing())
+		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.NotReadyReason())
 	}
 	return cache.Global, nil
 }
 
-// Holders returns the members that may hold data of any layout: all that are neither removed nor lost.
-func (c *Cluster) Holders() (ids []rt.NodeID) {
+// DataHolders returns the members that may hold data from any layout version: all members that are neither
+// removed nor lost.
+func (c *Cluster) DataHolders() (ids []rt.NodeID) {
 	doc, _ := c.snapshot()
 	for id, m := range doc.Members.All() {
 		if !m.Removed && !m.Progress.Lost {
@@ -149,11 +152,12 @@ func (c *Cluster) Holders() (ids []rt.NodeID) {
 	return ids
 }
 
-// unknownRTT stands for a round trip to another zone that was not measured yet.
+// unknownRTT is the round-trip time assumed for a node in another zone that has not been measured yet.
 const unknownRTT = 10 * time.Second
 
-// Nearest returns nodes by distance: this node, then those of its zone, then by measured round trip, then by
-// id. Nodes without a connection come last: a call to a frozen one hangs, and costs a hedge delay.
+// Nearest returns nodes sorted by proximity: this node, then nodes in its zone, then the rest by measured
+// round-trip time, with ties broken by ID. Disconnected nodes come last, because a call to a frozen node
+// hangs and costs a hedge delay.
 func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 	_, cache := c.snapshot()
 	self := c.env.Self()
@@ -163,7 +167,7 @@ func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 	}
 	rank := make([]ranked, len(nodes))
 	for i, id := range nodes {
-		rank[i] = ranked{id, c.distance(cache, self, id)}
+		rank[i] = ranked{id, c.distanceTo(cache, self, id)}
 	}
 	slices.SortFunc(rank, func(a, b ranked) int {
 		if a.rank != b.rank {
@@ -178,11 +182,11 @@ func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 	return out
 }
 
-func (c *Cluster) distance(cache *derived, self, id rt.NodeID) time.Duration {
+func (c *Cluster) distanceTo(cache *derivedState, self, id rt.NodeID) time.Duration {
 	if id == self {
 		return -1
 	}
-	if !c.reaches(id) {
+	if !c.isReachable(id) {
 		return 2 * unknownRTT
 	}
 	if cache.sameZone(self, id) {
@@ -201,20 +205,20 @@ func (c *Cluster) SameZone(node rt.NodeID) bool {
 	return node == self || cache.sameZone(self, node)
 }
 
-// sameZone reports whether two nodes are known to be in one zone.
-func (v *derived) sameZone(a, b rt.NodeID) bool {
+// sameZone reports whether two nodes are known to be in the same zone.
+func (v *derivedState) sameZone(a, b rt.NodeID) bool {
 	zone, ok := v.zones[a]
 	return ok && zone == v.zones[b]
 }
 
-// Bounds of HedgeDelay.
+// The minimum HedgeDelay, and the delay used when a round-trip time is unknown.
 const (
 	hedgeDelayMin     = 20 * time.Millisecond
 	hedgeDelayUnknown = time.Second
 )
 
-// HedgeDelay returns how long answers from nodes usually take at most: the largest mean round trip plus four
-// deviations.
+// HedgeDelay returns how long to wait for the given nodes before sending a hedged request: the maximum over
+// the nodes of the mean round-trip time plus four deviations.
 func (c *Cluster) HedgeDelay(nodes []rt.NodeID) time.Duration {
 	longest := hedgeDelayMin
 	for _, id := range nodes {

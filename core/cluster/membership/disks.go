@@ -2,29 +2,30 @@ package membership
 
 import "granary/core/rt"
 
-// DiskState is what is wrong with the disks of a node, as its pings report it. Zero means nothing.
+// DiskState is a bit set of the disk problems that a node reports in its pings. Zero means healthy.
 type DiskState uint8
 
 const (
-	// DisksFull means that the node refuses requests that need room.
+	// DisksFull means that the node is out of free space and rejects requests that need more.
 	DisksFull DiskState = 1 << iota
-	// DisksFailed means that a disk is out of use, or does not report its free space.
+	// DisksFailed means that a disk is offline or does not report its free space.
 	DisksFailed
-	// AtCapacity means that the node holds as much as its role allows, and refuses requests that need room.
+	// AtCapacity means that the node has filled the capacity of its role and rejects requests that need more
+	// space.
 	AtCapacity
 )
 
-// Full reports whether the node refuses requests that need room.
+// Full reports whether the node rejects requests that need more space.
 func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
 
-// NoteCapacity stores whether this node is AtCapacity.
+// NoteCapacity records whether this node is AtCapacity.
 func (c *Cluster) NoteCapacity(reached bool) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.atCapacity = reached
 }
 
-// NoteDisks stores the disk state of a node: this node's own, to be sent with pings, or a peer's.
+// NoteDisks records a node's disk state: either this node's, which is then sent with pings, or a peer's.
 func (c *Cluster) NoteDisks(node rt.NodeID, s DiskState) {
 	c.lock.Lock()
 	defer c.lock.Unlock()

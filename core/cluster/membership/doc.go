@@ -1,21 +1,20 @@
-// Package membership knows who belongs to the cluster, how to reach them, and which layout is live.
+// Package membership tracks the members of the cluster, their addresses and the live layout versions.
 //
-// The state is one document, a join semilattice: members, staged layout changes, the live layout and the
-// history of earlier ones. Each node stores the document and compares it with that of a random member every
-// few seconds. A node that changes the document sends it to all members at once. Tables and blocks ask the
-// cluster for the replica sets of a partition.
+// This state is a single CRDT, the cluster document, which contains the members, the staged layout changes,
+// the live layouts and the history of earlier ones. Every node persists the document and reconciles it with a
+// random member every few seconds. A node that changes the document also sends it to all members immediately.
+// The table and block stores use a [Cluster] to look up the replica sets of a partition.
 //
-// The contract (DESIGN.md has it as invariants, which tests cite):
+// The package guarantees the following (DESIGN.md lists the invariants that tests cite):
 //
-//  1. The transport's handshake refuses a peer whose key is neither a member's nor an unexpired join
-//     token's. A token's key may call one method only, and only once.
-//  2. A removed node stays removed: the flag survives every later join of documents. Each member refuses
-//     the node's key as soon as it has the flag.
-//  3. The founder of a cluster makes the first layout, as soon as enough nodes and zones are there. The
-//     storage nodes of each layout choose the next one, whichever node applies it. It takes effect step by
-//     step, while reads and writes go on (core/cluster/migration).
-//  4. One member's lies neither stop the others nor keep it in. Operators remove it with the consent of a
-//     majority, though it stores data and runs.
-//  5. Each node compares its clock with those of its peers. It reports a difference, and corrects a large
-//     one.
+//  1. The transport handshake rejects any peer whose key belongs to neither a member nor an unexpired join
+//     token. A token's key may call only one method, once.
+//  2. Removal is permanent: the removed flag survives every later merge. Each member rejects the node's key
+//     as soon as it learns of the removal.
+//  3. The cluster's founder applies the first layout as soon as there are enough nodes and zones. Each later
+//     layout is chosen by the storage nodes of the previous one, regardless of which node applies it. It
+//     takes effect in steps while reads and writes continue (see core/cluster/migration).
+//  4. A single malicious member cannot use gossip to stop the others or to prevent its own removal. Operators
+//     can remove it with the consent of a majority, even while it is running and stores data.
+//  5. Every node compares its clock with its peers' clocks, reports any offset and corrects a large one.
 package membership

@@ -15,23 +15,23 @@ import (
 
 var kindDocument = codec.Register(0x01, 2, "cluster document")
 
-// Limits of a Member.
+// Limits on the fields of Member.
 const (
-	// AddrMax is the longest address, in bytes.
+	// AddrMax is the maximum length of an address, in bytes.
 	AddrMax = 256
-	// NameMax is the longest name, in bytes.
+	// NameMax is the maximum length of a name, in bytes.
 	NameMax = 128
 )
 
-// Member is what a node tells of itself.
+// Member is the information that a node publishes about itself.
 type Member struct {
-	Addr string `cbor:"1,keyasint"` // where peers reach it
-	Name string `cbor:"2,keyasint"` // for people
-	// Encrypted says that its disks show nothing of the data without a key.
+	Addr string `cbor:"1,keyasint"` // address at which peers connect to it
+	Name string `cbor:"2,keyasint"` // display name
+	// Encrypted is true if the node encrypts data at rest.
 	Encrypted bool `cbor:"3,keyasint,omitempty"`
 }
 
-// Validate reports every fault of m.
+// Validate checks m and reports all problems at once.
 //
 // Errors: ErrBadMember.
 func (m Member) Validate() error {
@@ -47,42 +47,42 @@ func (m Member) Validate() error {
 	return errors.Join(faults...)
 }
 
-// membership is what the document has of one node.
-type membership struct {
+// memberEntry is the cluster document's entry for one node.
+type memberEntry struct {
 	Info crdt.LWW[Member] `cbor:"1,keyasint"`
-	// Removed, once true, stays true in every join, whatever the stamps.
+	// Removed is permanent: once true, it survives every merge regardless of timestamps.
 	Removed bool `cbor:"2,keyasint,omitempty"`
-	// Progress is what the node has done in migrations.
+	// Progress is the node's progress in layout migrations.
 	Progress migration.NodeProgress `cbor:"3,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
-func (m membership) Join(o membership) membership {
-	return membership{Info: m.Info.Join(o.Info), Removed: m.Removed || o.Removed,
+func (m memberEntry) Join(o memberEntry) memberEntry {
+	return memberEntry{Info: m.Info.Join(o.Info), Removed: m.Removed || o.Removed,
 		Progress: m.Progress.Join(o.Progress)}
 }
 
-// members has all nodes that ever belonged to the cluster.
-type members = crdt.Map[rt.NodeID, membership]
+// memberMap holds an entry for every node that has ever belonged to the cluster.
+type memberMap = crdt.Map[rt.NodeID, memberEntry]
 
-// aMember returns the membership of one node, to be joined into a document.
-func aMember(id rt.NodeID, stamp hlc.Stamp, m Member, s migration.NodeProgress) members {
-	return members{}.With(id, membership{Info: crdt.LWW[Member]{Stamp: stamp, Value: m}, Progress: s})
+// memberDelta returns a memberMap with a single entry, for merging into a document.
+func memberDelta(id rt.NodeID, stamp hlc.Stamp, m Member, s migration.NodeProgress) memberMap {
+	return memberMap{}.With(id, memberEntry{Info: crdt.LWW[Member]{Stamp: stamp, Value: m}, Progress: s})
 }
 
-// document is the shared state of the cluster, which gossip spreads.
+// document is the cluster document: the shared membership and layout state that nodes replicate by gossip.
 type document struct {
-	ID      []byte        `cbor:"1,keyasint,omitempty"` // of the cluster, 16 bytes
+	ID      []byte        `cbor:"1,keyasint,omitempty"` // cluster ID, 16 bytes
 	Founder rt.NodeID     `cbor:"2,keyasint"`
-	Members members       `cbor:"3,keyasint"`
+	Members memberMap     `cbor:"3,keyasint"`
 	Staged  layout.Staged `cbor:"4,keyasint"`
-	// Layouts has fields 5 to 8.
+	// Layouts occupies CBOR keys 5 to 8.
 	migration.Layouts
 	Level FeatureLevel `cbor:"9,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice. The founder sets ID and Founder, once. Documents of different clusters are
-// never joined (the lower ID would win).
+// Join implements crdt.Lattice. ID and Founder are set once, by the founder. Documents of different clusters
+// are never joined; if they were, the lower ID would win.
 func (d document) Join(o document) document {
 	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members),
 		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts), Level: max(d.Level, o.Level)}
@@ -92,20 +92,20 @@ func (d document) Join(o document) document {
 	return j
 }
 
-// present reports whether id is a member that was not removed.
-func (d document) present(id rt.NodeID) bool {
+// isMember reports whether id is a member that has not been removed.
+func (d document) isMember(id rt.NodeID) bool {
 	m, ok := d.Members.Get(id)
 	return ok && !m.Removed
 }
 
-// removed reports whether id is a member that was removed.
-func (d document) removed(id rt.NodeID) bool {
+// isRemoved reports whether id is a member that has been removed.
+func (d document) isRemoved(id rt.NodeID) bool {
 	m, _ := d.Members.Get(id)
 	return m.Removed
 }
 
-// progressOf returns the progress of a node; zero if it is no member. A removed node counts as lost, and its
-// word for nothing.
+// progressOf returns a node's migration progress, or the zero value for a non-member. A removed node is
+// reported as lost, and its claimed progress is ignored.
 func (d document) progressOf(id rt.NodeID) migration.NodeProgress {
 	m, _ := d.Members.Get(id)
 	if m.Removed {
@@ -114,14 +114,14 @@ func (d document) progressOf(id rt.NodeID) migration.NodeProgress {
 	return m.Progress
 }
 
-// progressDelta returns a document that adds to the progress of a node.
+// progressDelta returns a document delta that advances a node's migration progress.
 func progressDelta(id rt.NodeID, s migration.NodeProgress) document {
 	s.Proof = nil
-	return document{Members: members{}.With(id, membership{Progress: s})}
+	return document{Members: memberMap{}.With(id, memberEntry{Progress: s})}
 }
 
-// members returns the nodes that are not removed, ordered by id.
-func (d document) members() []rt.NodeID {
+// memberIDs returns the members that have not been removed, sorted by ID.
+func (d document) memberIDs() []rt.NodeID {
 	var ids []rt.NodeID
 	for id, m := range d.Members.All() {
 		if !m.Removed {
@@ -131,9 +131,9 @@ func (d document) members() []rt.NodeID {
 	return ids
 }
 
-// staged returns the staged roles and parameters. Removed and lost nodes have no role in it, even if one was
-// staged.
-func (d document) staged() layout.Staged {
+// effectiveStaged returns the staged roles and parameters, with the removal of every removed or lost node
+// staged in place of any role.
+func (d document) effectiveStaged() layout.Staged {
 	s := d.Staged
 	for id, m := range d.Members.All() {
 		if m.Removed || m.Progress.Lost {
@@ -143,8 +143,8 @@ func (d document) staged() layout.Staged {
 	return s
 }
 
-// stamp returns the newest stamp in the document. Every change needs a later one.
-func (d document) stamp() (newest hlc.Stamp) {
+// newestStamp returns the newest timestamp in the document. Every update must use a later one.
+func (d document) newestStamp() (newest hlc.Stamp) {
 	for _, m := range d.Members.All() {
 		newest = max(newest, m.Info.Stamp)
 	}

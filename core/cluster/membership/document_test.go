@@ -32,10 +32,10 @@ func drawDocument(t *rapid.T) document {
 	stamp := func() hlc.Stamp { return hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")) }
 	for range rapid.IntRange(0, 3).Draw(t, "members") {
 		id := someNode(rapid.IntRange(1, 3).Draw(t, "member"))
-		m := aMember(id, stamp(), Member{Addr: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "addr")},
+		m := memberDelta(id, stamp(), Member{Addr: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "addr")},
 			drawProgress(t))
 		if rapid.Bool().Draw(t, "removed") {
-			m = m.With(id, membership{Removed: true})
+			m = m.With(id, memberEntry{Removed: true})
 		}
 		d.Members = d.Members.Join(m)
 	}
@@ -53,19 +53,19 @@ func drawDocument(t *rapid.T) document {
 
 func TestDocumentLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(drawDocument)) }
 
-// TestRemovedStays: no join brings a removed member back or gives it a role, whatever the stamps (invariant
-// 2).
-func TestRemovedStays(t *testing.T) {
+// TestRemovalSurvivesMerge checks that no merge restores a removed member or gives it a role, regardless of
+// timestamps (invariant 2).
+func TestRemovalSurvivesMerge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawDocument(t), drawDocument(t)
 		joined := a.Join(b)
-		roles, _ := joined.staged().Wanted(nil)
+		roles, _ := joined.effectiveStaged().Desired(nil)
 		for _, d := range []document{a, b} {
 			for id, m := range d.Members.All() {
 				if !m.Removed {
 					continue
 				}
-				if joined.present(id) || !joined.removed(id) {
+				if joined.isMember(id) || !joined.isRemoved(id) {
 					t.Fatalf("%v came back", id)
 				}
 				for _, r := range roles {
@@ -75,8 +75,8 @@ func TestRemovedStays(t *testing.T) {
 				}
 			}
 		}
-		if s := joined.stamp(); s < a.stamp() || s < b.stamp() {
-			t.Fatalf("stamp %d of the join of %d and %d", s, a.stamp(), b.stamp())
+		if s := joined.newestStamp(); s < a.newestStamp() || s < b.newestStamp() {
+			t.Fatalf("stamp %d of the join of %d and %d", s, a.newestStamp(), b.newestStamp())
 		}
 	})
 }

@@ -8,27 +8,27 @@ import (
 	"granary/core/layout"
 )
 
-// finishAfter is how long a version that this voter accepted may stay undecided before this node finishes the
-// choice itself. A proposer that still runs tells the result sooner.
-const finishAfter = 2 * decideTimeout
+// abandonedChoiceTimeout is how long a version accepted by this voter may remain undecided before this node
+// completes the decision itself. A live proposer announces the result sooner.
+const abandonedChoiceTimeout = 2 * decideTimeout
 
-// registerOf returns the key of the register that decides a version.
-func registerOf(version uint64) string { return fmt.Sprintf("layout/%d", version) }
+// registerKey returns the key of the Paxos register that decides a layout version.
+func registerKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
 
-// finish decides the next version, in the background, if this voter accepted one some time ago and never
-// learned the result. Its proposer may have stopped after the choice; then no node would learn of the version
-// before the next Apply. Only runGossip calls it.
-func (c *Cluster) finish(doc document) {
-	accepted := c.accepted(doc)
+// finishAbandonedChoice completes the decision on the next version in the background, if this voter accepted
+// a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
+// node would otherwise learn of it until the next Apply. Only runGossip calls it.
+func (c *Cluster) finishAbandonedChoice(doc document) {
+	accepted := c.acceptedVersion(doc)
 	switch now := c.env.Now(); {
 	case accepted == nil:
-		c.unheard = 0
-	case c.unheard == 0:
-		c.unheard = now
-	case now-c.unheard >= finishAfter:
-		c.unheard = now
+		c.undecidedSince = 0
+	case c.undecidedSince == 0:
+		c.undecidedSince = now
+	case now-c.undecidedSince >= abandonedChoiceTimeout:
+		c.undecidedSince = now
 		c.group.Go("cluster finish", func(ctx context.Context) error {
-			version, err := c.makeLayout(ctx, accepted)
+			version, err := c.decideAndInstall(ctx, accepted)
 			if err != nil {
 				c.env.Debug("a version that this node accepted is not decided yet", "err", err)
 				return nil
@@ -40,15 +40,15 @@ func (c *Cluster) finish(doc document) {
 	}
 }
 
-// accepted returns the next version as this node accepted it last. It is nil if this node accepted none, or
-// if a migration is still going on.
-func (c *Cluster) accepted(doc document) (v *layout.Version) {
+// acceptedVersion returns the last proposal for the next version that this node accepted. It returns nil if
+// there is none or a migration is still running.
+func (c *Cluster) acceptedVersion(doc document) (v *layout.Version) {
 	if doc.Layout == nil || doc.Migrating() {
 		return nil
 	}
 	var raw []byte
-	register := registerOf(doc.Number() + 1)
-	err := c.agree.Accepted(register, func(key string, value []byte) bool {
+	register := registerKey(doc.Number() + 1)
+	err := c.agreement.Accepted(register, func(key string, value []byte) bool {
 		if key == register {
 			raw = bytes.Clone(value)
 		}

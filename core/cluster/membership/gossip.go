@@ -16,55 +16,57 @@ import (
 )
 
 const (
-	// gossipEvery is the mean time between two comparisons with a random member.
-	gossipEvery = 2 * time.Second
-	// gossipTimeout bounds one exchange.
+	// gossipInterval is the mean interval between gossip exchanges with a random member.
+	gossipInterval = 2 * time.Second
+	// gossipTimeout is the timeout for one gossip exchange.
 	gossipTimeout = 5 * time.Second
-	// gossipPause is the least time between two exchanges, however often peers announce newer layouts.
-	gossipPause = 100 * time.Millisecond
-	// broadcastsMax bounds the exchanges that changes start at once. The periodic gossip reaches the other
-	// members.
+	// gossipIntervalMin is the minimum interval between exchanges, however often peers announce newer
+	// layouts.
+	gossipIntervalMin = 100 * time.Millisecond
+	// broadcastsMax limits the number of concurrent exchanges started by document updates. Periodic gossip
+	// reaches the remaining members.
 	broadcastsMax = 64
 )
 
-// gossipRequest has the document as it is encoded already: once for a change, not once for each member.
+// gossipRequest starts a gossip exchange. The document is pre-encoded, so that encoding happens once per
+// change and not once per member.
 type gossipRequest struct {
 	Digest  [32]byte        `cbor:"1,keyasint"`
 	Doc     cbor.RawMessage `cbor:"2,keyasint,omitempty"`
-	Version string          `cbor:"3,keyasint,omitempty"` // of the asker's program
-	// Refused says that the answerer has refused a request of the asker for its old layout.
+	Version string          `cbor:"3,keyasint,omitempty"` // caller's program version
+	// Refused is set if the callee rejected one of the caller's requests because of an outdated layout.
 	Refused bool `cbor:"4,keyasint,omitempty"`
 }
 
 type gossipResponse struct {
-	Doc       cbor.RawMessage `cbor:"1,keyasint,omitempty"` // none if the digests agree
-	Wall      int64           `cbor:"2,keyasint"`           // the answerer's wall clock, in Unix ms
-	Stamp     hlc.Stamp       `cbor:"3,keyasint"`           // as hlc.Clock.Reached has it
-	LastHeard *lastHeard      `cbor:"4,keyasint,omitempty"` // of the asker's store, as the answerer knows it
-	// Compliance is the reading of the answerer's compliance clock.
+	Doc       cbor.RawMessage `cbor:"1,keyasint,omitempty"` // omitted if the digests match
+	Wall      int64           `cbor:"2,keyasint"`           // responder's wall clock, in Unix milliseconds
+	Stamp     hlc.Stamp       `cbor:"3,keyasint"`           // responder's hlc.Clock.Reached
+	LastHeard *lastHeard      `cbor:"4,keyasint,omitempty"` // responder's record of the caller's store
+	// Compliance is the responder's compliance clock.
 	Compliance time.Duration `cbor:"5,keyasint,omitempty"`
-	Version    string        `cbor:"6,keyasint,omitempty"` // of the answerer's program
+	Version    string        `cbor:"6,keyasint,omitempty"` // responder's program version
 }
 
-// methodGossip goes from a node to another one: it compares the cluster documents by digest, merges them if
-// they differ, and compares clocks.
+// methodGossip is sent between any two members. It compares their cluster documents by digest, merges them if
+// they differ, and returns clock readings.
 var methodGossip = rpc.NewMethod[gossipRequest, gossipResponse]("cluster.gossip", rpc.Meta)
 
-// encoded is a document as it is stored and sent, with its digest.
-type encoded struct {
+// encodedDocument is a document in its storage and wire encoding, with its digest.
+type encodedDocument struct {
 	raw    cbor.RawMessage
 	digest [32]byte
 }
 
-func encode(d document) encoded {
+func encodeDocument(d document) encodedDocument {
 	raw, err := codec.Marshal(d)
 	if err != nil {
 		rt.Break("cluster document cannot be encoded: %v", err)
 	}
-	return encoded{raw, blake3.Sum256(raw)}
+	return encodedDocument{raw, blake3.Sum256(raw)}
 }
 
-// handleGossip merges the asker's document, and answers with this node's if they still differ.
+// handleGossip merges the caller's document and responds with this node's document if the two still differ.
 func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse,
 	error) {
 	c.noteVersion(from, req.Version)
@@ -90,19 +92,19 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 	return resp, nil
 }
 
-// exchange makes the documents of this node and a peer equal (push-pull gossip). If full is true, the first
-// message has the whole document, not only its digest.
-func (c *Cluster) exchange(ctx context.Context, peer rt.NodeID, full bool) error {
+// gossipWith reconciles this node's document with a peer's by push-pull gossip. If full is true, the first
+// message carries the whole document instead of only its digest.
+func (c *Cluster) gossipWith(ctx context.Context, peer rt.NodeID, full bool) error {
 	_, cache := c.snapshot()
 	req := &gossipRequest{Digest: cache.digest, Version: c.program.Version}
 	if full {
 		req.Doc = cache.raw
 	}
-	return c.exchangeFrom(ctx, peer, req)
+	return c.sendGossip(ctx, peer, req)
 }
 
-// exchangeFrom is exchange with a given first message.
-func (c *Cluster) exchangeFrom(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
+// sendGossip runs a gossip exchange that begins with req.
+func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
 	start := c.env.Now()
@@ -110,7 +112,7 @@ func (c *Cluster) exchangeFrom(ctx context.Context, peer rt.NodeID, req *gossipR
 	if err != nil {
 		return err
 	}
-	if err := c.onAnswer(ctx, peer, resp, c.env.Now()-start); err != nil || len(resp.Doc) == 0 {
+	if err := c.onGossipResponse(ctx, peer, resp, c.env.Now()-start); err != nil || len(resp.Doc) == 0 {
 		return err
 	}
 	_, cache := c.snapshot()
@@ -122,11 +124,12 @@ func (c *Cluster) exchangeFrom(ctx context.Context, peer rt.NodeID, req *gossipR
 	return err
 }
 
-// onAnswer learns what a peer's answer says. took is its round trip.
-func (c *Cluster) onAnswer(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
-	took time.Duration) error {
+// onGossipResponse processes the document, clock readings and last-heard record in a peer's gossip response.
+// rtt is the round-trip time of the call.
+func (c *Cluster) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
+	rtt time.Duration) error {
 	c.noteVersion(peer, resp.Version)
-	c.onClockReading(peer, resp, took)
+	c.onClockReading(peer, resp, rtt)
 	if len(resp.Doc) > 0 {
 		if _, err := c.mergeRaw(ctx, peer, resp.Doc); err != nil {
 			return err
@@ -135,103 +138,104 @@ func (c *Cluster) onAnswer(ctx context.Context, peer rt.NodeID, resp *gossipResp
 	return c.verifyIncarnation(ctx, peer, resp.LastHeard)
 }
 
-// runGossip compares documents with one random member after another until the node stops.
+// runGossip periodically gossips with a random member until the node stops.
 func (c *Cluster) runGossip(ctx context.Context) error {
 	for {
 		c.runPeriodicTasks(ctx)
 		c.keepConnected()
 		c.verifyWithWitnesses()
 		if peer, ok := c.nextPeer(); ok {
-			if err := c.exchange(ctx, peer, false); err != nil {
+			if err := c.gossipWith(ctx, peer, false); err != nil {
 				c.env.Debug("gossip failed", "peer", c.Describe(peer), "err", err)
 			}
 		}
-		err := c.kick.ParkFor(ctx, rt.Jitter(c.env.Rand("cluster/gossip"), gossipEvery))
+		err := c.gossipWaker.ParkFor(ctx, rt.Jitter(c.env.Rand("cluster/gossip"), gossipInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
-		if err == nil && c.env.Sleep(ctx, gossipPause) != nil {
+		if err == nil && c.env.Sleep(ctx, gossipIntervalMin) != nil {
 			return nil
 		}
 	}
 }
 
-// keepConnected keeps connections to all other members open, and notes since when there is none.
+// keepConnected keeps connections to all other members open and records when each became unreachable.
 func (c *Cluster) keepConnected() {
 	doc, _ := c.snapshot()
 	absent := map[rt.NodeID]time.Duration{}
-	for _, id := range doc.members() {
+	for _, id := range doc.memberIDs() {
 		c.endpoint.Warm(id)
-		if !c.reaches(id) {
+		if !c.isReachable(id) {
 			absent[id] = c.env.Now()
 		}
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	for id := range absent {
-		if since, ok := c.absent[id]; ok {
+		if since, ok := c.unreachableSince[id]; ok {
 			absent[id] = since
 		}
 	}
-	c.absent = absent
+	c.unreachableSince = absent
 }
 
-// onNewerLayout remembers a peer that knows a newer layout, and starts an exchange with it.
+// onNewerLayout records that a peer has a newer layout and wakes the gossip loop to fetch it.
 func (c *Cluster) onNewerLayout(from rt.NodeID, version uint64) {
 	c.lock.Lock()
-	newer := version > c.doc.Number() && c.doc.present(from)
+	newer := version > c.doc.Number() && c.doc.isMember(from)
 	if newer {
-		c.ahead = from
+		c.newerPeer = from
 	}
 	c.lock.Unlock()
 	if newer {
-		c.kick.Unpark()
+		c.gossipWaker.Unpark()
 	}
 }
 
-// nextPeer returns the member for the next exchange: one that knows a newer layout, else a random one.
+// nextPeer picks the member for the next gossip exchange: a peer known to have a newer layout, or else a
+// random one.
 func (c *Cluster) nextPeer() (rt.NodeID, bool) {
 	random := c.env.Rand("cluster/gossip")
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	ahead := c.ahead
-	c.ahead = rt.NodeID{}
-	if c.doc.present(ahead) {
+	ahead := c.newerPeer
+	c.newerPeer = rt.NodeID{}
+	if c.doc.isMember(ahead) {
 		return ahead, true
 	}
-	peers := c.others()
+	peers := c.otherMembers()
 	if len(peers) == 0 {
 		return rt.NodeID{}, false
 	}
 	return peers[random.IntN(len(peers))], true
 }
 
-// others returns all members except this node. The caller holds c.lock.
-func (c *Cluster) others() []rt.NodeID {
+// otherMembers returns all members except this node. The caller must hold c.lock.
+func (c *Cluster) otherMembers() []rt.NodeID {
 	self := c.env.Self()
-	return slices.DeleteFunc(c.doc.members(), func(id rt.NodeID) bool { return id == self })
+	return slices.DeleteFunc(c.doc.memberIDs(), func(id rt.NodeID) bool { return id == self })
 }
 
-// broadcast sends the document to every other member, in the background.
-func (c *Cluster) broadcast() {
+// broadcastDocument sends the document to every other member in the background.
+func (c *Cluster) broadcastDocument() {
 	if c.endpoint == nil {
 		return
 	}
 	c.lock.Lock()
-	peers := c.others()
+	peers := c.otherMembers()
 	c.lock.Unlock()
-	c.exchangeWith(peers, true)
+	c.startGossip(peers, true)
 }
 
-// exchangeWith starts an exchange with each of the peers, in the background.
-func (c *Cluster) exchangeWith(peers []rt.NodeID, full bool) {
+// startGossip starts a background gossip exchange with each of the peers.
+func (c *Cluster) startGossip(peers []rt.NodeID, full bool) {
 	for _, id := range peers {
 		if !c.broadcasts.TryAcquire(1) {
 			return
 		}
 		c.group.Go("cluster exchange", func(ctx context.Context) error {
 			defer c.broadcasts.Release(1)
-			if err := c.exchange(ctx, id, full); err != nil {
+			if err := c.gossipWith(ctx, id, full); err != nil {
 				c.env.Debug("exchange failed", "peer", c.Describe(id), "err", err)
 			}
 			return nil
@@ -239,28 +243,30 @@ func (c *Cluster) exchangeWith(peers []rt.NodeID, full bool) {
 	}
 }
 
-// Learn fetches the cluster document of a node that refused a request because of an old layout. The node
-// may be this one. The document is at least as new as the guard that refused.
-func (c *Cluster) Learn(ctx context.Context, node rt.NodeID) error {
+// FetchDocument fetches the cluster document from a node that rejected a request because of an outdated
+// layout. node may be this node. The fetched document is at least as new as the guard that rejected the
+// request.
+func (c *Cluster) FetchDocument(ctx context.Context, node rt.NodeID) error {
 	if node == c.env.Self() {
 		return c.awaitCommit(ctx)
 	}
 	_, cache := c.snapshot()
-	return c.exchangeFrom(ctx, node,
+	return c.sendGossip(ctx, node,
 		&gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
 }
 
-// awaitCommit waits for the change of the document that is in progress. Its guard refuses requests from its
-// transaction on, but its document is in use only a moment later.
+// awaitCommit waits for any document update in progress. An update's guard rejects requests as soon as its
+// transaction commits, but its document becomes current only slightly later.
 func (c *Cluster) awaitCommit(ctx context.Context) error {
-	if err := c.write.Lock(ctx); err != nil {
+	if err := c.writeMu.Lock(ctx); err != nil {
 		return err
 	}
-	c.write.Unlock()
+	c.writeMu.Unlock()
 	return nil
 }
 
-// OnChange registers a function that is called at each change of the document. Call it before Start.
+// OnChange registers f to be called after each change of the cluster document. It must be called before
+// Start.
 func (c *Cluster) OnChange(f func()) {
 	c.lock.Lock()
 	defer c.lock.Unlock()

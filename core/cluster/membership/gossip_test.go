@@ -16,7 +16,8 @@ import (
 	"granary/sim/sched"
 )
 
-// TestConvergence: changes on both sides of a partition reach all members soon after it heals.
+// TestConvergence checks that changes made on both sides of a network partition reach all members soon after
+// it heals.
 func TestConvergence(t *testing.T) {
 	for seed := range uint64(6) {
 		w := newTestCluster(t, seed, 5)
@@ -54,7 +55,8 @@ func TestConvergence(t *testing.T) {
 	}
 }
 
-// TestNewerLayoutIsFetched: a node that hears of a newer layout asks the node that knows it, at once.
+// TestNewerLayoutIsFetched checks that a node that learns of a newer layout immediately fetches it from the
+// peer that has it.
 func TestNewerLayoutIsFetched(t *testing.T) {
 	w := newTestCluster(t, 0, 3)
 	w.form(3)
@@ -64,33 +66,33 @@ func TestNewerLayoutIsFetched(t *testing.T) {
 	w.must(second, func(ctx context.Context, c *Cluster) error {
 		c.onNewerLayout(rt.NodeID{9}, 5) // an unknown node
 		c.onNewerLayout(first, 1)        // a version that it knows
-		if c.ahead != (rt.NodeID{}) {
+		if c.newerPeer != (rt.NodeID{}) {
 			t.Error("it will ask a node that knows no newer layout")
 		}
 		c.onNewerLayout(first, 2)
 		if peer, ok := c.nextPeer(); !ok || peer != first {
 			t.Errorf("it would ask %v", peer)
 		}
-		if c.ahead != (rt.NodeID{}) {
+		if c.newerPeer != (rt.NodeID{}) {
 			t.Error("it asks the same node again")
 		}
 		return nil
 	})
 }
 
-// TestClustersDoNotMix: documents of two clusters are never joined.
+// TestClustersDoNotMix checks that documents of different clusters are never merged.
 func TestClustersDoNotMix(t *testing.T) {
 	w := newTestCluster(t, 2, 2)
 	w.found(1, 0)
 	other := w.machines[1]
 	w.must(other, func(ctx context.Context, c *Cluster) error {
-		return c.Found(ctx, layout.DefaultParams(),
+		return c.Bootstrap(ctx, layout.DefaultParams(),
 			other.role())
 	})
 	before := other.c.cache.digest
 	err := w.on(other, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.merge(ctx, w.machines[0].env.Self(), w.machines[0].c.doc)
+			err := c.mergeDocument(ctx, w.machines[0].env.Self(), w.machines[0].c.doc)
 		return err
 	})
 	if err == nil || !strings.Contains(err.Error(), "peer belongs to cluster") ||
@@ -98,15 +100,15 @@ func TestClustersDoNotMix(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if err := w.on(other, func(ctx context.Context, c *Cluster) error {
-		return c.Found(ctx, layout.DefaultParams(), other.role())
+		return c.Bootstrap(ctx, layout.DefaultParams(), other.role())
 	}); !errors.Is(err, ErrInCluster) {
 		t.Errorf("a second founding: %v", err)
 	}
 }
 
-// TestUpdate: a node that restarts with another name and address tells all members, even if its clock is
-// behind.
-func TestUpdate(t *testing.T) {
+// TestAnnounceSelf checks that a node restarted with a new name and address announces them to all members,
+// even if its clock is behind.
+func TestAnnounceSelf(t *testing.T) {
 	w := newTestCluster(t, 3, 3)
 	w.form(3)
 	second := w.machines[1]
@@ -116,7 +118,7 @@ func TestUpdate(t *testing.T) {
 	w.boot(second)
 	second.env.SetWallOffset(-time.Hour)
 	second.c.self.Addr = "elsewhere"
-	w.must(second, func(ctx context.Context, c *Cluster) error { return c.Update(ctx) })
+	w.must(second, func(ctx context.Context, c *Cluster) error { return c.AnnounceSelf(ctx) })
 	w.within(time.Minute, func() bool { return w.agree(3) })
 	for _, m := range w.machines {
 		i := slices.IndexFunc(m.c.Status().Nodes, func(n NodeStatus) bool { return n.ID == id })
@@ -128,14 +130,14 @@ func TestUpdate(t *testing.T) {
 		}
 	}
 	digest := second.c.cache.digest
-	w.must(second, func(ctx context.Context, c *Cluster) error { return c.Update(ctx) })
+	w.must(second, func(ctx context.Context, c *Cluster) error { return c.AnnounceSelf(ctx) })
 	if second.c.cache.digest != digest {
 		t.Error("an update without a difference changes the document")
 	}
 }
 
-// TestApply: the layout changes while data is there and a node is down. It does not change during a
-// migration, nor without a reason (invariant 4).
+// TestApply checks that the layout can change while data exists and a node is down, but not during a
+// migration or without staged changes (invariant 4).
 func TestApply(t *testing.T) {
 	w := newTestCluster(t, 4, 5)
 	w.form(3)
@@ -157,7 +159,7 @@ func TestApply(t *testing.T) {
 		t.Errorf("version %d, %v", number, err)
 	}
 	w.join(w.machines[4], w.machines[4].role())
-	if _, err := apply(); !errors.Is(err, ErrUnsettled) {
+	if _, err := apply(); !errors.Is(err, ErrMigrating) {
 		t.Errorf("while the last change is going on: %v", err)
 	}
 	w.stay = false
@@ -177,9 +179,9 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// TestAppliesAtOnce: of several concurrent Applies on any nodes, one version results, which all nodes know.
-// The other callers get an error (invariant 4).
-func TestAppliesAtOnce(t *testing.T) {
+// TestConcurrentApplies checks that concurrent calls to Apply on any nodes yield one version, which all nodes
+// learn, and that the other callers get an error (invariant 4).
+func TestConcurrentApplies(t *testing.T) {
 	for seed := range uint64(6) {
 		w := newTestCluster(t, seed, 4)
 		w.form(3)
@@ -190,7 +192,7 @@ func TestAppliesAtOnce(t *testing.T) {
 			_, err := c.Apply(ctx)
 			return err
 		}) {
-			if err != nil && !errors.Is(err, ErrChanged) && !errors.Is(err, ErrUnsettled) {
+			if err != nil && !errors.Is(err, ErrChanged) && !errors.Is(err, ErrMigrating) {
 				t.Errorf("seed %d, %v: %v", seed, at[i], err)
 			}
 		}
@@ -201,7 +203,7 @@ func TestAppliesAtOnce(t *testing.T) {
 	}
 }
 
-// TestClockOffset: each node knows how far its clock is from the median, and reports it (invariant 5).
+// TestClockOffset checks that each node reports its clock's offset from the median (invariant 5).
 func TestClockOffset(t *testing.T) {
 	w := newTestCluster(t, 5, 5)
 	w.form(5)
@@ -229,8 +231,8 @@ func TestClockOffset(t *testing.T) {
 	}
 }
 
-// TestBadClockMovesNoOther: the stamps of a clock far ahead move no other clock. A node whose clock is far
-// behind follows the others (invariant 5).
+// TestBadClockMovesNoOther checks that timestamps from a clock far ahead do not move other clocks, and that a
+// node far behind catches up (invariant 5).
 func TestBadClockMovesNoOther(t *testing.T) {
 	w := newTestCluster(t, 6, 5)
 	w.form(5)
@@ -256,8 +258,8 @@ func TestBadClockMovesNoOther(t *testing.T) {
 	}
 }
 
-// TestLiarMovesNoClockStepByStep: a member whose stamps are always as far ahead as the others accept moves
-// them by hlc.SkewMax, however long it goes on (invariant 5).
+// TestLiarMovesNoClockStepByStep checks that a member that always sends the highest acceptable timestamp
+// moves other clocks by at most hlc.SkewMax in total (invariant 5).
 func TestLiarMovesNoClockStepByStep(t *testing.T) {
 	w := newTestCluster(t, 10, 3)
 	w.form(3)
@@ -266,7 +268,7 @@ func TestLiarMovesNoClockStepByStep(t *testing.T) {
 		for _, m := range w.machines[:2] {
 			liar.c.clock.Merge(m.c.clock.Limit())
 			w.must(liar, func(ctx context.Context, c *Cluster) error {
-				return c.exchange(ctx, m.env.Self(), false)
+				return c.gossipWith(ctx, m.env.Self(), false)
 			})
 		}
 		w.run(time.Second)
@@ -279,8 +281,8 @@ func TestLiarMovesNoClockStepByStep(t *testing.T) {
 	}
 }
 
-// TestMajorityMovesClocks: a stamp that a majority of the members has reached is merged, however far ahead it
-// is.
+// TestMajorityMovesClocks checks that a timestamp reached by a majority of the members is merged, however far
+// ahead it is.
 func TestMajorityMovesClocks(t *testing.T) {
 	w := newTestCluster(t, 7, 3)
 	w.form(3)
@@ -336,7 +338,7 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-// TestDamagedDocument: a node does not start with a damaged document.
+// TestDamagedDocument checks that a node does not start with a corrupt cluster document.
 func TestDamagedDocument(t *testing.T) {
 	w := newTestCluster(t, 9, 1)
 	w.found(1, 0)
@@ -359,9 +361,9 @@ func TestDamagedDocument(t *testing.T) {
 	}
 }
 
-// TestOneChild: of two versions that are applied at once to the same parent, one is chosen, and the other
-// caller gets an error. Otherwise both would be live.
-func TestOneChild(t *testing.T) {
+// TestOneSuccessorIsChosen checks that when two successors of the same version are applied concurrently, one
+// is chosen and the other caller gets an error.
+func TestOneSuccessorIsChosen(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: layout not agreed on") {
 		w := newTestCluster(t, 31, 4, mutant)
 		w.form(4)
@@ -391,7 +393,7 @@ func TestOneChild(t *testing.T) {
 			if c == live2.c {
 				m = live2
 			}
-			return c.Adopt(ctx, wanted[m])
+			return c.ApplyVersion(ctx, wanted[m])
 		})
 		refused := 0
 		for _, err := range errs {
@@ -407,23 +409,23 @@ func TestOneChild(t *testing.T) {
 	}
 }
 
-// TestProposerStopsAfterChoice: a chosen version becomes the layout without another Apply, though its
-// proposer stopped before it told any node.
+// TestProposerStopsAfterChoice checks that a chosen version becomes live without another Apply, even if its
+// proposer crashed before announcing it.
 func TestProposerStopsAfterChoice(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: a lost proposer is not replaced") {
 		w := newTestCluster(t, 48, 4, mutant)
 		w.form(3)
 		w.join(w.machines[3], w.machines[3].role())
 		w.within(time.Minute, func() bool { return w.agree(4) })
-		doc := w.machines[0].c.document()
-		v, err := doc.staged().Next(doc.Layout)
+		doc := w.machines[0].c.currentDocument()
+		v, err := doc.effectiveStaged().Next(doc.Layout)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if w.decided[registerOf(v.Number)], err = v.Seal(); err != nil {
+		if w.decided[registerKey(v.Number)], err = v.Seal(); err != nil {
 			t.Fatal(err)
 		}
-		w.run(2 * finishAfter)
+		w.run(2 * abandonedChoiceTimeout)
 		for _, m := range w.machines {
 			if known := m.c.LayoutNumber() == v.Number; known != (mutant == "") || !w.agree(4) {
 				t.Errorf("mutant %q: %v knows version %d, and %d was chosen", mutant, m, m.c.LayoutNumber(),

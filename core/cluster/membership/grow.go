@@ -8,48 +8,51 @@ import (
 	"granary/core/layout"
 )
 
-// grownReplicas is how many copies a store of one node makes by itself. Two would be worse than one for
-// writes, which then need both nodes.
+// grownReplicas is the replica count to which a single-node cluster grows automatically. Two replicas would
+// reduce write availability, since every write would need both nodes.
 const grownReplicas = 3
 
-// Growth is the state of a store with one storage node, which makes three copies once three have joined.
+// Growth is the status of a cluster with one storage node, which switches to three replicas automatically
+// once three storage nodes have joined.
 type Growth struct {
-	Missing int // storage nodes
-	// Plain says that the data is encrypted, and a new node does not encrypt. Then an operator decides.
+	Missing int // number of storage nodes still needed
+	// Plain is true if the data is encrypted at rest but a new node does not encrypt. An operator must then
+	// apply the layout manually.
 	Plain bool
 }
 
-// growth returns nil if the layout has several storage nodes, or an operator has staged another number of
-// replicas.
-func (d document) growth() *Growth {
+// growthStatus returns the status of automatic growth, or nil if the layout has several storage nodes or an
+// operator has staged a different replica count.
+func (d document) growthStatus() *Growth {
 	if d.Layout == nil || d.Layout.Params.Replicas > 1 || len(d.Layout.StorageNodes()) > 1 {
 		return nil
 	}
-	roles, params := d.staged().Wanted(d.Layout)
+	roles, params := d.effectiveStaged().Desired(d.Layout)
 	if params.Replicas != 1 && params.Replicas != grownReplicas {
 		return nil
 	}
 	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
-	plain := d.encrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.plain(r.Node) })
+	plain := d.allEncrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.isUnencrypted(r.Node) })
 	return &Growth{Missing: max(0, grownReplicas-len(roles)), Plain: plain}
 }
 
-// growInTurn lets the only storage node apply the layout with three replicas, when it reaches all nodes.
-func (c *Cluster) growInTurn(doc document) {
-	g, now := doc.growth(), c.env.Now()
+// maybeGrow applies a three-replica layout if this node is the only storage node, and enough new storage
+// nodes are staged and reachable.
+func (c *Cluster) maybeGrow(doc document) {
+	g, now := doc.growthStatus(), c.env.Now()
 	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.Stores(c.env.Self()) ||
-		now < c.repairAt {
+		now < c.nextAutoApply {
 		return
 	}
-	roles, params := doc.staged().Wanted(doc.Layout)
-	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.Stores() && !c.reaches(r.Node) }) {
+	roles, params := doc.effectiveStaged().Desired(doc.Layout)
+	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.Stores() && !c.isReachable(r.Node) }) {
 		return
 	}
-	c.repairAt, params.Replicas = now+repairEvery, grownReplicas
+	c.nextAutoApply, params.Replicas = now+autoApplyInterval, grownReplicas
 	c.group.Go("make three copies", func(ctx context.Context) error {
 		v, err := layout.Assign(roles, params, doc.Layout)
 		if err == nil {
-			err = c.grow(ctx, v)
+			err = c.applyGrowth(ctx, v)
 		}
 		if err != nil && ctx.Err() == nil {
 			c.env.Warn("the data still has one copy", "err", err)
@@ -58,10 +61,10 @@ func (c *Cluster) growInTurn(doc document) {
 	})
 }
 
-// grow applies a version with more replicas, if it has room for the data.
-func (c *Cluster) grow(ctx context.Context, v *layout.Version) error {
-	if c.stored != nil {
-		stored, err := c.stored()
+// applyGrowth applies a version with more replicas, provided that it has capacity for the stored data.
+func (c *Cluster) applyGrowth(ctx context.Context, v *layout.Version) error {
+	if c.storedBytes != nil {
+		stored, err := c.storedBytes()
 		if err != nil {
 			return err
 		}
@@ -73,7 +76,7 @@ func (c *Cluster) grow(ctx context.Context, v *layout.Version) error {
 	if err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {
 		return err
 	}
-	_, err := c.apply(ctx, v)
+	_, err := c.applyVersion(ctx, v)
 	if err == nil {
 		c.env.Info("a new layout makes three copies of the data", "version", v.Number)
 	}

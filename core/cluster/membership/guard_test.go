@@ -23,8 +23,8 @@ func (w *testCluster) guardOf(m *machine) (g migration.Guard) {
 	return g
 }
 
-// TestRestoredStoreIsGuarded: a store that is restored from a copy, under another id, does not vote with the
-// guard of the copy. That is so even before it reaches a peer.
+// TestRestoredStoreIsGuarded checks that a store restored from a backup under a new ID does not vote with the
+// backup's guard, even before it reaches a peer.
 func TestRestoredStoreIsGuarded(t *testing.T) {
 	w := newTestCluster(t, 41, 3)
 	w.form(3)
@@ -52,8 +52,8 @@ func TestRestoredStoreIsGuarded(t *testing.T) {
 	}
 }
 
-// TestInSyncWithLiveVersion: a node gets in sync with the newest version or, while that is live, with the
-// version before. It does not with a retired one.
+// TestInSyncWithLiveVersion checks that a node can become in sync with the newest version, or with the
+// previous one while it is live, but not with a retired one.
 func TestInSyncWithLiveVersion(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: in sync with a retired version") {
 		w := newTestCluster(t, 43, 4, mutant)
@@ -83,8 +83,8 @@ func TestInSyncWithLiveVersion(t *testing.T) {
 	}
 }
 
-// TestReadFenceBySteps: where all nodes have copied their data, reads ask the new sets, and the old ones are
-// retired; elsewhere not. A reachable straggler delays the read fence of its partitions.
+// TestReadFenceBySteps checks that reads use the new replica sets, and the old ones are retired, exactly in
+// the partitions that all nodes have copied. A reachable straggler delays the read fence of its partitions.
 func TestReadFenceBySteps(t *testing.T) {
 	w := newTestCluster(t, 45, 4)
 	w.form(3)
@@ -138,8 +138,8 @@ func TestReadFenceBySteps(t *testing.T) {
 	w.within(time.Minute, func() bool { return m.c.Status().Before == nil })
 }
 
-// TestIsolatedNodeSetsNoReadFence: an isolated node does not take the straggler for unreachable. Otherwise it
-// would set the read fence for all others, which reach the straggler.
+// TestIsolatedNodeSetsNoReadFence checks that an isolated node does not treat a straggler as unreachable,
+// which would raise the read fence for nodes that can still reach it.
 func TestIsolatedNodeSetsNoReadFence(t *testing.T) {
 	w := newTestCluster(t, 46, 4)
 	w.form(3)
@@ -157,14 +157,14 @@ func TestIsolatedNodeSetsNoReadFence(t *testing.T) {
 	if err := w.net.Model().Isolate(alone.name); err != nil {
 		t.Fatal(err)
 	}
-	w.run(2 * stragglerFor)
-	if s := alone.c.document().progressOf(alone.env.Self()); s.ReadFenced > 1 || s.ReadFencing.Step > 0 {
+	w.run(2 * stragglerTimeout)
+	if s := alone.c.currentDocument().progressOf(alone.env.Self()); s.ReadFenced > 1 || s.ReadFencing.Step > 0 {
 		t.Errorf("the isolated node set its read fence: %+v", s)
 	}
 }
 
-// TestStragglerAfterMigration: a node was away until the others finished the migration without it. When it is
-// back, it answers for the partitions that it has copied, and for no other.
+// TestStragglerAfterMigration checks that a node that returns after the migration finished without it serves
+// only the partitions that it has copied.
 func TestStragglerAfterMigration(t *testing.T) {
 	w := newTestCluster(t, 47, 4)
 	w.form(3)
@@ -179,7 +179,7 @@ func TestStragglerAfterMigration(t *testing.T) {
 			return errors.Join(c.SetRegistersTransferred(ctx, 2), c.SetSynced(ctx, 2))
 		})
 	}
-	w.within(2*stragglerFor, func() bool { return m.c.Status().Before == nil })
+	w.within(2*stragglerTimeout, func() bool { return m.c.Status().Before == nil })
 	w.boot(late)
 	check := func(upTo int) {
 		t.Helper()
@@ -216,9 +216,9 @@ func TestStragglerAfterMigration(t *testing.T) {
 	}
 }
 
-// TestStoryAbandonedCommit: a node fetches a newer layout for a request, whose time ends during the commit.
-// The store has the new fence then, so the node must use the new document. Else it would refuse its own
-// plans, and lower the fence with its next change.
+// TestStoryAbandonedCommit covers a request that times out while the node commits a newer layout fetched for
+// it. The store then has the new fence, so the node must use the new document. Otherwise it would reject its
+// own requests and lower the fence with its next update.
 func TestStoryAbandonedCommit(t *testing.T) {
 	w := newTestCluster(t, 0, 3)
 	w.form(3)
@@ -241,7 +241,7 @@ func TestStoryAbandonedCommit(t *testing.T) {
 	w.must(late, func(ctx context.Context, c *Cluster) error {
 		short, cancel := c.env.WithTimeout(ctx, w.commit/2)
 		defer cancel()
-		_, _ = c.merge(short, simnet.PeerOf(first.id), newer)
+		_, _ = c.mergeDocument(short, simnet.PeerOf(first.id), newer)
 		return c.env.Sleep(ctx, w.commit)
 	})
 	g, _ := migration.ReadGuard(late.image.Reader())

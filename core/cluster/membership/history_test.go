@@ -15,9 +15,9 @@ import (
 	simnet "granary/sim/net"
 )
 
-// TestHistoryIsBounded: the history keeps the newest PastMax versions. It is the same on every node and after
-// a restart. Roles of these versions can be staged again. For an older version, the error says which versions
-// exist.
+// TestHistoryIsBounded checks that the history keeps the newest PastMax versions, identically on every node
+// and across restarts, and that their roles can be staged again. For an older version, the error lists the
+// available ones.
 func TestHistoryIsBounded(t *testing.T) {
 	w := newTestCluster(t, 21, 3)
 	w.form(3)
@@ -62,7 +62,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestRevertSkipsRemovedNodes: a removed node gets no role.
+// TestRevertSkipsRemovedNodes checks that Revert gives no role to a removed node.
 func TestRevertSkipsRemovedNodes(t *testing.T) {
 	w := newTestCluster(t, 23, 4)
 	w.form(3)
@@ -82,16 +82,16 @@ func TestRevertSkipsRemovedNodes(t *testing.T) {
 	}
 }
 
-// TestAdopt: a version that was made elsewhere becomes live if its roles are the staged ones or the live
-// ones. It does not if it is damaged, has other roles, or does not follow the live version.
-func TestAdopt(t *testing.T) {
+// TestApplyVersion checks that a precomputed version is applied if it has the staged or the live roles, and
+// is rejected if it is invalid, has other roles or does not follow the live version.
+func TestApplyVersion(t *testing.T) {
 	w := newTestCluster(t, 24, 4)
 	w.form(3)
 	w.join(w.machines[3], w.machines[3].role())
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	second := w.machines[1]
 	adopt := func(v *layout.Version) error {
-		return w.on(second, func(ctx context.Context, c *Cluster) error { return c.Adopt(ctx, v) })
+		return w.on(second, func(ctx context.Context, c *Cluster) error { return c.ApplyVersion(ctx, v) })
 	}
 	live := second.c.Status().Layout
 	again, err := layout.Assign(live.Roles, live.Params, nil)
@@ -125,12 +125,12 @@ func TestAdopt(t *testing.T) {
 		t.Errorf("version %d, pending %v: want the staged role to stay", s.Layout.Number, s.Pending)
 	}
 	outsider := newTestCluster(t, 25, 1).machines[0]
-	if err := outsider.c.Adopt(context.Background(), again); !errors.Is(err, ErrNoCluster) {
+	if err := outsider.c.ApplyVersion(context.Background(), again); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("without a cluster: %v", err)
 	}
 }
 
-// TestStagingRefuses: an impossible change is refused, with the reason.
+// TestStagingRefuses checks that an invalid change is rejected with the reason.
 func TestStagingRefuses(t *testing.T) {
 	w := newTestCluster(t, 26, 4)
 	alone := w.machines[3]

@@ -14,41 +14,43 @@ import (
 	"granary/core/rt"
 )
 
-// ErrRolledBack means that a store is older than its peers have seen it: someone restored a virtual machine
-// or a disk, under the same store id. The store lacks data that it has acknowledged, so it must get another
-// id.
+// ErrRolledBack indicates that a store is older than its peers last saw it, because a virtual machine or disk
+// was restored under the same store ID. The store lacks data that it acknowledged, so it must be given a new
+// ID.
 var ErrRolledBack = errors.New("the store was rolled back: peers have seen a newer state of it")
 
-// incarnations has what a node knows of the incarnations of its own store and of its peers'.
-type incarnations struct {
-	is           func() Incarnation // of this node's store; nil: rollbacks are not detected
-	base         uint64             // commits at its first start since it was trusted last
-	known        bool               // whether the document named this store at the start
-	unverified   bool               // not yet compared with enough witnesses
-	isRolledBack bool               // found to be rolled back
-	said         Incarnation        // in the last ping
-	kept         kv.Store
-	renew        func(error)
+// rollbackDetector tracks the incarnations of this node's store and of its peers' stores, in order to detect
+// rollbacks.
+type rollbackDetector struct {
+	current      func() Incarnation // this node's incarnation; nil disables detection
+	base         uint64             // see Config.BaseSeq
+	inDocument   bool               // whether the document listed this store at startup
+	unverified   bool               // not yet confirmed by enough witnesses
+	isRolledBack bool               // a rollback was detected
+	lastReported Incarnation        // incarnation sent in the last ping
+	uncounted    kv.Store
+	onRollback   func(error)
 
 	compared map[rt.NodeID]bool
 	peers    map[rt.NodeID]lastHeard
-	dirty    map[rt.NodeID]bool // records that are not stored yet
-	wake     rt.Waiter          // when a new incarnation has to be stored
+	dirty    map[rt.NodeID]bool // peers whose records are not yet persisted
+	wake     rt.Waiter          // signaled when a new incarnation must be persisted
 }
 
-func newIncarnations(c Config) incarnations {
-	if c.Kept == nil {
-		c.Kept = c.Store
+func newRollbackDetector(c Config) rollbackDetector {
+	if c.UncountedStore == nil {
+		c.UncountedStore = c.Store
 	}
-	return incarnations{is: c.Incarnation, base: c.Base, kept: c.Kept, renew: c.RolledBack,
-		compared: map[rt.NodeID]bool{}, peers: map[rt.NodeID]lastHeard{}, dirty: map[rt.NodeID]bool{},
+	return rollbackDetector{current: c.Incarnation, base: c.BaseSeq, uncounted: c.UncountedStore,
+		onRollback: c.OnRollback,
+		compared:   map[rt.NodeID]bool{}, peers: map[rt.NodeID]lastHeard{}, dirty: map[rt.NodeID]bool{},
 		wake: c.Env.NewWaiter()}
 }
 
-// load reads the last-heard records, and whether the store is unverified.
-func (l *incarnations) load(r kv.Reader, doc document, self rt.NodeID, store []byte) (err error) {
+// load reads the last-heard records and the store's unverified flag.
+func (l *rollbackDetector) load(r kv.Reader, doc document, self rt.NodeID, store []byte) (err error) {
 	g, _ := migration.ReadGuard(r)
-	l.unverified, l.known = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
+	l.unverified, l.inDocument = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
 	r.Ascend(keyLastHeard, append(slices.Clone(keyLastHeard), 0xff), func(k, raw []byte) bool {
 		var m lastHeard
 		if m, err = codec.Load[lastHeard](raw, kindLastHeard); err != nil {
@@ -61,12 +63,13 @@ func (l *incarnations) load(r kv.Reader, doc document, self rt.NodeID, store []b
 	return err
 }
 
-// Started marks a store as unverified, in the transaction that counts its start. Until enough peers confirm
-// that the store was not rolled back, it answers nothing. A node without other storage nodes needs no
-// confirmation. trusted reports whether the store was verified before this start.
+// MarkUnverified marks a store as unverified. It must be called in the transaction that increments the
+// store's start count. The store then serves no requests until enough peers confirm that it was not rolled
+// back. A node without other storage nodes needs no confirmation. trusted reports whether the store was
+// verified before this start.
 //
 // Errors: codec.ErrCorrupt.
-func Started(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
+func MarkUnverified(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
 	g, ok := migration.ReadGuard(w)
 	trusted = !g.Unverified
 	data := w.Get(keyDocument)
@@ -77,20 +80,21 @@ func Started(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
 	if err != nil {
 		return trusted, fmt.Errorf("cluster document: %w", err)
 	}
-	if g.Unverified = len(doc.witnesses(self)) > 0 && doc.comparisons(self) > 0; g.Unverified {
+	if g.Unverified = len(doc.rollbackWitnesses(self)) > 0 && doc.witnessesNeeded(self) > 0; g.Unverified {
 		g.Put(w)
 	}
 	return trusted, nil
 }
 
-// witnesses returns the other storage nodes of the live versions. A node compares its store with them.
-func (d document) witnesses(self rt.NodeID) (nodes []rt.NodeID) {
+// rollbackWitnesses returns the nodes that can confirm that self's store was not rolled back: the other
+// storage nodes of the live versions.
+func (d document) rollbackWitnesses(self rt.NodeID) (nodes []rt.NodeID) {
 	for _, v := range []*layout.Version{d.Layout, d.Before} {
 		if v == nil || v == d.Before && !d.Migrating() {
 			continue
 		}
 		for _, id := range v.StorageNodes() {
-			if id != self && !d.progressOf(id).Lost && d.present(id) && !slices.Contains(nodes, id) {
+			if id != self && !d.progressOf(id).Lost && d.isMember(id) && !slices.Contains(nodes, id) {
 				nodes = append(nodes, id)
 			}
 		}
@@ -98,48 +102,48 @@ func (d document) witnesses(self rt.NodeID) (nodes []rt.NodeID) {
 	return nodes
 }
 
-// comparisons returns with how many witnesses a node compares its store before it answers: W - 1, so that
-// together with the node they are a write quorum; fewer if there are fewer witnesses.
-func (d document) comparisons(self rt.NodeID) int {
+// witnessesNeeded returns the number of witnesses that must confirm a store before it serves requests. It is
+// W - 1, so that they form a write quorum with the node itself, or all witnesses if there are fewer.
+func (d document) witnessesNeeded(self rt.NodeID) int {
 	if d.Layout == nil {
 		return 0
 	}
-	return min(d.Layout.Params.WriteQuorum()-1, len(d.witnesses(self)))
+	return min(d.Layout.Params.WriteQuorum()-1, len(d.rollbackWitnesses(self)))
 }
 
-// Heartbeat returns what this node's pings say of its store. It is zero while the store is unverified: peers
-// record only what the store has answered for.
-func (c *Cluster) Heartbeat() (is Incarnation) {
+// Heartbeat returns the signed store incarnation to include in this node's pings. It returns the zero value
+// while the store is unverified, so that peers record only states in which the store served requests.
+func (c *Cluster) Heartbeat() (inc Incarnation) {
 	c.lock.Lock()
 	unverified := c.incarnations.unverified
 	c.lock.Unlock()
-	if c.incarnations.is == nil || unverified {
-		return is
+	if c.incarnations.current == nil || unverified {
+		return inc
 	}
-	is = c.incarnations.is()
+	inc = c.incarnations.current()
 	c.lock.Lock()
-	last := c.incarnations.said
+	last := c.incarnations.lastReported
 	c.lock.Unlock()
-	if bytes.Equal(is.message(), last.message()) {
+	if bytes.Equal(inc.signedBytes(), last.signedBytes()) {
 		return last
 	}
-	is.Proof = c.sign(is.message())
+	inc.Proof = c.signMessage(inc.signedBytes())
 	c.lock.Lock()
-	c.incarnations.said = is
+	c.incarnations.lastReported = inc
 	c.lock.Unlock()
-	return is
+	return inc
 }
 
-// OnHeartbeat records what a member's ping says of its store, if the document names the same store.
-func (c *Cluster) OnHeartbeat(from rt.NodeID, is Incarnation) {
+// OnHeartbeat records the store incarnation in a member's ping, if its store ID matches the cluster document.
+func (c *Cluster) OnHeartbeat(from rt.NodeID, inc Incarnation) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if is.Boot == 0 || !c.doc.present(from) || !bytes.Equal(c.doc.progressOf(from).Store, is.Store) {
+	if inc.Boot == 0 || !c.doc.isMember(from) || !bytes.Equal(c.doc.progressOf(from).Store, inc.Store) {
 		return
 	}
 	l := &c.incarnations
 	was := l.peers[from]
-	m := was.update(is)
+	m := was.withReport(inc)
 	if m.Boot == was.Boot && m.Seq == was.Seq && m.Nonce == was.Nonce {
 		return
 	}
@@ -149,7 +153,7 @@ func (c *Cluster) OnHeartbeat(from rt.NodeID, is Incarnation) {
 	}
 }
 
-// lastHeardOf returns the last-heard record of a peer's store; nil if there is none.
+// lastHeardOf returns the last-heard record of a peer's store, or nil if there is none.
 func (c *Cluster) lastHeardOf(peer rt.NodeID) *lastHeard {
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -159,63 +163,64 @@ func (c *Cluster) lastHeardOf(peer rt.NodeID) *lastHeard {
 	return nil
 }
 
-// verifyIncarnation compares this node's store with a peer's last-heard record of it. Once enough witnesses
-// found no contradiction, the store is trusted.
+// verifyIncarnation checks this node's store against a peer's last-heard record of it. The store becomes
+// verified once enough witnesses have shown no evidence of a rollback.
 func (c *Cluster) verifyIncarnation(ctx context.Context, peer rt.NodeID, m *lastHeard) error {
 	l := &c.incarnations
-	if l.is == nil {
+	if l.current == nil {
 		return nil
 	}
-	is, doc := l.is(), c.document()
-	why := ""
+	inc, doc := l.current(), c.currentDocument()
+	reason := ""
 	if m != nil {
-		if self := c.env.Self(); !m.provedBy(self) || !m.Earlier.provedBy(self) {
+		if self := c.env.Self(); !m.isSignedBy(self) || !m.Earlier.isSignedBy(self) {
 			c.env.Warn("a member lies about this node's store: was it stolen?", "member", c.Describe(peer))
 			return nil
 		}
-		why = m.contradicts(is, l.base)
+		reason = m.rollbackEvidence(inc, l.base)
 	}
-	if store := doc.progressOf(c.env.Self()).Store; l.known && !bytes.Equal(store, c.storeID) {
-		why = "another store has replaced it"
+	if store := doc.progressOf(c.env.Self()).Store; l.inDocument && !bytes.Equal(store, c.storeID) {
+		reason = "another store has replaced it"
 	}
-	if why != "" {
-		return c.rolledBack(fmt.Errorf("%w: %s, says %s", ErrRolledBack, why, c.Describe(peer)))
+	if reason != "" {
+		return c.reportRollback(fmt.Errorf("%w: %s, says %s", ErrRolledBack, reason, c.Describe(peer)))
 	}
 	c.lock.Lock()
 	l.compared[peer] = true
 	n := 0
-	for _, id := range doc.witnesses(c.env.Self()) {
+	for _, id := range doc.rollbackWitnesses(c.env.Self()) {
 		if l.compared[id] {
 			n++
 		}
 	}
-	enough := l.unverified && !l.isRolledBack && n >= doc.comparisons(c.env.Self())
+	enough := l.unverified && !l.isRolledBack && n >= doc.witnessesNeeded(c.env.Self())
 	c.lock.Unlock()
 	if !enough {
 		return nil
 	}
-	return c.trust(ctx)
+	return c.markVerified(ctx)
 }
 
-// rolledBack reports a rollback to the node, once. The node then opens the store with another id.
-func (c *Cluster) rolledBack(why error) error {
+// reportRollback marks the store as rolled back and calls Config.OnRollback once, so that the node reopens
+// the store with a new ID.
+func (c *Cluster) reportRollback(why error) error {
 	c.lock.Lock()
 	first := !c.incarnations.isRolledBack
 	c.incarnations.isRolledBack, c.incarnations.unverified = true, true
 	c.lock.Unlock()
 	if first {
 		c.env.Sometimes("a store was set back", true)
-		c.incarnations.renew(why)
+		c.incarnations.onRollback(why)
 	}
 	return why
 }
 
-// trust ends the unverified state, so that the store answers requests.
-func (c *Cluster) trust(ctx context.Context) error {
-	if err := c.write.Lock(ctx); err != nil {
+// markVerified clears the unverified flag, so that the store serves requests.
+func (c *Cluster) markVerified(ctx context.Context) error {
+	if err := c.writeMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.write.Unlock()
+	defer c.writeMu.Unlock()
 	c.lock.Lock()
 	c.incarnations.unverified = false
 	c.lock.Unlock()
@@ -224,8 +229,9 @@ func (c *Cluster) trust(ctx context.Context) error {
 	return c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
 }
 
-// guardOf returns the guard that follows from a document and from the state of this node's store.
-func (c *Cluster) guardOf(cache *derived) migration.Guard {
+// guardOf returns the migration guard for a document's derived state and the verification status of this
+// node's store.
+func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 	g := cache.Guard(c.env.Self(), c.storeID)
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -233,24 +239,24 @@ func (c *Cluster) guardOf(cache *derived) migration.Guard {
 	return g
 }
 
-// verifyWithWitnesses starts exchanges with the witnesses that have not confirmed the store yet: with all
-// while it is unverified, and afterwards with each as soon as it is connected.
+// verifyWithWitnesses starts gossip with the witnesses that have not yet confirmed the store. While the store
+// is unverified it contacts all of them; afterwards, only the connected ones.
 func (c *Cluster) verifyWithWitnesses() {
 	c.lock.Lock()
 	unverified := c.incarnations.unverified
 	c.lock.Unlock()
-	c.exchangeWith(slices.DeleteFunc(c.pendingWitnesses(),
-		func(id rt.NodeID) bool { return !unverified && !c.reaches(id) }), false)
+	c.startGossip(slices.DeleteFunc(c.pendingWitnesses(),
+		func(id rt.NodeID) bool { return !unverified && !c.isReachable(id) }), false)
 }
 
 // pendingWitnesses returns the witnesses that have not confirmed the store since the node started. A store
-// that was not yet a member's then has no past to roll back to.
+// that was not yet in the cluster document at startup cannot have been rolled back, and needs none.
 func (c *Cluster) pendingWitnesses() []rt.NodeID {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	l := &c.incarnations
-	if !l.unverified && (l.is == nil || !l.known) {
+	if !l.unverified && (l.current == nil || !l.inDocument) {
 		return nil
 	}
-	return slices.DeleteFunc(c.doc.witnesses(c.env.Self()), func(id rt.NodeID) bool { return l.compared[id] })
+	return slices.DeleteFunc(c.doc.rollbackWitnesses(c.env.Self()), func(id rt.NodeID) bool { return l.compared[id] })
 }

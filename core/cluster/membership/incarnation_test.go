@@ -39,9 +39,8 @@ func (l *rollbackModel) is() Incarnation {
 	return Incarnation{Store: []byte("store"), Boot: l.boot, Nonce: l.nonce, Seq: l.seq}
 }
 
-// TestRollbackIsDetected: whatever the history of a store, a witness contradicts it if it has heard of
-// updates that are gone. This happens before the store is trusted. A store that was never rolled back is not
-// contradicted.
+// TestRollbackIsDetected checks that, for any history of a store, a witness that has seen lost updates
+// detects the rollback before the store is verified, and that a store that was never rolled back passes.
 func TestRollbackIsDetected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &rollbackModel{image: image{trusted: true}}
@@ -57,7 +56,7 @@ func TestRollbackIsDetected(t *testing.T) {
 				made++
 				l.seq, l.updates = l.seq+1, append(slices.Clone(l.updates), made)
 			case "compare":
-				why := m.contradicts(l.is(), l.base)
+				why := m.rollbackEvidence(l.is(), l.base)
 				lost := slices.ContainsFunc(heard, func(n int) bool { return !slices.Contains(l.updates, n) })
 				if lost && why == "" || why != "" && !rolledBack {
 					t.Fatalf("%+v of %+v, base %d: %q; updates are lost: %v", m, l.is(), l.base, why, lost)
@@ -68,7 +67,7 @@ func TestRollbackIsDetected(t *testing.T) {
 				l.trusted = true
 			case "ping":
 				if l.trusted {
-					m, heard = m.update(l.is()), append(heard, l.updates...)
+					m, heard = m.withReport(l.is()), append(heard, l.updates...)
 				}
 			case "backup":
 				backups = append(backups, l.image)
@@ -86,33 +85,34 @@ func TestRollbackIsDetected(t *testing.T) {
 	})
 }
 
-// TestNoFalseRollback: a store that was never rolled back is not contradicted, nor is a replacement store.
+// TestNoFalseRollback checks that neither a store that was never rolled back nor a replacement store is
+// reported as rolled back.
 func TestNoFalseRollback(t *testing.T) {
 	l := &rollbackModel{image: image{trusted: true}}
 	var m lastHeard
 	for boot := range 5 {
 		l.start()
 		for range 3 {
-			if why := m.contradicts(l.is(), l.base); why != "" {
+			if why := m.rollbackEvidence(l.is(), l.base); why != "" {
 				t.Fatalf("boot %d: %s", boot, why)
 			}
 			l.trusted = true
 			l.seq++
-			m = m.update(l.is())
+			m = m.withReport(l.is())
 		}
 	}
 	other := l.is()
 	other.Store, other.Boot, other.Seq = []byte("another"), 1, 0
-	if why := m.contradicts(other, 0); why != "" {
+	if why := m.rollbackEvidence(other, 0); why != "" {
 		t.Errorf("another store: %s", why)
 	}
-	if m = m.update(other); m.Seq != 0 || m.Boot != 1 {
+	if m = m.withReport(other); m.Seq != 0 || m.Boot != 1 {
 		t.Errorf("the record of another store is %+v", m)
 	}
 }
 
-// TestStartedStoresAreUnverified: a store answers nothing between a start and its comparison with witnesses,
-// unless there are none (invariant 8).
+// TestStartedStoresAreUnverified checks that a started store serves no requests until witnesses confirm it,
+// unless it has no witnesses (invariant 8).
 func TestStartedStoresAreUnverified(t *testing.T) {
 	for n, want := range map[int]bool{1: false, 3: true} {
 		w := newTestCluster(t, 7, 3)
@@ -124,7 +124,7 @@ func TestStartedStoresAreUnverified(t *testing.T) {
 		m.env.Go("start", func() {
 			defer func() { done = true }()
 			err := store.Update(m.env.Background(), func(kw kv.Writer) error {
-				_, err := Started(kw, m.env.Self())
+				_, err := MarkUnverified(kw, m.env.Self())
 				return err
 			})
 			if err != nil {
@@ -138,7 +138,7 @@ func TestStartedStoresAreUnverified(t *testing.T) {
 				plan := migration.Plan{Newest: 1, Anchor: 1}
 				reads := migration.AdmitRead(m.env, r, plan)
 				writes, err := migration.AdmitWrite(m.env, r, plan)
-				source := migration.AdmitSync(m.env, r, migration.Source{Fenced: 1, Synced: 1})
+				source := migration.AdmitSync(m.env, r, migration.SourceRequirement{Fenced: 1, Synced: 1})
 				if errors.Is(reads, migration.ErrSyncing) != want || writes == want || err != nil ||
 					(source != nil) != want {
 					t.Errorf("%d nodes: answers reads %v, writes %v, is a source: %v", n, reads, writes,

@@ -21,35 +21,36 @@ type joinRequest struct {
 	Node   rt.NodeID   `cbor:"1,keyasint"`
 	Member Member      `cbor:"2,keyasint"`
 	Role   layout.Role `cbor:"3,keyasint"`
-	Proof  []byte      `cbor:"4,keyasint"` // by Node's key, over joinProof
-	Store  []byte      `cbor:"5,keyasint"` // id of the node's store
+	Proof  []byte      `cbor:"4,keyasint"` // Node's signature over joinProof
+	Store  []byte      `cbor:"5,keyasint"` // ID of the node's store
 }
 
 type joinResponse struct {
 	Doc document `cbor:"1,keyasint"`
 }
 
-// methodJoin goes from a new node to a member: it adds the node to the cluster, with a token, once.
+// methodJoin is sent by a new node to a member. It consumes a join token and adds the node to the cluster.
 var methodJoin = rpc.NewMethod[joinRequest, joinResponse]("cluster.join", rpc.Meta)
 
 const (
-	// joinTimeout bounds a whole join.
+	// joinTimeout is the timeout for the whole join procedure.
 	joinTimeout = 15 * time.Second
-	// joinMax bounds the request of a join, in bytes.
-	joinMax = 4 << 10
-	// partingTime is how long the connection of a used or expired token stays open, so that the answer can
-	// leave.
-	partingTime = 5 * time.Second
+	// joinBytesMax is the maximum size of a join request, in bytes.
+	joinBytesMax = 4 << 10
+	// disconnectDelay is how long the connection of a used or expired token stays open, so that the response
+	// can be delivered.
+	disconnectDelay = 5 * time.Second
 )
 
-// joinProof returns what a joining node signs: its own key, bound to this token.
+// joinProof returns the message that a joining node signs to bind its key to the token.
 func joinProof(token, node rt.NodeID) []byte {
 	msg := append([]byte("granary join\x00"), token[:]...)
 	return append(msg, node[:]...)
 }
 
-// loadTokens reads the outstanding tokens. expireTokens removes the expired ones. Those of a store that was
-// restored from a copy count as expired: they may have been used since.
+// loadTokens reads the outstanding join tokens; expireTokens later deletes the expired ones. Tokens in a
+// store restored from a backup are treated as expired, since they may have been used after the backup was
+// made.
 func (c *Cluster) loadTokens(r kv.Reader) {
 	end := append(bytes.Clone(keyTokens[:len(keyTokens)-1]), keyTokens[len(keyTokens)-1]+1)
 	r.Ascend(keyTokens, end, func(k, v []byte) bool {
@@ -66,9 +67,9 @@ func (c *Cluster) loadTokens(r kv.Reader) {
 
 func tokenKey(key rt.NodeID) []byte { return append(bytes.Clone(keyTokens), key[:]...) }
 
-// NewToken issues a join token for one new node.
+// NewToken issues a single-use join token for a new node.
 //
-// Errors: ErrNoCluster, ErrManyTokens, those of the store.
+// Errors: ErrNoCluster, ErrManyTokens, store errors.
 func (c *Cluster) NewToken(ctx context.Context) (Token, error) {
 	doc, _ := c.snapshot()
 	if len(doc.ID) == 0 {
@@ -130,17 +131,17 @@ func (c *Cluster) expireTokens(ctx context.Context) {
 	}
 }
 
-// disconnectLater closes the connections of a token's key after partingTime.
+// disconnectLater closes the connections made with a token's key after disconnectDelay.
 func (c *Cluster) disconnectLater(key rt.NodeID) {
 	c.group.Go("part with a joiner", func(ctx context.Context) error {
-		if c.env.Sleep(ctx, partingTime) == nil {
+		if c.env.Sleep(ctx, disconnectDelay) == nil {
 			c.endpoint.Disconnect(key)
 		}
 		return nil
 	})
 }
 
-// useToken deletes a token, durably, before the request that came with it has any effect.
+// useToken consumes a join token. The deletion is durable before the join request takes effect.
 func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
 	now := c.env.Wall()
 	c.lock.Lock()
@@ -156,8 +157,8 @@ func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
 	return c.store.Update(ctx, func(w kv.Writer) error { w.Delete(tokenKey(key)); return nil })
 }
 
-// check validates everything in a request except its token.
-func (r *joinRequest) check(from rt.NodeID) error {
+// validate checks every part of a join request except the token.
+func (r *joinRequest) validate(from rt.NodeID) error {
 	if !ed25519.Verify(r.Node[:], joinProof(from, r.Node), r.Proof) {
 		return fmt.Errorf("node %s did not prove its key: %w", r.Node.Short(), ErrTokenRefused)
 	}
@@ -176,30 +177,30 @@ func (r *joinRequest) check(from rt.NodeID) error {
 	return nil
 }
 
-// handleJoin adds the asking node. from is the token's key. A request that is invalid in itself does not use
-// up the token.
+// handleJoin adds the calling node to the cluster. from is the token's public key. A malformed request does
+// not consume the token.
 func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinRequest) (*joinResponse, error) {
-	if err := req.check(from); err != nil {
+	if err := req.validate(from); err != nil {
 		return nil, err
 	}
 	refused := fmt.Errorf("node %s: %w: give it an empty data folder, and so a new key", req.Node.Short(),
 		ErrRemoved)
-	if doc, _ := c.snapshot(); doc.removed(req.Node) {
+	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
 		return nil, refused
 	}
 	level, _ := c.endpoint.Feature(from)
-	if err := c.document().admits(FeatureLevel(level)); err != nil {
+	if err := c.currentDocument().checkLevel(FeatureLevel(level)); err != nil {
 		return nil, err
 	}
 	if err := c.useToken(ctx, from); err != nil {
 		return nil, err
 	}
-	err := c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		if doc.removed(req.Node) {
+	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+		if doc.isRemoved(req.Node) {
 			return doc, refused
 		}
 		store := doc.progressOf(req.Node).WithStore(req.Store)
-		return document{Members: aMember(req.Node, stamp, req.Member, store),
+		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
 			Staged: layout.Staged{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})
 	if err != nil {
@@ -210,10 +211,11 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	return &joinResponse{Doc: doc}, nil
 }
 
-// roleOnJoin returns the role that a joining node gets. A member that has lost its store keeps its capacity
-// and tags: it offers the size of its new disk, and has forgotten what the operator assigned.
+// roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
+// its previous capacity and tags, because it no longer knows the operator's settings and merely offers the
+// size of its new disk.
 func (d document) roleOnJoin(offer layout.Role) layout.Role {
-	roles, _ := d.staged().Wanted(d.Layout)
+	roles, _ := d.effectiveStaged().Desired(d.Layout)
 	for _, had := range roles {
 		if had.Node == offer.Node && had.Stores() && offer.Stores() {
 			offer.Capacity, offer.Tags = had.Capacity, had.Tags
@@ -222,20 +224,20 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 	return offer
 }
 
-// JoinWith makes this node a member of the cluster that issued the token, and asks for a role. If the answer
-// is lost, the token may be used up; then call JoinWith again with another token.
+// JoinWith joins this node to the cluster that issued the token, and requests a role. If the response is
+// lost, the token may have been consumed; in that case, retry with a new token.
 //
-// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved, and those of
-// rpc. rpc.ErrIdentity means that the node at the token's address has another key, or does not know the
+// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved and RPC errors.
+// rpc.ErrIdentity means that the node at the token's address has a different key or does not recognize the
 // token.
 func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error {
-	if err := t.check(); err != nil {
+	if err := t.validate(); err != nil {
 		return err
 	}
-	if err := c.entering.Lock(ctx); err != nil {
+	if err := c.joinMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.entering.Unlock()
+	defer c.joinMu.Unlock()
 	if doc, _ := c.snapshot(); len(doc.ID) > 0 {
 		return ErrInCluster
 	}
@@ -244,7 +246,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 	self := c.env.Self()
 	role.Node = self
 	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
-		Proof: c.sign(joinProof(keyOf(t.Secret), self))}
+		Proof: c.signMessage(joinProof(keyOf(t.Secret), self))}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
 		return fmt.Errorf("the token was used, has expired or is of another cluster (join through %s: %w)",
@@ -253,10 +255,10 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 	if err != nil {
 		return fmt.Errorf("join through %s: %w", t.Addr, err)
 	}
-	if len(resp.Doc.ID) == 0 || !resp.Doc.present(self) {
+	if len(resp.Doc.ID) == 0 || !resp.Doc.isMember(self) {
 		return fmt.Errorf("join through %s: the answer does not have this node as a member", t.Addr)
 	}
-	_, err = c.merge(ctx, t.Node, resp.Doc)
+	_, err = c.mergeDocument(ctx, t.Node, resp.Doc)
 	return err
 }
 

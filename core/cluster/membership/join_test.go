@@ -15,13 +15,14 @@ import (
 	simnet "granary/sim/net"
 )
 
-// TestFirstLayout: a cluster reports what it waits for. It makes the first layout as soon as it is complete.
+// TestFirstLayout checks that a new cluster reports the nodes it still needs, and applies the first layout as
+// soon as they have joined.
 func TestFirstLayout(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newTestCluster(t, seed, 3)
 		says := func(m *machine, want string) {
 			t.Helper()
-			if got := m.c.Missing(); got != want {
+			if got := m.c.NotReadyReason(); got != want {
 				t.Errorf("%v misses %q, want %q", m, got, want)
 			}
 		}
@@ -73,7 +74,7 @@ func TestMissingZones(t *testing.T) {
 	w.join(w.machines[1], role)
 	w.run(5 * time.Second)
 	want := "1 more zone needed: the storage nodes are in 1 of 2 zones"
-	if got := w.machines[0].c.Missing(); got != want {
+	if got := w.machines[0].c.NotReadyReason(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	w.join(w.machines[2], w.machines[2].gateway())
@@ -129,12 +130,13 @@ func TestRefusedTokens(t *testing.T) {
 	}); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("a token of an outsider: %v", err)
 	}
-	if n := len(first.c.doc.members()); n != 2 {
+	if n := len(first.c.doc.memberIDs()); n != 2 {
 		t.Errorf("%d members", n)
 	}
 }
 
-// TestTokensAfterRestart: an unused token is valid after a restart, a used or expired one is not.
+// TestTokensAfterRestart checks that an unused token remains valid after a restart, and that a used or
+// expired one does not.
 func TestTokensAfterRestart(t *testing.T) {
 	w := newTestCluster(t, 3, 3)
 	w.found(3, 0)
@@ -160,7 +162,8 @@ func TestTokensAfterRestart(t *testing.T) {
 	}
 }
 
-// TestTokensOfRestoredStore: a store that was restored from a copy does not know which tokens were used.
+// TestTokensOfRestoredStore checks that a store restored from a backup rejects its tokens, since it cannot
+// know which were used.
 func TestTokensOfRestoredStore(t *testing.T) {
 	w := newTestCluster(t, 3, 2)
 	w.found(3, 0)
@@ -174,14 +177,14 @@ func TestTokensOfRestoredStore(t *testing.T) {
 	}
 }
 
-// TestJoinsAreSmall: the longest request of an honest node is let in. One that takes more memory is not, nor
-// one with a long id of a store.
-func TestJoinsAreSmall(t *testing.T) {
+// TestJoinRequestSizeLimit checks that the largest honest join request is accepted, and that a larger one, or
+// one with an overlong store ID, is rejected.
+func TestJoinRequestSizeLimit(t *testing.T) {
 	w := newTestCluster(t, 3, 2)
 	w.found(3, 0)
 	first, m := w.machines[0], w.machines[1]
 	token, name := w.token(first), strings.Repeat("a", layout.NameMax)
-	if first.c.permit(keyOf(token.Secret), methodJoin.Name(), joinMax+1) {
+	if first.c.permitCall(keyOf(token.Secret), methodJoin.Name(), joinBytesMax+1) {
 		t.Error("a token may reserve any memory")
 	}
 	m.c.self = Member{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
@@ -224,7 +227,7 @@ func TestTokensMax(t *testing.T) {
 	w.token(first)
 }
 
-// TestBadRequestKeepsTheToken: an invalid request does not use up the token.
+// TestBadRequestKeepsTheToken checks that an invalid join request does not consume the token.
 func TestBadRequestKeepsTheToken(t *testing.T) {
 	w := newTestCluster(t, 5, 2)
 	w.found(2, 0)
@@ -240,7 +243,8 @@ func TestBadRequestKeepsTheToken(t *testing.T) {
 	w.must(second, joinWith(token, second))
 }
 
-// TestConcurrentJoins: several nodes join at once. Of two nodes with one token, one joins.
+// TestConcurrentJoins checks that several nodes can join concurrently, and that only one of two nodes with
+// the same token succeeds.
 func TestConcurrentJoins(t *testing.T) {
 	for seed := range uint64(8) {
 		w := newTestCluster(t, seed, 5)
@@ -264,13 +268,13 @@ func TestConcurrentJoins(t *testing.T) {
 			t.Errorf("seed %d: the loser gets %v", seed, loser)
 		}
 		w.within(time.Minute, func() bool { return w.machines[0].c.LayoutNumber() == 1 })
-		if n := len(w.machines[0].c.doc.members()); n != 3 {
+		if n := len(w.machines[0].c.doc.memberIDs()); n != 3 {
 			t.Errorf("seed %d: %d members", seed, n)
 		}
 	}
 }
 
-// TestTwoJoinsOfOneNode: of two concurrent joins of one node, one succeeds.
+// TestTwoJoinsOfOneNode checks that only one of two concurrent joins by the same node succeeds.
 func TestTwoJoinsOfOneNode(t *testing.T) {
 	w := newTestCluster(t, 6, 2)
 	w.found(2, 0)
@@ -316,7 +320,7 @@ func (w *testCluster) visitor(m *machine, as rpc.Identity,
 
 type nothing struct{}
 
-// TestUnknownKeyIsRefused: an unknown key does not get beyond the handshake (invariant 1).
+// TestUnknownKeyIsRefused checks that an unknown key fails the handshake (invariant 1).
 func TestUnknownKeyIsRefused(t *testing.T) {
 	w := newTestCluster(t, 7, 2)
 	w.found(1, 0)
@@ -332,8 +336,8 @@ func TestUnknownKeyIsRefused(t *testing.T) {
 	}
 }
 
-// TestTokenKeyMayOnlyJoin: a token's key may connect and call cluster.join, with its own proof, and nothing
-// else. Its connection ends when the token expires (invariant 1).
+// TestTokenKeyMayOnlyJoin checks that a token's key may only connect and call cluster.join with a valid
+// proof, and that its connection is closed when the token expires (invariant 1).
 func TestTokenKeyMayOnlyJoin(t *testing.T) {
 	w := newTestCluster(t, 8, 2)
 	w.found(1, 0)
@@ -361,15 +365,15 @@ func TestTokenKeyMayOnlyJoin(t *testing.T) {
 		}
 		ep.Close()
 	})
-	w.run(partingTime + 10*time.Second)
+	w.run(disconnectDelay + 10*time.Second)
 	if n := host.ep.Stats().Connections; n != 0 || len(host.c.tokens) != 0 {
 		t.Errorf("%d connections and %d tokens are left", n, len(host.c.tokens))
 	}
 }
 
-// TestRemoved: each member that knows of a removal disconnects the node and refuses it. The node's key never
-// joins again (invariant 2).
-func TestRemoved(t *testing.T) {
+// TestRemovedNodeIsRejected checks that every member that learns of a removal disconnects and rejects the
+// node, and that its key can never rejoin (invariant 2).
+func TestRemovedNodeIsRejected(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newTestCluster(t, seed, 4)
 		w.form(3)
@@ -391,16 +395,16 @@ func TestRemoved(t *testing.T) {
 		gone.c.self.Name = "new name"
 		errs := w.all([]*machine{gone, w.machines[1]}, func(ctx context.Context, c *Cluster) error {
 			if c == gone.c {
-				return c.Update(ctx)
+				return c.AnnounceSelf(ctx)
 			}
 			return c.Remove(ctx, id)
 		})
 		if errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		w.within(time.Minute, func() bool { return w.agree(3) && w.machines[0].c.doc.removed(id) })
+		w.within(time.Minute, func() bool { return w.agree(3) && w.machines[0].c.doc.isRemoved(id) })
 		w.run(5 * time.Second)
-		if why := gone.c.Missing(); !gone.c.Status().Removed || !strings.Contains(why, "was removed") {
+		if why := gone.c.NotReadyReason(); !gone.c.Status().Removed || !strings.Contains(why, "was removed") {
 			t.Errorf("seed %d: the removed node does not know of it: %q", seed, why)
 		}
 		for _, m := range w.machines[:3] {
@@ -411,7 +415,7 @@ func TestRemoved(t *testing.T) {
 		for _, m := range w.machines[:3] {
 			err := w.on(gone, func(ctx context.Context,
 				c *Cluster) error {
-				return c.exchange(ctx, simnet.PeerOf(m.id), true)
+				return c.gossipWith(ctx, simnet.PeerOf(m.id), true)
 			})
 			if err == nil {
 				t.Errorf("seed %d: %v answers it", seed, m)
@@ -450,7 +454,7 @@ func (w *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
 	}
 }
 
-func TestFounderStays(t *testing.T) {
+func TestFounderCannotBeRemovedBeforeLayout(t *testing.T) {
 	w := newTestCluster(t, 9, 2)
 	w.found(2, 0)
 	w.join(w.machines[1], w.machines[1].gateway())

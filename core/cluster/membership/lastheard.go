@@ -15,18 +15,18 @@ import (
 	"granary/core/rt"
 )
 
-// Incarnation identifies one run of a store, from a start to the next, and its age.
+// Incarnation identifies one run of a store, from one start to the next, and the store's commit count.
 type Incarnation struct {
-	Store []byte `cbor:"1,keyasint"`           // id
-	Boot  uint64 `cbor:"2,keyasint"`           // number of starts of the store
-	Nonce uint64 `cbor:"3,keyasint"`           // random; differs between two starts with one Boot
-	Seq   uint64 `cbor:"4,keyasint,omitempty"` // number of commits since the store was made
-	// Proof is the signature of the store's node. Without it no peer could say that a store was rolled back.
+	Store []byte `cbor:"1,keyasint"`           // store ID
+	Boot  uint64 `cbor:"2,keyasint"`           // number of times the store was started
+	Nonce uint64 `cbor:"3,keyasint"`           // random; distinguishes starts with the same Boot
+	Seq   uint64 `cbor:"4,keyasint,omitempty"` // number of commits since the store was created
+	// Proof is the signature of the store's node. It prevents a peer from forging evidence of a rollback.
 	Proof []byte `cbor:"5,keyasint,omitempty"`
 }
 
-// message returns what a node signs of an incarnation.
-func (i Incarnation) message() []byte {
+// signedBytes returns the message that a node signs to authenticate an incarnation.
+func (i Incarnation) signedBytes() []byte {
 	msg := append([]byte("granary incarnation\x00"), i.Store...)
 	for _, n := range []uint64{i.Boot, i.Nonce, i.Seq} {
 		msg = binary.BigEndian.AppendUint64(msg, n)
@@ -34,57 +34,60 @@ func (i Incarnation) message() []byte {
 	return msg
 }
 
-// provedBy reports whether a node has signed the incarnation; zero needs no signature.
-func (i Incarnation) provedBy(node rt.NodeID) bool {
-	return bytes.Equal(i.message(), Incarnation{}.message()) || ed25519.Verify(node[:], i.message(), i.Proof)
+// isSignedBy reports whether node signed the incarnation. The zero incarnation needs no signature.
+func (i Incarnation) isSignedBy(node rt.NodeID) bool {
+	return bytes.Equal(i.signedBytes(), Incarnation{}.signedBytes()) || ed25519.Verify(node[:], i.signedBytes(),
+		i.Proof)
 }
 
-// lastHeard is the newest incarnation that a node has heard of a peer's store.
+// lastHeard is a node's record of the newest incarnation that a peer's store has reported.
 type lastHeard struct {
 	Incarnation
-	// Earlier is the incarnation before it that had the greatest Seq.
+	// Earlier is the previous incarnation with the highest Seq.
 	Earlier Incarnation `cbor:"6,keyasint,omitzero"`
 }
 
 var kindLastHeard = codec.Register(0x03, 1, "mark of a peer's store")
 
-// keyLastHeard begins the keys of last-heard records. The peer's id follows.
+// keyLastHeard is the key prefix of last-heard records. It is followed by the peer's node ID.
 var keyLastHeard = []byte("\x01cluster/mark/")
 
 func lastHeardKey(peer rt.NodeID) []byte { return append(slices.Clone(keyLastHeard), peer[:]...) }
 
-// storeHeardEvery is how often a new Seq is stored. A new incarnation is stored at once.
-const storeHeardEvery = 10 * time.Second
+// lastHeardStoreInterval is the interval at which new Seq values are persisted. A new incarnation is
+// persisted immediately.
+const lastHeardStoreInterval = 10 * time.Second
 
-// update returns m after the store reported an incarnation. A report of an older or a parallel incarnation
-// changes nothing, so m stays as evidence of a rollback.
-func (m lastHeard) update(is Incarnation) lastHeard {
+// withReport returns m updated with an incarnation that the store reported. A report of an older or
+// conflicting incarnation is ignored, so that m remains as evidence of a rollback.
+func (m lastHeard) withReport(inc Incarnation) lastHeard {
 	switch {
-	case !bytes.Equal(m.Store, is.Store):
-		return lastHeard{Incarnation: is}
-	case is.Boot > m.Boot:
+	case !bytes.Equal(m.Store, inc.Store):
+		return lastHeard{Incarnation: inc}
+	case inc.Boot > m.Boot:
 		if m.Seq > m.Earlier.Seq {
 			m.Earlier = m.Incarnation
 		}
-		return lastHeard{is, m.Earlier}
-	case is.Boot == m.Boot && is.Nonce == m.Nonce && is.Seq > m.Seq:
-		m.Incarnation = is
+		return lastHeard{inc, m.Earlier}
+	case inc.Boot == m.Boot && inc.Nonce == m.Nonce && inc.Seq > m.Seq:
+		m.Incarnation = inc
 	}
 	return m
 }
 
-// contradicts says, in words, why a store with this incarnation was rolled back, judged by m; empty if it was
-// not. base is the number of commits at its first start since it was trusted last.
-func (m lastHeard) contradicts(is Incarnation, base uint64) string {
+// rollbackEvidence describes why m proves that a store with the given incarnation was rolled back, or returns
+// an empty string if it does not. base is the store's commit count at its first start after it was last
+// verified.
+func (m lastHeard) rollbackEvidence(inc Incarnation, base uint64) string {
 	earlier := m.Earlier.Seq
 	switch {
-	case !bytes.Equal(m.Store, is.Store):
-		return "" // m is of another store; the document says which is newer
-	case m.Boot > is.Boot:
-		return fmt.Sprintf("it was started %d times, and this is start %d", m.Boot, is.Boot)
-	case m.Boot == is.Boot && m.Nonce != is.Nonce:
-		return fmt.Sprintf("its start %d had another nonce", is.Boot)
-	case m.Boot < is.Boot:
+	case !bytes.Equal(m.Store, inc.Store):
+		return "" // m describes a different store; the document determines which is newer
+	case m.Boot > inc.Boot:
+		return fmt.Sprintf("it was started %d times, and this is start %d", m.Boot, inc.Boot)
+	case m.Boot == inc.Boot && m.Nonce != inc.Nonce:
+		return fmt.Sprintf("its start %d had another nonce", inc.Boot)
+	case m.Boot < inc.Boot:
 		earlier = max(earlier, m.Seq)
 	}
 	if earlier > base {
@@ -93,12 +96,12 @@ func (m lastHeard) contradicts(is Incarnation, base uint64) string {
 	return ""
 }
 
-// Heard returns what a store knows of a member's store. life is the generation of that store, 1 for the
-// first. newest is its last-heard incarnation, with the greatest Seq of all its incarnations. Both are zero
-// if the node is in no cluster. It is for checks of a store from outside.
+// ReadLastHeard reads from a store its record of a member's store, for use by external checkers. generation
+// is the generation of the member's store, starting at 1. newest is its last-heard incarnation, with the
+// highest Seq of all its incarnations. Both are zero if the store belongs to no cluster.
 //
 // Errors: codec.ErrCorrupt.
-func Heard(r kv.Reader, of rt.NodeID) (life uint64, newest Incarnation, err error) {
+func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Incarnation, err error) {
 	data := r.Get(keyDocument)
 	if data == nil {
 		return 0, newest, nil
@@ -107,28 +110,28 @@ func Heard(r kv.Reader, of rt.NodeID) (life uint64, newest Incarnation, err erro
 	if err != nil {
 		return 0, newest, fmt.Errorf("cluster document: %w", err)
 	}
-	is := doc.progressOf(of)
-	newest.Store = is.Store
-	raw := r.Get(lastHeardKey(of))
+	progress := doc.progressOf(node)
+	newest.Store = progress.Store
+	raw := r.Get(lastHeardKey(node))
 	if raw == nil {
-		return is.Generation, newest, nil
+		return progress.Generation, newest, nil
 	}
 	m, err := codec.Load[lastHeard](raw, kindLastHeard)
 	if err != nil {
 		return 0, newest, fmt.Errorf("last-heard record of a peer's store: %w", err)
 	}
-	if bytes.Equal(m.Store, is.Store) {
+	if bytes.Equal(m.Store, progress.Store) {
 		newest = m.Incarnation
 		newest.Seq = max(m.Seq, m.Earlier.Seq)
 	}
-	return is.Generation, newest, nil
+	return progress.Generation, newest, nil
 }
 
-// runStoreLastHeard stores the last-heard records: new incarnations at once, their progress every
-// storeHeardEvery.
+// runStoreLastHeard persists the last-heard records until the node stops: new incarnations immediately, and
+// new Seq values every lastHeardStoreInterval.
 func (c *Cluster) runStoreLastHeard(ctx context.Context) error {
 	for {
-		err := c.incarnations.wake.ParkFor(ctx, storeHeardEvery)
+		err := c.incarnations.wake.ParkFor(ctx, lastHeardStoreInterval)
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
@@ -142,7 +145,7 @@ func (c *Cluster) storeLastHeard(ctx context.Context) error {
 	c.lock.Lock()
 	dirty := map[rt.NodeID]lastHeard{}
 	var ids []rt.NodeID
-	for _, id := range c.doc.members() {
+	for _, id := range c.doc.memberIDs() {
 		if c.incarnations.dirty[id] {
 			ids, dirty[id] = append(ids, id), c.incarnations.peers[id]
 		}
@@ -152,7 +155,7 @@ func (c *Cluster) storeLastHeard(ctx context.Context) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return c.incarnations.kept.Update(ctx, func(w kv.Writer) error {
+	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
 		for _, id := range ids {
 			sealed, err := codec.Seal(kindLastHeard, 1, dirty[id])
 			if err != nil {

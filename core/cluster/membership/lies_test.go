@@ -215,7 +215,7 @@ func (w *lied) check(lie string) {
 	})
 	err := w.s.RunUntil(20*time.Second, func() bool {
 		for _, m := range w.honest {
-			staged := m.c.doc.staged()
+			staged := m.c.doc.effectiveStaged()
 			wish, _ := staged.Roles.Get(role.Node)
 			if wish.Value.Capacity != role.Capacity || staged.Params.Value.Tolerance != tolerance {
 				return false
@@ -239,7 +239,7 @@ func (w *lied) fault(m *machine) string {
 	switch is := w.s.Now(); {
 	case doc.Layout.Hash() != w.layout || doc.Migrating():
 		return fmt.Sprintf("layout %d, stable %d", doc.Number(), doc.Stable)
-	case m.c.clock.Last() > w.now().Add(hlc.SkewMax+time.Second):
+	case m.c.clock.Last() > w.now().AddVersion(hlc.SkewMax+time.Second):
 		return fmt.Sprintf("its clock is %v ahead", m.c.clock.Last().Sub(w.now()))
 	case m.c.ComplianceTime() > is:
 		return fmt.Sprintf("the cluster has run for %v, not %v", is, m.c.ComplianceTime())
@@ -282,13 +282,13 @@ func (w *lied) end() {
 	}
 }
 
-// TestLiesInTheDocument: one member sends the others the cluster document with lies in every field. They go
-// on, and can remove it.
+// TestLiesInTheDocument has one member gossip a document with every field forged. The others must keep
+// working and be able to remove it.
 func TestLiesInTheDocument(t *testing.T) {
 	w := newLied(t, 61)
 	f := &forger{}
 	f.each(t, reflect.TypeFor[document](), func() []byte {
-		f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
+		f.stamp = uint64(w.now().AddVersion(hlc.SkewMax / 2))
 		return w.honest[0].c.cache.raw
 	}, func(forged []byte) {
 		w.must(w.liar, func(ctx context.Context, c *Cluster) error {
@@ -306,7 +306,7 @@ func TestLiesInTheDocument(t *testing.T) {
 	w.end()
 }
 
-// TestLiesInAnswers: one member lies in every field of its answers to gossip, and of its pings.
+// TestLiesInAnswers has one member forge every field of its gossip responses and pings.
 func TestLiesInAnswers(t *testing.T) {
 	w := newLied(t, 62)
 	self := w.liar.env.Self()
@@ -321,7 +321,7 @@ func TestLiesInAnswers(t *testing.T) {
 	f := &forger{}
 	for _, m := range w.honest {
 		f.each(t, reflect.TypeFor[gossipResponse](), func() []byte {
-			f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
+			f.stamp = uint64(w.now().AddVersion(hlc.SkewMax / 2))
 			raw, err := codec.Marshal(gossipResponse{Doc: m.c.cache.raw, Wall: w.now().Time().UnixMilli(),
 				Stamp: w.now(), LastHeard: w.liar.c.lastHeardOf(m.env.Self()), Compliance: w.s.Now()})
 			if err != nil {
@@ -332,7 +332,7 @@ func TestLiesInAnswers(t *testing.T) {
 			var resp gossipResponse
 			if codec.Unmarshal(forged, &resp) == nil {
 				w.must(m, func(ctx context.Context, c *Cluster) error {
-					_ = c.onAnswer(ctx, self, &resp, 0)
+					_ = c.onGossipResponse(ctx, self, &resp, 0)
 					return nil
 				})
 			}
@@ -357,13 +357,13 @@ func TestLiesInAnswers(t *testing.T) {
 	w.end()
 }
 
-// TestInventedMembers: one member tells the others of a thousand nodes. They believe in as many as it could
-// have admitted in an hour.
+// TestInventedMembers has one member gossip a thousand invented nodes. The others accept only as many as it
+// could have admitted in an hour.
 func TestInventedMembers(t *testing.T) {
 	w := newLied(t, 64)
-	doc := w.honest[0].c.document()
+	doc := w.honest[0].c.currentDocument()
 	for i := range 1000 {
-		doc.Members = doc.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, membership{
+		doc.Members = doc.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{
 			Info: crdt.LWW[Member]{Stamp: w.now(), Value: Member{Addr: "192.0.2.1:3901"}}})
 	}
 	raw, err := codec.Marshal(doc)
@@ -376,14 +376,14 @@ func TestInventedMembers(t *testing.T) {
 			&gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 		return err
 	})
-	if n := len(to.c.document().members()) - len(w.machines); n == 0 || n > tokensMax {
+	if n := len(to.c.currentDocument().memberIDs()) - len(w.machines); n == 0 || n > tokensMax {
 		t.Errorf("it believes in %d of them, want 1 to %d", n, tokensMax)
 	}
 }
 
-// TestThiefRemovesFew: a stolen node gets consent to remove a minority of the others at most, and not to keep
-// itself in.
-func TestThiefRemovesFew(t *testing.T) {
+// TestStolenNodeRemovesAtMostMinority checks that a stolen node obtains consent to remove at most a minority
+// of the others, and cannot use that to prevent its own removal.
+func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 	w := newTestCluster(t, 63, 5)
 	w.form(5)
 	thief, agreed := w.machines[4], 0
@@ -409,7 +409,7 @@ func TestThiefRemovesFew(t *testing.T) {
 		}
 		w.run(time.Minute)
 	}
-	if n := len(w.machines[3].c.document().members()); n != 3 {
+	if n := len(w.machines[3].c.currentDocument().memberIDs()); n != 3 {
 		t.Errorf("%d members are left of 5", n)
 	}
 	id := simnet.PeerOf(thief.id)
@@ -426,16 +426,16 @@ func TestThiefRemovesFew(t *testing.T) {
 
 // tell has a liar send its document to a machine, with some nodes as removed.
 func (w *testCluster) tell(liar, to *machine, removed ...*machine) {
-	doc := liar.c.document()
+	doc := liar.c.currentDocument()
 	for _, m := range removed {
-		doc = doc.Join(document{Members: members{}.With(m.env.Self(), membership{Removed: true})})
+		doc = doc.Join(document{Members: memberMap{}.With(m.env.Self(), memberEntry{Removed: true})})
 	}
 	w.send(liar, to, doc)
 }
 
 // send has a liar send a document to a machine.
 func (w *testCluster) send(liar, to *machine, doc document) {
-	e := encode(doc)
+	e := encodeDocument(doc)
 	_ = w.on(liar, func(ctx context.Context, c *Cluster) error {
 		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(),
 			&gossipRequest{Digest: e.digest, Doc: e.raw})
@@ -443,18 +443,19 @@ func (w *testCluster) send(liar, to *machine, doc document) {
 	})
 }
 
-// TestThiefAmongThree: of three nodes, the thief alone is a majority of those that are not concerned. A node
-// believes it about one other at most, and never about itself. So it can still remove the thief.
-func TestThiefAmongThree(t *testing.T) {
+// TestStolenNodeAmongThree covers three nodes, where the stolen node alone is a majority of the uninvolved
+// witnesses. A node accepts its claim about at most one other node, and never about itself, so it can still
+// remove the stolen node.
+func TestStolenNodeAmongThree(t *testing.T) {
 	w := newTestCluster(t, 65, 3)
 	w.form(3)
 	a, b, thief := w.machines[0], w.machines[1], w.machines[2]
 	for range 2 {
 		w.tell(thief, b, a)
 		w.tell(thief, b, a, b)
-		w.run(removalsPer + time.Minute)
+		w.run(removalWindow + time.Minute)
 	}
-	if b.c.doc.removed(b.env.Self()) {
+	if b.c.doc.isRemoved(b.env.Self()) {
 		t.Fatal("a node believes the thief that it is removed itself")
 	}
 	w.must(b, func(ctx context.Context, c *Cluster) error {
@@ -463,9 +464,9 @@ func TestThiefAmongThree(t *testing.T) {
 	})
 }
 
-// TestThiefNamesOthersToEach: a thief asks each node for the removal of two others, at once or in turn, and
-// has the nodes restarted. All together they remove a minority.
-func TestThiefNamesOthersToEach(t *testing.T) {
+// TestStolenNodeSplitsRemovalRequests has a stolen node ask each member to remove two different nodes,
+// concurrently or in turn and across restarts. In total only a minority is removed.
+func TestStolenNodeSplitsRemovalRequests(t *testing.T) {
 	for _, how := range []string{"at once", "in turn", "with restarts"} {
 		w := newTestCluster(t, 66, 5)
 		w.form(5)
@@ -496,7 +497,7 @@ func TestThiefNamesOthersToEach(t *testing.T) {
 		for _, m := range honest {
 			w.tell(thief, m, honest...)
 			for _, o := range honest {
-				if m.c.doc.removed(o.env.Self()) {
+				if m.c.doc.isRemoved(o.env.Self()) {
 					gone[o] = true
 				}
 			}
@@ -507,8 +508,9 @@ func TestThiefNamesOthersToEach(t *testing.T) {
 	}
 }
 
-// TestThiefRemovesFewOfThoseThatLeave: nodes that the newest layout leaves out count while they have data.
-func TestThiefRemovesFewOfThoseThatLeave(t *testing.T) {
+// TestRemovalLimitCountsDepartingNodes checks that nodes dropped from the newest layout count toward the
+// removal limit while they still hold data.
+func TestRemovalLimitCountsDepartingNodes(t *testing.T) {
 	w := newTestCluster(t, 68, 5)
 	w.found(3, 0)
 	for _, m := range w.machines[1:] {
@@ -540,9 +542,9 @@ func TestThiefRemovesFewOfThoseThatLeave(t *testing.T) {
 	}
 }
 
-// TestManyRemovalsLeaveRoomForThief: an operator who has removed many invented members can still remove the
-// storage node that made them.
-func TestManyRemovalsLeaveRoomForThief(t *testing.T) {
+// TestStolenNodeRemovableAfterManyRemovals checks that an operator who has removed many invented members can
+// still remove the storage node that invented them.
+func TestStolenNodeRemovableAfterManyRemovals(t *testing.T) {
 	w := newLied(t, 69)
 	w.must(w.honest[1], func(ctx context.Context, c *Cluster) error {
 		for i := range tokensMax {
@@ -558,8 +560,9 @@ func TestManyRemovalsLeaveRoomForThief(t *testing.T) {
 	w.end()
 }
 
-// TestRecordsAreSound: the check of a store knows all that a removal and a token leave there.
-func TestRecordsAreSound(t *testing.T) {
+// TestCheckRecordKnowsAllRecords checks that CheckRecord recognizes every record written by a removal or a
+// join token.
+func TestCheckRecordKnowsAllRecords(t *testing.T) {
 	w := newLied(t, 70)
 	w.token(w.honest[0])
 	w.end()
@@ -576,17 +579,18 @@ func TestRecordsAreSound(t *testing.T) {
 	})
 }
 
-// TestLongStoreID: a member signs what it likes of itself. That does not make the document too long to send.
+// TestLongStoreID checks that a member cannot make the document too large to send by signing an overlong
+// store ID.
 func TestLongStoreID(t *testing.T) {
 	w := newLied(t, 67)
-	before := w.liar.c.document()
+	before := w.liar.c.currentDocument()
 	self, long := w.liar.env.Self(), make([]byte, 100_000)
 	after := before.Join(progressDelta(self, before.progressOf(self).WithStore(long)))
-	w.send(w.liar, w.honest[0], w.liar.c.signed(before, after))
+	w.send(w.liar, w.honest[0], w.liar.c.signOwnProgress(before, after))
 	w.check("a long id of a store")
 }
 
-// TestLiesInSeveralFields: each of these needs more than one forged field, and would stop a node.
+// TestLiesInSeveralFields covers attacks that combine several forged fields and would otherwise stop a node.
 func TestLiesInSeveralFields(t *testing.T) {
 	w := newLied(t, 71)
 	for name, lie := range map[string]func(*document){
@@ -600,15 +604,15 @@ func TestLiesInSeveralFields(t *testing.T) {
 		},
 		"members without a word": func(d *document) {
 			for i := range 1000 {
-				d.Members = d.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, membership{})
+				d.Members = d.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{})
 			}
 		},
 		"a removal with a long zone": func(d *document) {
-			d.Staged.Roles = d.Staged.Roles.With(w.liar.env.Self(), crdt.LWW[layout.Wish]{Stamp: w.now(),
-				Value: layout.Wish{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))}})
+			d.Staged.Roles = d.Staged.Roles.With(w.liar.env.Self(), crdt.LWW[layout.StagedRole]{Stamp: w.now(),
+				Value: layout.StagedRole{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))}})
 		},
 	} {
-		doc := w.liar.c.document()
+		doc := w.liar.c.currentDocument()
 		lie(&doc)
 		w.send(w.liar, w.honest[0], doc)
 		w.check(name)
@@ -616,7 +620,8 @@ func TestLiesInSeveralFields(t *testing.T) {
 	w.end()
 }
 
-// TestRestartAfterConsent: a node restarts while the asker waits for a silent one. Both hear of the removal.
+// TestRestartAfterConsent restarts a node while the requester waits for an unresponsive one. Both must learn
+// of the removal.
 func TestRestartAfterConsent(t *testing.T) {
 	w := newLied(t, 72)
 	asker, restarting, silent := w.honest[0], w.honest[1], w.honest[2]
@@ -628,7 +633,7 @@ func TestRestartAfterConsent(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	w.run(compareTime + time.Second)
+	w.run(compareTimeout + time.Second)
 	restarting.env.Kill()
 	w.boot(restarting)
 	w.run(10 * time.Second)
@@ -638,12 +643,13 @@ func TestRestartAfterConsent(t *testing.T) {
 	})
 }
 
-// TestRemovalNamesClocks: the operator is told that clocks are in the way, and not that nodes are missing.
-func TestRemovalNamesClocks(t *testing.T) {
+// TestRemovalReportsClockSkew checks that a removal that fails because of clock skew reports the skew, not
+// missing nodes.
+func TestRemovalReportsClockSkew(t *testing.T) {
 	w := newTestCluster(t, 73, 3)
 	w.form(3)
 	w.machines[2].env.Kill()
-	w.run(2 * readingAge)
+	w.run(2 * readingMaxAge)
 	w.machines[1].env.SetWallOffset(2 * requestSkew)
 	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
 		_, err := c.RemoveNow(ctx, w.machines[2].env.Self())
@@ -654,8 +660,9 @@ func TestRemovalNamesClocks(t *testing.T) {
 	}
 }
 
-// TestThiefCannotStay: a stolen node asks for consent all the time, and is removed all the same.
-func TestThiefCannotStay(t *testing.T) {
+// TestStolenNodeCannotBlockItsRemoval checks that a stolen node that continually requests consent can still
+// be removed.
+func TestStolenNodeCannotBlockItsRemoval(t *testing.T) {
 	w := newTestCluster(t, 64, 5)
 	w.form(5)
 	thief := w.machines[4]

@@ -9,8 +9,8 @@ import (
 	simnet "granary/sim/net"
 )
 
-// TestAcceptLossOfRunningNode: a node that answers is not marked lost, not even by one that has just started
-// and is connected with nobody. One that does not answer is.
+// TestAcceptLossOfRunningNode checks that a responding node is never marked as lost, even by a node that has
+// just started and has no connections, and that an unresponsive node is.
 func TestAcceptLossOfRunningNode(t *testing.T) {
 	w := newTestCluster(t, 1, 3)
 	w.form(3)
@@ -19,11 +19,11 @@ func TestAcceptLossOfRunningNode(t *testing.T) {
 	accept := func(ctx context.Context, c *Cluster) error { return c.AcceptLoss(ctx, id) }
 	first.env.Kill()
 	w.boot(first)
-	if err := w.on(first, accept); !errors.Is(err, ErrAnswers) {
+	if err := w.on(first, accept); !errors.Is(err, ErrReachable) {
 		t.Errorf("a running node: %v", err)
 	}
 	second.env.Kill()
-	w.within(time.Minute, func() bool { return !first.c.reaches(id) })
+	w.within(time.Minute, func() bool { return !first.c.isReachable(id) })
 	w.must(first, accept)
 	if !first.c.cache.Node(id).Lost {
 		t.Error("the node is not marked lost")

@@ -12,17 +12,18 @@ import (
 	"granary/core/rt"
 )
 
-// Found makes this node the first of a new cluster, with params for its layouts, and stages the node's role.
+// Bootstrap creates a new cluster with this node as its founder, and stages the layout parameters and the
+// node's role.
 //
 // Errors: ErrInCluster, ErrUnsuitable, ErrBadMember.
-func (c *Cluster) Found(ctx context.Context, params layout.Params, role layout.Role) error {
-	if err := c.entering.Lock(ctx); err != nil {
+func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layout.Role) error {
+	if err := c.joinMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.entering.Unlock()
+	defer c.joinMu.Unlock()
 	self := c.env.Self()
 	role.Node = self
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if len(doc.ID) > 0 {
 			return doc, ErrInCluster
 		}
@@ -36,24 +37,24 @@ func (c *Cluster) Found(ctx context.Context, params layout.Params, role layout.R
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level,
-			Members: aMember(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
+			Members: memberDelta(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
 			Staged:  layout.Staged{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
 	})
 }
 
-// AcceptLoss marks a node as lost, for good. Quorums no longer wait for it, the next layout gives it no role,
-// and data that it alone had is lost. If the node returns, no node asks it.
+// AcceptLoss permanently marks a node as lost. Quorums stop waiting for it, the next layout gives it no role,
+// and any data that only it held is lost. If the node returns, no other node uses it.
 //
-// Use it only when so many nodes are gone that no quorum is left. If one node of three is gone, Retire it and
-// apply a layout. Every member believes it of a node that it has not reached for lossAfter. This one calls
-// the node first, since it may not have connected yet.
+// Use AcceptLoss only when so many nodes are gone that no quorum remains. If one node of three is gone, call
+// Retire and apply a layout instead. Other members accept the mark once the node has been unreachable from
+// them for lossTimeout. This node probes it first, since it may simply not have connected yet.
 //
-// Errors: ErrNotMember, ErrAnswers.
+// Errors: ErrNotMember, ErrReachable.
 func (c *Cluster) AcceptLoss(ctx context.Context, node rt.NodeID) error {
-	if node != c.env.Self() && (c.reaches(node) || c.answers(ctx, node)) {
-		return fmt.Errorf("node %s: %w", node.Short(), ErrAnswers)
+	if node != c.env.Self() && (c.isReachable(node) || c.probeNode(ctx, node)) {
+		return fmt.Errorf("node %s: %w", node.Short(), ErrReachable)
 	}
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if _, ok := doc.Members.Get(node); !ok || node == c.env.Self() {
 			return doc, fmt.Errorf("node %s: %w other than this one", node.Short(), ErrNotMember)
 		}
@@ -63,20 +64,20 @@ func (c *Cluster) AcceptLoss(ctx context.Context, node rt.NodeID) error {
 	})
 }
 
-// answers reports whether a node answers a call, be it by an error.
-func (c *Cluster) answers(ctx context.Context, node rt.NodeID) bool {
-	err := c.exchange(ctx, node, false)
+// probeNode reports whether a node responds to a call, even if only with an error.
+func (c *Cluster) probeNode(ctx context.Context, node rt.NodeID) bool {
+	err := c.gossipWith(ctx, node, false)
 	return err == nil || errors.Is(err, rpc.ErrRemote)
 }
 
-// Update writes what this node tells of itself into the cluster document, if that changed or others say
-// something else.
+// AnnounceSelf writes this node's Member information to the cluster document if it has changed or a peer has
+// gossiped a different value.
 //
 // Errors: ErrBadMember.
-func (c *Cluster) Update(ctx context.Context) error {
+func (c *Cluster) AnnounceSelf(ctx context.Context) error {
 	doc, _ := c.snapshot()
 	c.lock.Lock()
-	contested := c.contested
+	contested := c.contestedStamp
 	c.lock.Unlock()
 	m, ok := doc.Members.Get(c.env.Self())
 	if !ok || m.Removed || m.Info.Value == c.self && contested <= m.Info.Stamp {
@@ -85,8 +86,8 @@ func (c *Cluster) Update(ctx context.Context) error {
 	if err := c.self.Validate(); err != nil {
 		return err
 	}
-	return c.change(ctx, func(_ document, stamp hlc.Stamp) (document, error) {
-		return document{Members: aMember(c.env.Self(), max(stamp, contested+1), c.self,
+	return c.updateDocument(ctx, func(_ document, stamp hlc.Stamp) (document, error) {
+		return document{Members: memberDelta(c.env.Self(), max(stamp, contested+1), c.self,
 			migration.NodeProgress{})}, nil
 	})
 }

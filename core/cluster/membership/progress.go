@@ -9,17 +9,17 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// updateProgress adds to this node's progress: a new store, and the read fence against the version before the
-// newest, once no node needs that version.
+// updateProgress records in this node's migration progress that it has a new store, and raises its read fence
+// against the previous layout version once no node needs that version.
 func (c *Cluster) updateProgress(ctx context.Context) {
 	self := c.env.Self()
 	doc, cache := c.snapshot()
-	if !doc.present(self) {
+	if !doc.isMember(self) {
 		return
 	}
 	c.watchStragglers(cache)
 	s := doc.progressOf(self).WithStore(c.storeID)
-	switch step := cache.FenceableStep(self, c.reaches, c.waitsForStragglers); {
+	switch step := cache.FenceableStep(self, c.isReachable, c.waitsForStragglers); {
 	case step == layout.LastStep:
 		s.ReadFenced = doc.Number()
 	case step > 0:
@@ -33,21 +33,21 @@ func (c *Cluster) updateProgress(ctx context.Context) {
 	}
 }
 
-// addProgress adds to this node's progress in the document.
+// addProgress merges s into this node's migration progress in the document.
 func (c *Cluster) addProgress(ctx context.Context, s migration.NodeProgress) error {
-	return c.change(ctx, func(document, hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
 		return progressDelta(c.env.Self(), s), nil
 	})
 }
 
-// SetSynced records that this node's store holds everything that a version gives it. The version must be
-// live: an older one has no sources that the data could have come from.
+// SetSynced records that this node's store holds all data that a layout version assigns to it. The version
+// must be live, because a retired version has no sources that the data could have been copied from.
 //
-// Errors: ErrChanged, those of the store.
+// Errors: ErrChanged, store errors.
 func (c *Cluster) SetSynced(ctx context.Context, version uint64) error {
 	self := c.env.Self()
-	return c.change(ctx, func(now document, _ hlc.Stamp) (document, error) {
-		if !now.Lives(version) {
+	return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
+		if !now.IsLive(version) {
 			return now, fmt.Errorf("in sync with version %d, and the newest is %d: %w", version, now.Number(),
 				ErrChanged)
 		}
@@ -59,25 +59,25 @@ func (c *Cluster) SetSynced(ctx context.Context, version uint64) error {
 	})
 }
 
-// SetStepsDone records that this node's store holds everything that the newest version gives it, up to a
-// migration step.
+// SetStepsDone records that this node's store holds all data that the newest version assigns to it, up to and
+// including the given migration step.
 //
-// Errors: ErrChanged, those of the store.
+// Errors: ErrChanged, store errors.
 func (c *Cluster) SetStepsDone(ctx context.Context, version uint64, step int) error {
 	self := c.env.Self()
-	return c.change(ctx, func(now document, _ hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
 		s := now.progressOf(self)
 		if now.Before == nil || now.Number() != version || s.WithStore(c.storeID).Generation > 0 {
 			return now, fmt.Errorf("in sync with parts of version %d, and the newest is %d: %w", version,
 				now.Number(), ErrChanged)
 		}
-		s.Partly = migration.StepsDone{Version: version, Step: step}
+		s.SyncedSteps = migration.StepsDone{Version: version, Step: step}
 		return progressDelta(self, s), nil
 	})
 }
 
-// SetRegistersTransferred records that all registers that this node had accepted are decided among the voters
-// of a version.
+// SetRegistersTransferred records that every Paxos register with a value accepted by this node has been
+// decided among the voters of the given version.
 func (c *Cluster) SetRegistersTransferred(ctx context.Context, version uint64) error {
 	return c.addProgress(ctx, migration.NodeProgress{RegistersTransferred: version})
 }

@@ -9,12 +9,12 @@ import (
 	"granary/core/rt"
 )
 
-// Stage sets a node's role in the next layout.
+// Stage stages a node's role for the next layout.
 //
 // Errors: ErrNotMember, ErrLost, ErrUnsuitable.
 func (c *Cluster) Stage(ctx context.Context, role layout.Role) error {
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		if !doc.present(role.Node) {
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+		if !doc.isMember(role.Node) {
 			return doc, fmt.Errorf("node %s: %w", role.Node.Short(), ErrNotMember)
 		}
 		if doc.progressOf(role.Node).Lost {
@@ -28,16 +28,16 @@ func (c *Cluster) Stage(ctx context.Context, role layout.Role) error {
 	})
 }
 
-// StageParams changes the parameters of the next layout. change gets the live parameters with the staged
-// changes.
+// StageParams stages the parameters of the next layout. change is called with the live parameters, including
+// any staged changes, and modifies them in place.
 //
 // Errors: ErrNoCluster, ErrUnsuitable.
 func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) error {
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if len(doc.ID) == 0 {
 			return doc, ErrNoCluster
 		}
-		_, params := doc.staged().Wanted(doc.Layout)
+		_, params := doc.effectiveStaged().Desired(doc.Layout)
 		change(&params)
 		if err := params.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
@@ -46,12 +46,12 @@ func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) 
 	})
 }
 
-// Retire removes a node's role from the next layout. The node stays a member.
+// Retire stages the removal of a node's role. The node remains a member.
 //
-// Errors: ErrNotMember if the node is no member, or has no role.
+// Errors: ErrNotMember if the node is not a member or has no role.
 func (c *Cluster) Retire(ctx context.Context, node rt.NodeID) error {
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		roles, _ := doc.staged().Wanted(doc.Layout)
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+		roles, _ := doc.effectiveStaged().Desired(doc.Layout)
 		for _, r := range roles {
 			if r.Node == node {
 				return document{Staged: layout.Staged{}.WithoutRole(stamp, node)}, nil
@@ -61,12 +61,12 @@ func (c *Cluster) Retire(ctx context.Context, node rt.NodeID) error {
 	})
 }
 
-// Revert stages the roles and parameters of an earlier version of the layout. If number is 0, it stages those
-// of the live version, which withdraws all staged changes. Removed nodes get no role.
+// Revert stages the roles and parameters of an earlier layout version. If number is 0 it uses the live
+// version, which discards all staged changes. Removed nodes get no role.
 //
 // Errors: ErrNoCluster, ErrNoLayout, migration.ErrNoVersion.
 func (c *Cluster) Revert(ctx context.Context, number uint64) error {
-	return c.change(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		switch {
 		case len(doc.ID) == 0:
 			return doc, ErrNoCluster
@@ -81,12 +81,12 @@ func (c *Cluster) Revert(ctx context.Context, number uint64) error {
 			}
 		}
 		var delta layout.Staged
-		wanted, wantedParams := doc.staged().Wanted(doc.Layout)
+		wanted, wantedParams := doc.effectiveStaged().Desired(doc.Layout)
 		for _, change := range layout.Changes(wanted, roles) {
 			switch {
 			case change.To == nil:
 				delta = delta.WithoutRole(stamp, change.Node)
-			case doc.present(change.Node):
+			case doc.isMember(change.Node):
 				delta = delta.WithRole(stamp, *change.To)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"granary/core/rt"
 )
 
-// Describe returns the name and zone of a node, for people.
+// Describe returns a node's name and zone for use in messages.
 func (c *Cluster) Describe(id rt.NodeID) string {
 	doc, cache := c.snapshot()
 	name := id.Short()
@@ -24,7 +24,7 @@ func (c *Cluster) Describe(id rt.NodeID) string {
 	return name
 }
 
-// Zone returns the zone of a node, also of one that the newest layout has dropped.
+// Zone returns a node's zone, even if the node is only in the previous layout.
 func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
 	doc, cache := c.snapshot()
 	if cache.zones[id] == "" && doc.Before != nil {
@@ -34,13 +34,13 @@ func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
 	return cache.zones[id]
 }
 
-// Reaches reports whether a node is this one, or connected with it.
-func (c *Cluster) Reaches(id rt.NodeID) bool { return c.reaches(id) }
+// Reaches reports whether id is this node or is connected to it.
+func (c *Cluster) Reaches(id rt.NodeID) bool { return c.isReachable(id) }
 
-// starts returns NodeStatus.Starts.
-func (c *Cluster) starts(id rt.NodeID) uint64 {
-	if id == c.env.Self() && c.incarnations.is != nil {
-		return c.incarnations.is().Boot
+// bootCount returns the value of NodeStatus.Starts for a node.
+func (c *Cluster) bootCount(id rt.NodeID) uint64 {
+	if id == c.env.Self() && c.incarnations.current != nil {
+		return c.incarnations.current().Boot
 	}
 	if heard := c.lastHeardOf(id); heard != nil {
 		return heard.Boot
@@ -48,85 +48,87 @@ func (c *Cluster) starts(id rt.NodeID) uint64 {
 	return 0
 }
 
-// Status describes the cluster, for people.
+// Status is a snapshot of the cluster from one node's point of view, for display to operators.
 type Status struct {
 	ID      []byte
 	Founder rt.NodeID
-	Nodes   []NodeStatus // ordered by id
-	// Roles, ordered by node, and Params are those of the live layout with the staged changes.
+	Nodes   []NodeStatus // sorted by ID
+	// Roles (sorted by node) and Params are the live layout's settings with the staged changes applied.
 	Roles  []layout.Role
 	Params layout.Params
-	Layout *layout.Version // nil before the first
-	// Before is the version before Layout while a migration is going on; else nil.
+	Layout *layout.Version // nil before the first layout
+	// Before is the version that precedes Layout during a migration, and nil otherwise.
 	Before *layout.Version
-	// Change is the progress of that migration; nil if there is none.
+	// Change is the progress of the running migration, or nil if there is none.
 	Change *migration.Progress
-	// Copies counts partitions by their reachable replicas that hold all acknowledged data, as this node sees
-	// it. Entry i is the number of partitions with i such replicas.
+	// Copies is a histogram of replica availability: entry i is the number of partitions with i replicas that
+	// are reachable from this node and hold all acknowledged data.
 	Copies []int
-	// Needs has the quorums that requests need, and which nodes can be part of them, as this node sees it.
+	// Needs describes the quorums that requests depend on, and the nodes currently eligible for them.
 	Needs   outage.Cluster
-	Missing string // why the node serves nothing, in words; empty if it serves
+	Missing string // why the node cannot serve requests; empty if it can
 	Removed bool   // whether this node was removed from the cluster
-	// Undecided says, in words, which unreachable voters block every decision: new buckets, keys and layouts.
-	// It is empty if a quorum is reachable.
+	// Undecided describes the unreachable voters that block all consensus decisions, such as new buckets,
+	// access keys and layouts. It is empty if a quorum is reachable.
 	Undecided string
-	// Pending are the staged changes of roles that no layout has yet. PendingParams says whether parameters
-	// changed too.
+	// Pending lists the staged role changes that have not been applied. PendingParams reports whether
+	// parameter changes are staged too.
 	Pending       []layout.Change
 	PendingParams bool
-	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax its writes are
-	// refused.
+	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax, its writes are
+	// rejected.
 	ClockOffset time.Duration
 	Level       FeatureLevel
-	Growth      *Growth // nil unless the layout has one storage node
+	Growth      *Growth // nil unless the layout has a single storage node
 }
 
-// NodeStatus is one member, as this node sees it.
+// NodeStatus is the status of one member from this node's point of view.
 type NodeStatus struct {
 	ID         rt.NodeID
 	Member     Member
 	Removed    bool
 	Zone       layout.ZoneName
-	Capacity   uint64 // staged; 0 for a gateway
-	Partitions int    // how many the newest layout gives it
+	Capacity   uint64 // including staged changes; 0 for a gateway
+	Partitions int    // number of partitions in the newest layout
 	Connected  bool
 	RTT        time.Duration // 0 if not measured
-	// Unconfirmed says that the node is a witness that has not compared this node's store with its own record
-	// since this node started. It may be the only one that can expose a rollback.
+	// Unconfirmed is true if the member is a rollback witness that has not confirmed this node's store since
+	// this node started. It may be the only node that can expose a rollback.
 	Unconfirmed bool
-	// Lost says that an operator marked the node as lost.
+	// Lost is true if an operator has marked the node as lost.
 	Lost bool
-	// Since and Synced are the first and the newest version of which the node holds all of its data. They are
-	// 0 for a new node, a node that lost its store, and a gateway.
+	// Since and Synced are the oldest and newest layout versions for which the node holds all of its data.
+	// Both are 0 for a new node, a node that lost its store, and a gateway.
 	Since, Synced uint64
-	// RegistersTransferred is the newest version to whose voters the node has transferred its registers.
-	// ReadFenced is the newest version for which it refuses requests that are anchored in an older one.
+	// RegistersTransferred is the newest version to whose voters the node has transferred its Paxos
+	// registers. ReadFenced is the newest version for which the node rejects requests anchored in an older
+	// version.
 	RegistersTransferred, ReadFenced uint64
-	// Starts counts the starts of its store. A start of a peer counts once the peer answers for its data.
+	// Starts is the number of times the node's store was started. A peer's start is counted once its store
+	// has been verified.
 	Starts uint64
-	// Disks is what the member last reported of its disks.
+	// Disks is the disk state that the member last reported.
 	Disks DiskState
-	// Bandwidth is the measured throughput from this node to the member, in bytes per second; 0 if unknown.
+	// Bandwidth is the measured throughput from this node to the member in bytes per second, or 0 if unknown.
 	Bandwidth uint64
-	// Program is what it ran when this node heard of it last; nil if that is unknown.
+	// Program is the build that the member last reported, or nil if unknown.
 	Program *Program
 }
 
-// Status describes the cluster as this node sees it.
+// Status returns a snapshot of the cluster from this node's point of view.
 func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
-	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.Missing(),
-		ClockOffset: c.ClockOffset(), Removed: doc.removed(c.env.Self())}
-	s.Level, s.Growth = doc.Level, doc.growth()
+	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.NotReadyReason(),
+		ClockOffset: c.ClockOffset(), Removed: doc.isRemoved(c.env.Self())}
+	s.Level, s.Growth = doc.Level, doc.growthStatus()
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
-	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.Copies(c.reaches), c.undecided(cache)
-	s.Needs = cache.Needs(c.reaches, func(id rt.NodeID) bool { return !c.Disks(id).Full() })
+	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.Copies(c.isReachable), c.quorumBlocker(cache)
+	s.Needs = cache.Requirements(c.isReachable, func(id rt.NodeID) bool { return !c.Disks(id).Full() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
-	staged := doc.staged()
-	roles, params := staged.Wanted(doc.Layout)
+	staged := doc.effectiveStaged()
+	roles, params := staged.Desired(doc.Layout)
 	s.Roles, s.Params = roles, params
 	s.Pending, s.PendingParams = staged.Pending(doc.Layout)
 	for _, r := range roles {
@@ -144,7 +146,7 @@ func (c *Cluster) Status() Status {
 			Partitions: held[id], Lost: doc.progressOf(id).Lost, Since: m.Progress.Since,
 			Synced:               m.Progress.Synced,
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
-		n.Connected, n.Disks, n.Starts = c.reaches(id), c.Disks(id), c.starts(id)
+		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.Disks(id), c.bootCount(id)
 		if rtt, ok := c.endpoint.RTT(id); ok {
 			n.RTT = rtt.Mean
 		}

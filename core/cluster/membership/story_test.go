@@ -16,7 +16,7 @@ import (
 	simnet "granary/sim/net"
 )
 
-// TestStories runs the stories in testdata. The flag -update rewrites their output.
+// TestStories runs the scenarios in testdata. The -update flag rewrites their expected output.
 func TestStories(t *testing.T) {
 	for _, path := range []string{"testdata/operators.txt", "testdata/theft.txt"} {
 		s := &story{testCluster: newTestCluster(t, 11, 4), plans: map[string]*layout.Version{}}
@@ -102,7 +102,7 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 		if s.plans[m.name] == nil {
 			return "nothing to apply\n", nil
 		}
-		return "", m.c.Adopt(ctx, s.plans[m.name])
+		return "", m.c.ApplyVersion(ctx, s.plans[m.name])
 	case "pending":
 		status := m.c.Status()
 		return s.changes(status.Pending, status.PendingParams, status.Params), nil
@@ -112,13 +112,13 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 		return s.removeNow(ctx, m, simnet.PeerOf(s.machine(args[0]).id))
 	case "members":
 		var names []string
-		for _, id := range m.c.doc.members() {
+		for _, id := range m.c.doc.memberIDs() {
 			names = append(names, s.name(id))
 		}
 		slices.Sort(names)
 		return strings.Join(names, " ") + "\n", nil
 	case "status":
-		return m.c.Missing() + "\n", nil
+		return m.c.NotReadyReason() + "\n", nil
 	case "history":
 		return s.history(m.c.History()), nil
 	}
@@ -130,7 +130,7 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 func (s *story) settled() bool {
 	first := s.machines[0].c
 	for _, m := range s.machines {
-		if !m.env.Dead() && first.doc.present(m.env.Self()) && m.c.cache.digest != first.cache.digest {
+		if !m.env.Dead() && first.doc.isMember(m.env.Self()) && m.c.cache.digest != first.cache.digest {
 			return false
 		}
 	}
@@ -143,7 +143,7 @@ func (s *story) removeNow(ctx context.Context, m *machine, node rt.NodeID) (stri
 		return "", err
 	}
 	out := fmt.Sprintf("layout version %d\n", r.Layout)
-	for _, id := range r.Unheard {
+	for _, id := range r.Unnotified {
 		out += s.name(id) + " has not heard of it\n"
 	}
 	if r.Delay != nil {

@@ -8,56 +8,56 @@ import (
 )
 
 const (
-	// stragglerFor is how long a straggler must be unreachable before a migration goes on without it. A
-	// restart takes less.
-	stragglerFor = 2 * time.Minute
-	// readsBlockedFor is how long reads must be blocked before a migration goes on without its stragglers.
-	// Connections come up in less.
-	readsBlockedFor = 10 * time.Second
+	// stragglerTimeout is how long a straggler, a node that has not finished copying its data, must be
+	// unreachable before a migration proceeds without it. It is longer than a restart.
+	stragglerTimeout = 2 * time.Minute
+	// blockedReadsTimeout is how long reads must be blocked before a migration proceeds without its
+	// stragglers. It is longer than it takes to establish connections.
+	blockedReadsTimeout = 10 * time.Second
 )
 
-// watchStragglers records since when each straggler is unreachable, and since when waiting for stragglers
-// blocks reads.
-func (c *Cluster) watchStragglers(cache *derived) {
+// watchStragglers records when each straggler became unreachable, and when waiting for stragglers began to
+// block reads.
+func (c *Cluster) watchStragglers(cache *derivedState) {
 	now, unreachable, blocked := c.env.Now(), []rt.NodeID(nil), false
 	if cache.Migrating() {
 		stragglers := cache.Stragglers()
-		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.reaches)
-		unreachable = slices.DeleteFunc(stragglers, c.reaches)
+		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.isReachable)
+		unreachable = slices.DeleteFunc(stragglers, c.isReachable)
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	before := c.away
-	c.away = map[rt.NodeID]time.Duration{}
+	before := c.stragglerSince
+	c.stragglerSince = map[rt.NodeID]time.Duration{}
 	for _, id := range unreachable {
-		c.away[id] = now
+		c.stragglerSince[id] = now
 		if since, ok := before[id]; ok {
-			c.away[id] = since
+			c.stragglerSince[id] = since
 		}
 	}
 	switch {
 	case !blocked:
-		c.readsBlocked = 0
-	case c.readsBlocked == 0:
-		c.readsBlocked = now
+		c.readsBlockedSince = 0
+	case c.readsBlockedSince == 0:
+		c.readsBlockedSince = now
 	}
 }
 
-// reaches reports whether this node has a connection with a node.
-func (c *Cluster) reaches(id rt.NodeID) bool {
+// isReachable reports whether id is this node or is connected to it.
+func (c *Cluster) isReachable(id rt.NodeID) bool {
 	return id == c.env.Self() || c.endpoint != nil && c.endpoint.Connected(id)
 }
 
-// waitsForStragglers reports whether this node delays the read fence against the version before, for the sake
-// of a straggler.
+// waitsForStragglers reports whether this node still delays its read fence against the previous version for
+// the straggler id.
 func (c *Cluster) waitsForStragglers(id rt.NodeID) bool {
 	c.lock.Lock()
-	since, away := c.away[id]
-	blocked := c.readsBlocked
+	since, away := c.stragglerSince[id]
+	blocked := c.readsBlockedSince
 	c.lock.Unlock()
-	gone := away && c.env.Now()-since >= stragglerFor
+	gone := away && c.env.Now()-since >= stragglerTimeout
 	c.env.Sometimes("a layout was closed without a node", gone)
-	inVain := blocked > 0 && c.env.Now()-blocked >= readsBlockedFor
-	c.env.Sometimes("a layout was closed since nobody could read it", inVain)
-	return !gone && !inVain
+	blockedTooLong := blocked > 0 && c.env.Now()-blocked >= blockedReadsTimeout
+	c.env.Sometimes("a layout was closed since nobody could read it", blockedTooLong)
+	return !gone && !blockedTooLong
 }

@@ -11,10 +11,10 @@ import (
 	"granary/core/rt"
 )
 
-// Sync exchanges documents with a quorum of the voters, so that this node knows all staged changes that they
-// know. Before the first layout it asks the founder.
+// Sync gossips with a quorum of the voters, so that this node learns all changes staged on them. Before the
+// first layout it gossips with the founder.
 //
-// Errors: ErrNoCluster; ErrNotReady if too few voters answer.
+// Errors: ErrNoCluster; ErrNotReady if too few voters respond.
 func (c *Cluster) Sync(ctx context.Context) error {
 	doc, cache := c.snapshot()
 	self := c.env.Self()
@@ -24,7 +24,7 @@ func (c *Cluster) Sync(ctx context.Context) error {
 	case doc.Layout == nil && doc.Founder == self:
 		return nil
 	case doc.Layout == nil:
-		if err := c.exchange(ctx, doc.Founder, true); err != nil {
+		if err := c.gossipWith(ctx, doc.Founder, true); err != nil {
 			return fmt.Errorf("ask %s, which founded the cluster: %w", c.Describe(doc.Founder), err)
 		}
 		return nil
@@ -35,7 +35,7 @@ func (c *Cluster) Sync(ctx context.Context) error {
 		c.group.Go("cluster sync", func(context.Context) error {
 			var err error
 			if id != self {
-				err = c.exchange(ctx, id, true)
+				err = c.gossipWith(ctx, id, true)
 			}
 			results.TryPut(syncResult{id, err})
 			return nil
@@ -44,23 +44,23 @@ func (c *Cluster) Sync(ctx context.Context) error {
 	return c.awaitQuorum(ctx, set, results)
 }
 
-// syncResult is the outcome of an exchange with a node.
+// syncResult is the outcome of a call to one node.
 type syncResult struct {
 	node rt.NodeID
 	err  error
 }
 
-// awaitQuorum returns when a write quorum of a set has answered, and the others have answered too or had
-// their usual time for it.
+// awaitQuorum waits until a write quorum of set has responded, and then until the remaining nodes respond or
+// the hedge delay expires.
 //
 // Errors: ErrNotReady.
-func (c *Cluster) awaitQuorum(ctx context.Context, set layout.Set, results *rt.Queue[syncResult]) error {
+func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[syncResult]) error {
 	var good, bad []rt.NodeID
 	var fails []error
 	for len(good)+len(bad) < len(set.Nodes) {
 		var h syncResult
 		var ended error
-		if enough := set.Writes(in(good)); enough {
+		if enough := set.HasWriteQuorum(containedIn(good)); enough {
 			h, ended = results.GetFor(ctx, c.HedgeDelay(set.Nodes))
 		} else {
 			h, ended = results.Get(ctx)
@@ -75,36 +75,38 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.Set, results *rt.Q
 			continue
 		}
 		bad, fails = append(bad, h.node), append(fails, h.err)
-		failed := in(bad)
-		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.Writes(left) {
+		failed := containedIn(bad)
+		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.HasWriteQuorum(left) {
 			return fmt.Errorf("%w: %s: %w", ErrNotReady, quorumGap(set, left), errors.Join(fails...))
 		}
 	}
 	return nil
 }
 
-// in returns a predicate: whether a node is in the list.
-func in(list []rt.NodeID) func(rt.NodeID) bool {
+// containedIn returns a predicate that reports whether a node is in list.
+func containedIn(list []rt.NodeID) func(rt.NodeID) bool {
 	return func(id rt.NodeID) bool { return slices.Contains(list, id) }
 }
 
-// quorumGap returns, in words, what some nodes lack to be a write quorum; empty if they are one.
-func quorumGap(set layout.Set, has func(rt.NodeID) bool) string {
-	switch lacking := set.Lacking(has); {
-	case set.Writes(has):
+// quorumGap describes why the nodes that satisfy has fall short of a write quorum, or returns an empty string
+// if they form one.
+func quorumGap(set layout.QuorumSet, has func(rt.NodeID) bool) string {
+	switch lacking := set.ZonesBelowQuorum(has); {
+	case set.HasWriteQuorum(has):
 		return ""
 	case len(lacking) > 0:
 		return fmt.Sprintf("%d of %d zones must answer, missing %s", set.Write, len(set.Zones),
 			strings.Join(lacking, " and "))
 	}
 	return fmt.Sprintf("%d of %d storage nodes must answer, and %d can", set.Write, len(set.Nodes),
-		layout.Count(set.Nodes, has))
+		layout.CountNodes(set.Nodes, has))
 }
 
-// undecided says, in words, which unreachable voters keep the others from a quorum; empty if none do.
-func (c *Cluster) undecided(cache *derived) string {
+// quorumBlocker describes the unreachable voters that prevent a quorum, or returns an empty string if a
+// quorum is reachable.
+func (c *Cluster) quorumBlocker(cache *derivedState) string {
 	for _, set := range cache.Global.Live {
-		if why := quorumGap(set, c.reaches); why != "" {
+		if why := quorumGap(set, c.isReachable); why != "" {
 			return why
 		}
 	}

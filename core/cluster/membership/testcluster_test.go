@@ -78,7 +78,7 @@ type machine struct {
 	id    rpc.Identity
 	image *memkv.Image
 	label string // in Member.Name
-	store []byte // id
+	store []byte // store ID
 	env   *sched.Env
 	ep    *rpc.Endpoint
 	c     *Cluster
@@ -125,7 +125,7 @@ func (w *testCluster) boot(m *machine) {
 			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
 			Self:        Member{Addr: tr.Addr(), Name: m.label},
 			Incarnation: func() Incarnation { return Incarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
-			RolledBack:  func(why error) { w.rolledBack(why) }})
+			OnRollback:  func(why error) { w.rolledBack(why) }})
 		if err != nil {
 			w.s.Fail(err)
 			return
@@ -149,7 +149,7 @@ func (w *testCluster) boot(m *machine) {
 
 type heard struct{ *hlc.Clock }
 
-func (h heard) Merge(s hlc.Stamp) { h.Hear(s) }
+func (h heard) Merge(s hlc.Stamp) { h.MergeBounded(s) }
 
 // on runs f as a task of m and waits for it.
 func (w *testCluster) on(m *machine, f func(ctx context.Context, c *Cluster) error) error {
@@ -204,7 +204,7 @@ func (w *testCluster) found(replicas, zones int) {
 	params := layout.DefaultParams()
 	params.Replicas, params.MinZones = replicas, zones
 	m := w.machines[0]
-	w.must(m, func(ctx context.Context, c *Cluster) error { return c.Found(ctx, params, m.role()) })
+	w.must(m, func(ctx context.Context, c *Cluster) error { return c.Bootstrap(ctx, params, m.role()) })
 }
 
 func (w *testCluster) token(m *machine) (token Token) {

@@ -8,90 +8,97 @@ import (
 	"granary/core/rt"
 )
 
-// testimony is what the last document of a member has, and this node's does not, of what cannot be undone.
-type testimony struct {
+// peerClaims holds the irreversible changes (removals and a newer layout) that a peer's last document
+// contained but this node has not accepted.
+type peerClaims struct {
 	removed map[rt.NodeID]bool
-	number  uint64 // of a newer layout; 0 for none
+	number  uint64 // version number of the newer layout; 0 if none
 	layout  layout.Hash
 }
 
-// jury returns the members whose majority this node believes about another one, or about a layout if node is
-// zero: the judges, without itself and those that it has not reached for a long time.
-func (c *Cluster) jury(ours document, node rt.NodeID) layout.Set {
-	return ours.judges(node).Without(func(id rt.NodeID) bool {
-		return id == c.env.Self() || c.absentFor(id, lossAfter)
+// witnessQuorum returns the quorum set whose majority this node trusts about the removal of node, or about a
+// layout if node is zero. It consists of the voters other than this node and the ones unreachable for
+// lossTimeout.
+func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet {
+	return ours.votersExcept(node).Without(func(id rt.NodeID) bool {
+		return id == c.env.Self() || c.unreachableFor(id, lossTimeout)
 	})
 }
 
-// hear returns which members of a peer's document this node believes to be removed, and whether it believes
-// in its layout.
+// verifyGossip decides which irreversible changes in a peer's document this node accepts. It returns the
+// accepted removals and whether the peer's newer layout is accepted.
 //
-//   - A removal needs this node's consent, given to the peer lately, or the word of a majority.
-//   - A layout that follows the present one may come from any member, as an operator may apply it at any. It
-//     must keep a majority of the voters, or this node must have accepted it as one of them. Any other layout
-//     needs the word of a majority: this node has missed versions, or the peer lies.
+//   - A removal requires either this node's recent consent, given to that peer, or confirmation by a
+//     majority.
+//   - The direct successor of the current layout may come from any member, since an operator can apply it on
+//     any node. It must retain a majority of the voters, or this node must have accepted it as a voter. Any
+//     other layout requires confirmation by a majority, because either this node has missed versions or the
+//     peer is lying.
 //
-// If this node does not believe a peer, it asks the others at once.
-func (c *Cluster) hear(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool, newLayout bool) {
-	said := testimony{removed: map[rt.NodeID]bool{}}
-	if theirs.Newer(ours.Layouts) {
-		said.number, said.layout = theirs.Number(), theirs.Layout.Hash()
+// If a claim is unconfirmed, this node immediately gossips with the other voters.
+func (c *Cluster) verifyGossip(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool, newLayout bool) {
+	claims := peerClaims{removed: map[rt.NodeID]bool{}}
+	if theirs.NewerThan(ours.Layouts) {
+		claims.number, claims.layout = theirs.Number(), theirs.Layout.Hash()
 	}
 	removed = map[rt.NodeID]bool{}
 	for id, m := range theirs.Members.All() {
 		if m.Removed {
-			removed[id] = ours.removed(id) || c.consented(from, id)
-			said.removed[id] = !removed[id]
+			removed[id] = ours.isRemoved(id) || c.hasConsented(from, id)
+			claims.removed[id] = !removed[id]
 		}
 	}
 	c.lock.Lock()
-	before := c.testimony[from]
-	c.testimony[from] = said
-	all := maps.Clone(c.testimony)
+	before := c.claims[from]
+	c.claims[from] = claims
+	all := maps.Clone(c.claims)
 	c.lock.Unlock()
 
-	doubt := false
+	unconfirmed := false
 	for id := range theirs.Members.All() {
-		if said.removed[id] {
-			removed[id] = c.testified(ours, id, all)
-			doubt = doubt || !removed[id] && !before.removed[id]
+		if claims.removed[id] {
+			removed[id] = c.isRemovalConfirmed(ours, id, all)
+			unconfirmed = unconfirmed || !removed[id] && !before.removed[id]
 		}
 	}
-	newLayout = said.number > 0 && (c.follows(ours, theirs.Layout, said.layout) ||
-		c.jury(ours, rt.NodeID{}).Writes(func(judge rt.NodeID) bool {
-			return all[judge].layout == said.layout || all[judge].number > said.number
+	newLayout = claims.number > 0 && (c.isSafeSuccessor(ours, theirs.Layout, claims.layout) ||
+		c.witnessQuorum(ours, rt.NodeID{}).HasWriteQuorum(func(judge rt.NodeID) bool {
+			return all[judge].layout == claims.layout || all[judge].number > claims.number
 		}))
-	doubt = doubt || said.number > 0 && !newLayout && before.layout != said.layout
-	if doubt {
-		others := slices.DeleteFunc(slices.Clone(c.jury(ours, rt.NodeID{}).Nodes), in([]rt.NodeID{from}))
-		c.exchangeWith(others, false)
+	unconfirmed = unconfirmed || claims.number > 0 && !newLayout && before.layout != claims.layout
+	if unconfirmed {
+		others := slices.DeleteFunc(slices.Clone(c.witnessQuorum(ours, rt.NodeID{}).Nodes),
+			containedIn([]rt.NodeID{from}))
+		c.startGossip(others, false)
 	}
 	return removed, newLayout
 }
 
-// testified reports whether a majority says that a node is removed. Without this node, one member may be a
-// majority. Its word about a storage node then counts as a request for consent.
-func (c *Cluster) testified(ours document, node rt.NodeID, all map[rt.NodeID]testimony) bool {
-	jury := c.jury(ours, node)
-	witnesses := slices.DeleteFunc(slices.Clone(jury.Nodes), func(id rt.NodeID) bool {
+// isRemovalConfirmed reports whether a majority of the witnesses claims that node was removed. Because this
+// node is excluded, a single member can be a majority; its claim about a storage node is then subject to the
+// same limit as a request for consent.
+func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.NodeID]peerClaims) bool {
+	quorum := c.witnessQuorum(ours, node)
+	witnesses := slices.DeleteFunc(slices.Clone(quorum.Nodes), func(id rt.NodeID) bool {
 		return !all[id].removed[node]
 	})
-	if len(witnesses) == 0 || !jury.Writes(in(witnesses)) {
+	if len(witnesses) == 0 || !quorum.HasWriteQuorum(containedIn(witnesses)) {
 		return false
 	}
 	r := c.newRequest(witnesses[0], node)
-	return len(witnesses) > 1 || !r.Stores || c.grant(r)
+	return len(witnesses) > 1 || !r.Stores || c.grantRequest(r)
 }
 
-// follows reports whether a version is the next one, and either keeps a majority of the voters or was
-// accepted by this one. So no lie alone hands the cluster to other nodes.
-func (c *Cluster) follows(ours document, v *layout.Version, hash layout.Hash) bool {
+// isSafeSuccessor reports whether v directly follows the current version and either retains a majority of the
+// voters or was accepted by this node as a voter. A forged layout alone therefore cannot hand the cluster to
+// other nodes.
+func (c *Cluster) isSafeSuccessor(ours document, v *layout.Version, hash layout.Hash) bool {
 	if v.Number != ours.Number()+1 || v.Parent != ours.Layout.Hash() {
 		return false
 	}
-	if ours.judges(rt.NodeID{}).Writes(v.Stores) {
+	if ours.votersExcept(rt.NodeID{}).HasWriteQuorum(v.Stores) {
 		return true
 	}
-	accepted := c.accepted(ours)
+	accepted := c.acceptedVersion(ours)
 	return accepted != nil && accepted.Hash() == hash
 }

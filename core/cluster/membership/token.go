@@ -16,20 +16,21 @@ import (
 // TokenTTL is how long a join token is valid.
 const TokenTTL = time.Hour
 
-// tokensMax bounds the outstanding tokens of one node.
+// tokensMax is the maximum number of outstanding join tokens per node.
 const tokensMax = 100
 
 const tokenPrefix = "granary-join-"
 
-// Token lets one new node join. It has the address to connect to, the key to expect there, and the seed of
-// the key to connect with. The node that issued it keeps only the public key of that seed.
+// Token is a join token, which admits one new node. It contains the address to connect to, the node ID to
+// expect there, and the seed of the key to connect with. The issuing node stores only the corresponding
+// public key.
 type Token struct {
 	Addr   string    `cbor:"1,keyasint"`
 	Node   rt.NodeID `cbor:"2,keyasint"`
 	Secret []byte    `cbor:"3,keyasint"` // Ed25519 seed
 }
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors for use with errors.Is.
 var (
 	ErrBadToken     = errors.New("malformed join token")
 	ErrManyTokens   = errors.New("too many join tokens are outstanding")
@@ -37,7 +38,7 @@ var (
 		errors.New("join token refused: it was used already, or has expired"))
 )
 
-// String returns the token as one word, for a command line.
+// String encodes the token as a single word for use on a command line.
 func (t Token) String() string {
 	raw, err := codec.Marshal(t)
 	if err != nil {
@@ -46,7 +47,7 @@ func (t Token) String() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// ParseToken parses the result of String.
+// ParseToken parses a token encoded by Token.String.
 func ParseToken(s string) (Token, error) {
 	var t Token
 	body, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
@@ -57,23 +58,23 @@ func ParseToken(s string) (Token, error) {
 	if err := codec.Unmarshal(raw, &t); err != nil {
 		return t, fmt.Errorf("%w: %w", ErrBadToken, err)
 	}
-	return t, t.check()
+	return t, t.validate()
 }
 
-// check reports whether the token is complete.
-func (t Token) check() error {
+// validate returns an error if the token is incomplete.
+func (t Token) validate() error {
 	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || len(t.Addr) > AddrMax || t.Node.IsZero() {
 		return fmt.Errorf("%w: incomplete; copy the whole word", ErrBadToken)
 	}
 	return nil
 }
 
-// GoString returns the token without its secret, for logs. Only String includes the secret.
+// GoString formats the token without its secret, for logs. Only String includes the secret.
 func (t Token) GoString() string {
 	return fmt.Sprintf("cluster.Token{Addr: %q, Node: %s}", t.Addr, t.Node.Short())
 }
 
-// keyOf returns the public key of a seed, as a node id.
+// keyOf returns the public key for a seed, as a node ID.
 func keyOf(seed []byte) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey))
 }

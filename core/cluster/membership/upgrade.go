@@ -13,36 +13,38 @@ import (
 	"granary/core/rt"
 )
 
-// FeatureLevel says what nodes may store and send. A program supports all levels up to its own. The cluster
-// has one level, which only FinishUpgrade raises. So old and new programs work together until then.
+// FeatureLevel determines which formats nodes may store and send. A program supports every level up to its
+// own. The cluster has a single level, which only FinishUpgrade raises, so old and new programs interoperate
+// until then.
 //
-// Source: the cluster version of etcd, and the feature levels of Kafka (KIP-584).
+// Source: etcd's cluster version and Kafka's feature levels (KIP-584).
 type FeatureLevel uint32
 
-// Each change that an older program would drop or misread gets a level, and calls Require.
+// Every change that an older program would drop or misread gets a new level, and its code calls RequireLevel.
 const (
-	// LevelReadThrough adds the source of an import to the rows of buckets.
+	// LevelReadThrough adds the import source to bucket rows.
 	LevelReadThrough FeatureLevel = 1
-	// LevelMax is the level of this code.
+	// LevelMax is the highest level that this build supports.
 	LevelMax = LevelReadThrough
 )
 
 // Program is the build of granary that a node runs.
 type Program struct {
-	Version string       // for people; empty: unknown
-	Level   FeatureLevel // the highest that it supports
+	Version string       // for display; empty if unknown
+	Level   FeatureLevel // highest supported feature level
 }
 
-// Kinds of errors of upgrades, for errors.Is.
+// Upgrade errors, for use with errors.Is.
 var (
 	ErrOldProgram = rpc.RegisterError("cluster.old_program",
 		errors.New("this version of granary is too old for the cluster"))
-	ErrUnfinished = errors.New("the upgrade of the cluster is not finished")
-	ErrMixed      = errors.New("all nodes must answer, and run the new version")
+	ErrUpgradeUnfinished = errors.New("the upgrade of the cluster is not finished")
+	ErrMixedVersions     = errors.New("all nodes must answer, and run the new version")
 )
 
-// admits refuses a program that does not support the level of the cluster.
-func (d document) admits(level FeatureLevel) error {
+// checkLevel returns ErrOldProgram if a program with the given level does not support the cluster's feature
+// level.
+func (d document) checkLevel(level FeatureLevel) error {
 	if level >= d.Level {
 		return nil
 	}
@@ -50,21 +52,22 @@ func (d document) admits(level FeatureLevel) error {
 		"the other nodes", ErrOldProgram, level, d.Level)
 }
 
-// storedVersion is the version under which the document is stored. Programs of level 0 know no levels, but
-// they refuse version 2.
+// storedVersion returns the format version with which the document is persisted. Level 0 programs are unaware
+// of feature levels, but they reject format version 2.
 func (d document) storedVersion() uint8 { return 1 + uint8(min(d.Level, 1)) }
 
-// Require refuses what needs a higher level than the cluster has.
+// RequireLevel returns an error if the cluster's feature level is below level.
 //
-// Errors: ErrUnfinished.
-func (c *Cluster) Require(level FeatureLevel) error {
-	if now := c.document().Level; now < level {
-		return fmt.Errorf("%w: this needs feature level %d, and it has %d", ErrUnfinished, level, now)
+// Errors: ErrUpgradeUnfinished.
+func (c *Cluster) RequireLevel(level FeatureLevel) error {
+	if now := c.currentDocument().Level; now < level {
+		return fmt.Errorf("%w: this needs feature level %d, and it has %d", ErrUpgradeUnfinished, level, now)
 	}
 	return nil
 }
 
-// noteVersion keeps the version that a member has sent with its gossip, if it can be printed.
+// noteVersion records the program version that a member sent with its gossip. A version that is too long or
+// not printable is recorded as unknown.
 func (c *Cluster) noteVersion(id rt.NodeID, version string) {
 	if len(version) > NameMax || strings.ContainsFunc(version, unicode.IsControl) {
 		version = ""
@@ -74,7 +77,8 @@ func (c *Cluster) noteVersion(id rt.NodeID, version string) {
 	c.versions[id] = version
 }
 
-// programOf returns what a node ran when this one heard of it last; nil if it has not since its start.
+// programOf returns the build that a node last reported, or nil if this node has not heard from it since
+// starting.
 func (c *Cluster) programOf(id rt.NodeID) *Program {
 	if id == c.env.Self() {
 		return &c.program
@@ -88,52 +92,53 @@ func (c *Cluster) programOf(id rt.NodeID) *Program {
 	return &Program{Version: c.versions[id], Level: FeatureLevel(level)}
 }
 
-// active returns the members that are not marked lost.
-func (d document) active() []rt.NodeID {
-	return slices.DeleteFunc(d.members(), func(id rt.NodeID) bool { return d.progressOf(id).Lost })
+// activeMembers returns the members that are not marked as lost.
+func (d document) activeMembers() []rt.NodeID {
+	return slices.DeleteFunc(d.memberIDs(), func(id rt.NodeID) bool { return d.progressOf(id).Lost })
 }
 
-// older returns the members that are known not to support a level.
-func (c *Cluster) older(doc document, level FeatureLevel) []rt.NodeID {
-	return slices.DeleteFunc(doc.active(), func(id rt.NodeID) bool {
+// membersBelowLevel returns the active members that are known not to support level.
+func (c *Cluster) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeID {
+	return slices.DeleteFunc(doc.activeMembers(), func(id rt.NodeID) bool {
 		p := c.programOf(id)
 		return p == nil || p.Level >= level
 	})
 }
 
-// FinishUpgrade raises the level of the cluster to that of this program, and returns it. When it succeeds,
-// all members were told. Older programs neither start on a store that has the level, nor join. It may be
-// repeated.
+// FinishUpgrade raises the cluster's feature level to that of this program and returns it. On success, all
+// members have been notified. Afterwards, older programs can neither start on a store with the new level nor
+// join the cluster. It is idempotent.
 //
-// Errors: ErrNoCluster; ErrMixed, with the nodes.
+// Errors: ErrNoCluster; ErrMixedVersions, naming the nodes.
 func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
-	if len(c.document().ID) == 0 {
+	if len(c.currentDocument().ID) == 0 {
 		return 0, ErrNoCluster
 	}
-	if err := c.exchangeWithAll(ctx); err != nil {
+	if err := c.gossipWithAll(ctx); err != nil {
 		return 0, err
 	}
-	err := c.change(ctx, func(doc document, _ hlc.Stamp) (document, error) {
-		return document{Level: c.program.Level}, c.mixed("older", c.older(doc, c.program.Level))
+	err := c.updateDocument(ctx, func(doc document, _ hlc.Stamp) (document, error) {
+		return document{Level: c.program.Level}, c.upgradeBlockedError("older",
+			c.membersBelowLevel(doc, c.program.Level))
 	})
 	if err != nil {
 		return 0, err
 	}
-	if err := c.exchangeWithAll(ctx); err != nil {
+	if err := c.gossipWithAll(ctx); err != nil {
 		return 0, fmt.Errorf("the feature level is raised, but some nodes do not know yet: %w", err)
 	}
 	return c.program.Level, nil
 }
 
-// exchangeWithAll exchanges documents with all active members.
-func (c *Cluster) exchangeWithAll(ctx context.Context) error {
-	all := c.document().active()
-	answered, _ := c.askAll(ctx, all, c.Learn)
-	return c.mixed("no answer", slices.DeleteFunc(all, in(answered)))
+// gossipWithAll exchanges documents with all active members.
+func (c *Cluster) gossipWithAll(ctx context.Context) error {
+	all := c.currentDocument().activeMembers()
+	answered, _ := c.callAll(ctx, all, c.FetchDocument)
+	return c.upgradeBlockedError("no answer", slices.DeleteFunc(all, containedIn(answered)))
 }
 
-// mixed names the nodes that hold up an upgrade; nil if there are none.
-func (c *Cluster) mixed(why string, nodes []rt.NodeID) error {
+// upgradeBlockedError returns an error that names the nodes blocking an upgrade, or nil if there are none.
+func (c *Cluster) upgradeBlockedError(reason string, nodes []rt.NodeID) error {
 	if len(nodes) == 0 {
 		return nil
 	}
@@ -141,5 +146,5 @@ func (c *Cluster) mixed(why string, nodes []rt.NodeID) error {
 	for _, id := range nodes {
 		names = append(names, c.Describe(id))
 	}
-	return fmt.Errorf("%w; %s: %s", ErrMixed, why, strings.Join(names, ", "))
+	return fmt.Errorf("%w; %s: %s", ErrMixedVersions, reason, strings.Join(names, ", "))
 }

@@ -1,11 +1,13 @@
-// Package migration takes the cluster from one layout to the next, while reads and writes go on.
+// Package migration defines the rules for moving a cluster from one layout version to the next while reads
+// and writes continue.
 //
-// It has the values that every part of a node needs for that. A coordinator gets a [View]: the replica sets
-// of a partition in the live versions. It sends the [Plan] of the view with each request. A replica checks
-// the plan against the [Guard] of its store ([AdmitWrite], [AdmitRead]), and answers only for what the
-// store holds.
+// The coordinator of a request obtains a [View], which lists a partition's replica sets in the live layout
+// versions, and sends the view's [Plan] with the request. Each replica checks the plan against the [Guard] in
+// its store ([AdmitWrite], [AdmitRead]). It rejects requests based on an outdated layout, and responds only
+// for data that it is known to hold completely.
 //
-// A [State] has all that follows from what the members know: the newest layout, the one before ([Layouts]),
-// and what each node has done ([NodeProgress]). core/cluster/membership stores and spreads these. Package mover moves
-// the data. DESIGN.md has the steps of a migration, and why no data is lost.
+// Views and guards are computed by a [State] from the current and previous layout ([Layouts]) and each node's
+// migration progress ([NodeProgress]). core/cluster/membership persists and gossips these inputs, and
+// core/service/rebalance moves the data. DESIGN.md describes the phases of a migration and why no data is
+// lost.
 package migration

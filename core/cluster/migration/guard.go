@@ -12,29 +12,29 @@ import (
 	"granary/core/rt"
 )
 
-// Kinds of refusals of what was planned with an old layout, for errors.Is.
+// Errors with which a replica rejects a request, for use with errors.Is.
 var (
-	// ErrOldLayout means that the coordinator planned a request with a layout that is older than the
-	// replica's. The coordinator learns the newer layout and sends the request again, with the same stamp.
+	// ErrOldLayout indicates that the coordinator planned a request with an older layout than the replica's.
+	// The coordinator should fetch the newer layout and resend the request with the same timestamp.
 	ErrOldLayout = rpc.RegisterError("cluster.old_layout", errors.New("planned with an old layout"))
-	// ErrSyncing means that the replica lacks acknowledged data, so its answer does not count.
+	// ErrSyncing indicates that the replica is missing acknowledged data, so its response cannot count toward
+	// a quorum.
 	ErrSyncing = rpc.RegisterError("cluster.syncing", errors.New("the replica is not in sync yet"))
 )
 
-// Plan says with which layouts a coordinator planned a request.
+// Plan identifies the layout versions that a coordinator used to route a request.
 type Plan struct {
-	// Newest is the newest version that the coordinator knows. It sends the request to the sets of all
-	// versions that are live then.
+	// Newest is the newest version known to the coordinator. The request is sent to the replica sets of all
+	// versions that are live with it.
 	Newest uint64 `cbor:"1,keyasint,omitempty"`
-	// Anchor is the version whose set decides: reads ask it, and its votes count for writes.
+	// Anchor is the version whose replica set is authoritative: it serves reads, and its votes decide writes.
 	Anchor uint64 `cbor:"2,keyasint,omitempty"`
-	// Step is the migration step of the partition in the change to Newest; 0 if the coordinator knows of no
-	// migration.
+	// Step is the partition's step in the migration to Newest, or 0 if the coordinator knows of no migration.
 	Step int `cbor:"3,keyasint,omitempty"`
 }
 
-// Least returns a plan that every replica refuses which would refuse p or o.
-func (p Plan) Least(o Plan) Plan {
+// Min returns a plan that is rejected by every replica that would reject p or o.
+func (p Plan) Min(o Plan) Plan {
 	least := Plan{min(p.Newest, o.Newest), min(p.Anchor, o.Anchor), p.Step}
 	if o.Anchor < p.Anchor || o.Anchor == p.Anchor && o.Step < p.Step {
 		least.Step = o.Step
@@ -42,38 +42,39 @@ func (p Plan) Least(o Plan) Plan {
 	return least
 }
 
-// Guard is the record against which a replica checks requests, in the transaction of each request. It is part
-// of the store, and changes in one transaction with the cluster document.
+// Guard is the record in a replica's store against which each request is checked, inside the request's
+// transaction. It is updated in the same transaction as the cluster document.
 type Guard struct {
-	// Newest is the write fence: the newest version that this replica knows. It refuses writes of
-	// coordinators that do not know that version, since they may miss its sets.
+	// Newest is the write fence: the newest version known to this replica. Writes from coordinators that do
+	// not know this version are rejected, because they may miss its replica sets.
 	Newest uint64
-	// ReadFence is the read fence: a request is refused if Anchor < ReadFence.
+	// ReadFence is the read fence: a request is rejected if its Plan.Anchor is lower.
 	ReadFence uint64
-	// Since and Synced are a range of versions. The store holds all acknowledged data that these versions
-	// give it.
+	// Since and Synced are the inclusive range of versions for which the store holds all acknowledged data
+	// assigned to it.
 	Since, Synced uint64
-	// SyncedStep and ReadFenceStep belong to the migration to Newest. Up to SyncedStep the store holds all
-	// acknowledged data of Newest. Up to ReadFenceStep requests are refused if Anchor < Newest.
+	// SyncedStep and ReadFenceStep track the migration to Newest. The store holds all acknowledged data of
+	// Newest for the steps up to SyncedStep. For the steps up to ReadFenceStep, requests with Anchor < Newest
+	// are rejected.
 	SyncedStep, ReadFenceStep int
-	// Unverified says that the node has started, and not yet compared the store with what peers last heard of
-	// it. The store may be rolled back, so it answers nothing.
+	// Unverified is set from startup until peers confirm that the store was not rolled back. An unverified
+	// store serves no requests.
 	Unverified bool
-	// Replacement says that the store replaces a lost one, and is not in sync yet. The lost store may have
-	// voted, and its votes are unknown here.
+	// Replacement is set while a store that replaces a lost one is not yet in sync. The lost store may have
+	// cast votes that this one does not know.
 	Replacement bool
 }
 
-// guardLen is the length of a guard's record:
+// guardLen is the length of an encoded guard:
 //
 //	newest, 8 bytes | read fence, 8 | since, 8 | synced, 8 | flags, 1 (1 replacement, 2 unverified) |
 //	synced step, 1 | read fence step, 1
 const guardLen = 35
 
-// keyGuard is the local key of the guard.
+// keyGuard is the guard's key in the local store.
 var keyGuard = []byte("\x01cluster/guard")
 
-// Put stores g as the guard of a store.
+// Put writes g as the store's guard.
 func (g Guard) Put(w kv.Writer) { w.Put(keyGuard, g.encode()) }
 
 func (g Guard) encode() []byte {
@@ -96,8 +97,8 @@ const (
 	flagUnverified
 )
 
-// ReadGuard returns the guard of a store. ok is false if the node belongs to no cluster; then no peer may
-// send it requests.
+// ReadGuard returns the store's guard. ok is false if the node belongs to no cluster, in which case no peer
+// can send it requests.
 func ReadGuard(r kv.Reader) (g Guard, ok bool) {
 	raw := r.Get(keyGuard)
 	if len(raw) != guardLen {
@@ -110,8 +111,8 @@ func ReadGuard(r kv.Reader) (g Guard, ok bool) {
 	return g, true
 }
 
-// AdmitWrite refuses a write that was planned with an old layout. Call it in the transaction of the write.
-// inSync says whether this replica's vote counts.
+// AdmitWrite rejects a write that was planned with an outdated layout. It must be called in the write's
+// transaction. inSync reports whether this replica's vote counts.
 //
 // Errors: ErrOldLayout.
 func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
@@ -123,11 +124,11 @@ func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 		env.Sometimes("fence refused a write", true)
 		return false, fmt.Errorf("%w: version %d, and %d is here", ErrOldLayout, p.Newest, g.Newest)
 	}
-	return g.admit(env, p)
+	return g.checkAnchor(env, p)
 }
 
-// AdmitRead refuses a read whose set is read-fenced, or for which this replica is not in sync. Call it in the
-// transaction that reads, since the guard may change between two transactions.
+// AdmitRead rejects a read if its anchor version is read-fenced or this replica is not in sync with it. It
+// must be called in the read's transaction, because the guard can change between transactions.
 //
 // Errors: ErrOldLayout, ErrSyncing.
 func AdmitRead(env rt.Env, r kv.Reader, p Plan) error {
@@ -135,23 +136,24 @@ func AdmitRead(env rt.Env, r kv.Reader, p Plan) error {
 	if !ok {
 		return nil
 	}
-	inSync, err := g.admit(env, p)
+	inSync, err := g.checkAnchor(env, p)
 	if err == nil && !inSync {
 		return fmt.Errorf("%w: with version %d", ErrSyncing, p.Anchor)
 	}
 	return err
 }
 
-func (g Guard) admit(env rt.Env, p Plan) (inSync bool, err error) {
+func (g Guard) checkAnchor(env rt.Env, p Plan) (inSync bool, err error) {
 	if err := g.checkReadFence(p); err != nil {
 		env.Sometimes("read fence refused a request", true)
 		return false, err
 	}
-	return g.holds(env, p), nil
+	return g.isInSync(env, p), nil
 }
 
-// checkReadFence refuses a request whose anchor is read-fenced here. If the coordinator knows another newest
-// version, its step is of another migration: then any fenced step refuses the request.
+// checkReadFence rejects a request whose anchor is read-fenced on this replica. If the coordinator's newest
+// version differs from the replica's, its step refers to a different migration, so any fenced step rejects
+// the request.
 //
 // Errors: ErrOldLayout.
 func (g Guard) checkReadFence(p Plan) error {
@@ -169,20 +171,20 @@ func (g Guard) checkReadFence(p Plan) error {
 	return nil
 }
 
-// holds reports whether the store can answer for a plan's anchor. A store that is in sync with a later
-// version may lack data of an earlier one.
-func (g Guard) holds(env rt.Env, p Plan) bool {
+// isInSync reports whether the store holds all acknowledged data for a plan's anchor. A store that is in sync
+// with a later version may still lack data of an earlier one.
+func (g Guard) isInSync(env rt.Env, p Plan) bool {
 	s := NodeProgress{Since: g.Since, Synced: g.Synced}
 	if p.Newest == g.Newest {
-		s.Partly = StepsDone{g.Newest, g.SyncedStep}
+		s.SyncedSteps = StepsDone{g.Newest, g.SyncedStep}
 	}
-	inSync := !g.Unverified && s.holds(p.Anchor, p.Step)
+	inSync := !g.Unverified && s.holdsData(p.Anchor, p.Step)
 	env.Sometimes("replica was not in sync", !inSync)
 	return inSync
 }
 
-// FullSync returns the range of versions of whose global tables the store holds all acknowledged data. last
-// is 0 if there is none, or if the store is unverified.
+// FullSync returns the range of versions for which the store holds all acknowledged data of the global
+// tables. last is 0 if there are none or the store is unverified.
 func (g Guard) FullSync() (first, last uint64) {
 	s := NodeProgress{Since: g.Since, Synced: g.Synced}
 	switch {
@@ -194,47 +196,50 @@ func (g Guard) FullSync() (first, last uint64) {
 	return s.Since, s.Synced
 }
 
-// Source is what a replica must be, so that another one may copy its rows. It must know version Fenced, so
-// that it refuses writes that were planned without that. It must be in sync with version Synced, as a member
-// of whose set it is asked.
-type Source struct {
+// SourceRequirement states the conditions that a replica must meet before another node copies its rows. The
+// replica must know version Fenced, so that it rejects writes planned without that version. It must also be
+// in sync with version Synced, the version in whose replica set it is being asked.
+type SourceRequirement struct {
 	Fenced uint64 `cbor:"1,keyasint"`
 	Synced uint64 `cbor:"2,keyasint"`
-	// Step is the migration step of the requested partitions in the change to Fenced, as in a Plan.
+	// Step is the step of the requested partitions in the migration to Fenced; see Plan.Step.
 	Step int `cbor:"3,keyasint,omitempty"`
 }
 
-// plan returns the plan of a request that is anchored in the source's set.
-func (s Source) plan() Plan { return Plan{Newest: s.Fenced, Anchor: s.Synced, Step: s.Step} }
+// asPlan returns the equivalent Plan, anchored in the source's replica set.
+func (s SourceRequirement) asPlan() Plan {
+	return Plan{Newest: s.Fenced, Anchor: s.Synced, Step: s.Step}
+}
 
-// AdmitSync refuses a copy of this store's rows to a node that has to hold them. Call it in the transaction
-// that reads the rows. A zero Source is always admitted: replicas that compare their rows may be in any
-// state. A replica that has read-fenced its set is no source, since it may lack what newer sets acknowledged.
+// AdmitSync checks that this store may serve as a source for a node that must acquire its rows. It must be
+// called in the transaction that reads the rows. A zero SourceRequirement is always admitted, because
+// replicas in any state may run anti-entropy. A replica that has read-fenced the requested set is not a valid
+// source, since it may lack writes acknowledged by newer sets.
 //
-// Errors: ErrOldLayout if the fence is missing, or the set is read-fenced here; ErrSyncing.
-func AdmitSync(env rt.Env, r kv.Reader, s Source) error {
+// Errors: ErrOldLayout if the write fence is missing or the set is read-fenced; ErrSyncing.
+func AdmitSync(env rt.Env, r kv.Reader, s SourceRequirement) error {
 	g, ok := ReadGuard(r)
 	switch {
-	case !ok, s == Source{}:
+	case !ok, s == SourceRequirement{}:
 		return nil
 	case g.Newest < s.Fenced:
 		return fmt.Errorf("%w: version %d is not here yet", ErrOldLayout, s.Fenced)
-	case g.checkReadFence(s.plan()) != nil:
-		return g.checkReadFence(s.plan())
-	case !g.holds(env, s.plan()):
+	case g.checkReadFence(s.asPlan()) != nil:
+		return g.checkReadFence(s.asPlan())
+	case !g.isInSync(env, s.asPlan()):
 		return fmt.Errorf("%w: with version %d", ErrSyncing, s.Synced)
 	}
 	return nil
 }
 
-// InSync reports whether a store holds all acknowledged data of the newest version that it knows.
+// InSync reports whether a store holds all acknowledged data of the newest version known to it.
 func InSync(env rt.Env, r kv.Reader) bool {
 	g, ok := ReadGuard(r)
-	return !ok || g.holds(env, Plan{Newest: g.Newest, Anchor: g.Newest})
+	return !ok || g.isInSync(env, Plan{Newest: g.Newest, Anchor: g.Newest})
 }
 
-// AdmitStable refuses what needs all replicas of the only live set. It admits a replica that is in sync with
-// version, knows no newer one, and knows that all older ones are retired.
+// AdmitStable guards operations that need every replica of the only live set. It succeeds only if this
+// replica is in sync with version, knows no newer version, and knows that all older ones are retired.
 //
 // Errors: ErrOldLayout, ErrSyncing.
 func AdmitStable(env rt.Env, r kv.Reader, version uint64) error {
@@ -245,13 +250,14 @@ func AdmitStable(env rt.Env, r kv.Reader, version uint64) error {
 	case g.Newest != version || g.ReadFence < version:
 		return fmt.Errorf("%w: version %d, and %d is here, %d is stable", ErrOldLayout, version, g.Newest,
 			g.ReadFence)
-	case !g.holds(env, Plan{Newest: version, Anchor: version}):
+	case !g.isInSync(env, Plan{Newest: version, Anchor: version}):
 		return fmt.Errorf("%w: with version %d", ErrSyncing, version)
 	}
 	return nil
 }
 
-// CheckRecord checks a record of this package in a store at rest. known is false if another package wrote it.
+// CheckRecord validates one of this package's records during an offline check of a store. known is false if
+// the record belongs to another package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if !bytes.Equal(key, keyGuard) {
 		return false, nil

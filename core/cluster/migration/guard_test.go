@@ -8,17 +8,18 @@ import (
 	"granary/sim/sched"
 )
 
-// TestSince: a store that gets in sync with a version is not in sync with earlier ones by that.
-func TestSince(t *testing.T) {
+// TestSyncDoesNotImplyEarlierVersions checks that syncing with a version does not make a store in sync with
+// earlier ones.
+func TestSyncDoesNotImplyEarlierVersions(t *testing.T) {
 	var s NodeProgress
 	for _, tt := range []struct{ version, since uint64 }{{3, 3}, {4, 3}, {5, 3}, {7, 7}, {8, 7}} {
 		s = s.WithSynced(tt.version)
-		if s.Since != tt.since || s.Synced != tt.version || s.holds(tt.since-1, 0) || !s.holds(tt.since, 0) ||
-			!s.holds(tt.version, 0) || s.holds(tt.version+1, 0) {
+		if s.Since != tt.since || s.Synced != tt.version || s.holdsData(tt.since-1, 0) || !s.holdsData(tt.since, 0) ||
+			!s.holdsData(tt.version, 0) || s.holdsData(tt.version+1, 0) {
 			t.Errorf("in sync with version %d: %+v; want since %d", tt.version, s, tt.since)
 		}
 	}
-	if first := (NodeProgress{Synced: 1}).WithSynced(2); !first.holds(1, 0) || !first.holds(2, 0) {
+	if first := (NodeProgress{Synced: 1}).WithSynced(2); !first.holdsData(1, 0) || !first.holdsData(2, 0) {
 		t.Errorf("in sync from the beginning: %+v", first)
 	}
 	again := NodeProgress{Generation: 2, Store: []byte("b")}
@@ -27,8 +28,9 @@ func TestSince(t *testing.T) {
 	}
 }
 
-// TestGuardOfSteps: during a migration a store answers for the partitions that it has copied, and refuses
-// requests whose anchor it has read-fenced. It ignores the step of a coordinator that knows another layout.
+// TestGuardOfSteps checks that during a migration a store serves the partitions that it has copied and
+// rejects requests with a read-fenced anchor. It ignores the step sent by a coordinator with a different
+// layout.
 func TestGuardOfSteps(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: in sync a step early") {
 		env := sched.New(sched.Options{Seed: 1, Mutants: []string{mutant}}).NewEnv(rt.NodeID{1}, "replica")
@@ -52,7 +54,7 @@ func TestGuardOfSteps(t *testing.T) {
 			if (err == nil) != tt.open || err != nil && !errors.Is(err, ErrOldLayout) {
 				t.Errorf("%+v: open: %v", tt.plan, err)
 			}
-			if got := g.holds(env, tt.plan); got != tt.inSync {
+			if got := g.isInSync(env, tt.plan); got != tt.inSync {
 				t.Errorf("mutant %q: %+v: in sync: %v", mutant, tt.plan, got)
 			}
 		}
@@ -62,8 +64,8 @@ func TestGuardOfSteps(t *testing.T) {
 	}
 }
 
-// TestLeastPlan: every guard that refuses one of two plans refuses the least of them.
-func TestLeastPlan(t *testing.T) {
+// TestPlanMin checks that a guard that rejects either of two plans also rejects their minimum.
+func TestPlanMin(t *testing.T) {
 	var plans []Plan
 	for _, newest := range []uint64{1, 2} {
 		for anchor := max(newest, 2) - 1; anchor <= newest; anchor++ {
@@ -79,8 +81,8 @@ func TestLeastPlan(t *testing.T) {
 		for _, b := range plans {
 			for fenced := range 3 {
 				g := Guard{Newest: 2, ReadFence: 1, ReadFenceStep: fenced}
-				if (refuses(g, a) || refuses(g, b)) && !refuses(g, a.Least(b)) {
-					t.Errorf("%+v and %+v: %+v is not refused by %+v", a, b, a.Least(b), g)
+				if (refuses(g, a) || refuses(g, b)) && !refuses(g, a.Min(b)) {
+					t.Errorf("%+v and %+v: %+v is not refused by %+v", a, b, a.Min(b), g)
 				}
 			}
 		}

@@ -13,18 +13,18 @@ import (
 	"granary/core/rt"
 )
 
-// ErrNoVersion means that the history lacks a layout version.
+// ErrNoVersion indicates that a layout version is not in the history.
 var ErrNoVersion = errors.New("the history has no such layout version")
 
-// PastMax is how many versions of the layout the history keeps, the live one included.
+// PastMax is the number of layout versions kept in the history, including the live one.
 const PastMax = 32
 
-// past is the history: the newest PastMax versions by number, each with the stamp at which it was made.
-type past = crdt.Map[crdt.Uint, crdt.LWW[pastVersion]]
+// historyMap is the layout history: the newest PastMax versions by number, each with its creation timestamp.
+type historyMap = crdt.Map[crdt.Uint, crdt.LWW[historyEntry]]
 
-// pastVersion is one version in the history. It has only the changes to the roles of the version before it;
-// the roles follow from those of the live version.
-type pastVersion struct {
+// historyEntry is one version in the history. It stores only the role changes relative to the previous
+// version; full roles are reconstructed from the live version.
+type historyEntry struct {
 	Hash    layout.Hash     `cbor:"1,keyasint"`
 	Parent  layout.Hash     `cbor:"2,keyasint"`
 	Params  layout.Params   `cbor:"3,keyasint"`
@@ -33,15 +33,15 @@ type pastVersion struct {
 	Moves   int             `cbor:"6,keyasint"`
 }
 
-// joinPast returns the newest PastMax versions of both. This is a join as well: a version that it drops is
-// older than PastMax others, and stays so in every later join.
-func joinPast(a, b past) past {
+// joinHistory merges two histories and keeps the newest PastMax versions. This is still a lattice join,
+// because a dropped version is older than PastMax others and remains so in every later merge.
+func joinHistory(a, b historyMap) historyMap {
 	all := a.Join(b)
 	excess := all.Len() - PastMax
 	if excess <= 0 {
 		return all
 	}
-	var newest past
+	var newest historyMap
 	for number, made := range all.All() {
 		if excess--; excess < 0 {
 			newest = newest.With(number, made)
@@ -50,25 +50,25 @@ func joinPast(a, b past) past {
 	return newest
 }
 
-// NewHistory returns what the history of others adds: the versions after the newest one of l, up to theirs.
-// What l knows of a version changes in its stamp only.
-func (l Layouts) NewHistory(others Layouts) past {
-	type entry = crdt.LWW[pastVersion]
+// NewHistory returns the acceptable part of another node's history: its versions newer than l's, up to its
+// own newest. An entry that l already has is accepted only if it differs in nothing but its timestamp.
+func (l Layouts) NewHistory(others Layouts) historyMap {
+	type entry = crdt.LWW[historyEntry]
 	return others.Past.Select(func(number crdt.Uint, made entry) (entry, bool) {
 		known, ok := l.Past.Get(number)
 		switch {
 		case ok:
 			return made, reflect.DeepEqual(known.Value, made.Value)
 		case uint64(number) == others.Number():
-			is, _ := recorded(made.Stamp, others.Layout, others.Before).Get(number)
+			is, _ := historyDelta(made.Stamp, others.Layout, others.Before).Get(number)
 			return is, true
 		}
-		return made, l.Number() < uint64(number) && uint64(number) < others.Number() && made.Value.valid()
+		return made, l.Number() < uint64(number) && uint64(number) < others.Number() && made.Value.isValid()
 	})
 }
 
-// valid reports whether the parameters and roles of a version are legal, and so of bounded length.
-func (v pastVersion) valid() bool {
+// isValid reports whether the entry's parameters and roles are valid, which also bounds its size.
+func (v historyEntry) isValid() bool {
 	for _, c := range v.Changes {
 		for _, role := range []*layout.Role{c.From, c.To} {
 			if role != nil && role.Validate() != nil {
@@ -79,19 +79,20 @@ func (v pastVersion) valid() bool {
 	return len(v.Changes) <= 2*layout.NodesMax && v.Params.Validate() == nil
 }
 
-// recorded returns the history entry of a version, to be joined into a document. prev is nil for the first.
-func recorded(stamp hlc.Stamp, v, prev *layout.Version) past {
+// historyDelta returns a history that contains only version v, for merging into a document. prev is nil for
+// the first version.
+func historyDelta(stamp hlc.Stamp, v, prev *layout.Version) historyMap {
 	var had []layout.Role
 	if prev != nil {
 		had = prev.Roles
 	}
-	return past{}.With(crdt.Uint(v.Number), crdt.LWW[pastVersion]{Stamp: stamp, Value: pastVersion{
+	return historyMap{}.With(crdt.Uint(v.Number), crdt.LWW[historyEntry]{Stamp: stamp, Value: historyEntry{
 		Hash: v.Hash(), Parent: v.Parent, Params: v.Params, Changes: layout.Changes(had, v.Roles),
 		Usable: v.Usable(), Moves: v.Moves(prev)}})
 }
 
-// Roles returns the roles and parameters of a version in the history. It starts at the newest version, which
-// must exist, and undoes the changes of one version after the other.
+// Roles returns the roles and parameters of a version in the history, by undoing the changes of each version
+// starting from the newest. l must have a layout.
 //
 // Errors: ErrNoVersion.
 func (l Layouts) Roles(number uint64) ([]layout.Role, layout.Params, error) {
@@ -118,7 +119,7 @@ func (l Layouts) Roles(number uint64) ([]layout.Role, layout.Params, error) {
 	}
 }
 
-// historyRange says, in words, which versions the history has.
+// historyRange describes the range of versions in the history, for error messages.
 func (l Layouts) historyRange() string {
 	first, last := crdt.Uint(0), crdt.Uint(0)
 	for number := range l.Past.All() {
@@ -133,19 +134,19 @@ func (l Layouts) historyRange() string {
 	return fmt.Sprintf("it has %d to %d", first, last)
 }
 
-// PastVersion is a version in the history of the layout.
+// PastVersion describes a version in the layout history.
 type PastVersion struct {
 	Number uint64
 	Hash   layout.Hash
 	Made   hlc.Stamp
 	Params layout.Params
-	// Changes are what it changed in the roles of the version before it, ascending by node.
+	// Changes lists the role changes relative to the previous version, sorted by node.
 	Changes []layout.Change
-	Usable  uint64 // bytes, replicas not counted
-	Moves   int    // replicas that it moved; all of them in the first version
+	Usable  uint64 // usable capacity in bytes, not counting replication
+	Moves   int    // number of replicas moved; all of them for the first version
 }
 
-// History returns the newest versions of the layout, oldest first, at most PastMax.
+// History returns up to PastMax of the most recent layout versions, oldest first.
 func (l Layouts) History() []PastVersion {
 	var list []PastVersion
 	for number, made := range l.Past.All() {

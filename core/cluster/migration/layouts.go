@@ -9,31 +9,31 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// Layouts is the part of the cluster document that has the layout, the one before it, and the history.
+// Layouts is the part of the cluster document that holds the newest layout, its predecessor and the history.
 type Layouts struct {
-	// Layout is the newest version, nil if there is none yet.
+	// Layout is the newest version, or nil if there is none yet.
 	Layout *layout.Version `cbor:"5,keyasint,omitempty"`
-	Past   past            `cbor:"6,keyasint,omitzero"`
-	// Before is the version before Layout, nil if there is none. It is live until Stable reaches Layout's
-	// number.
+	Past   historyMap      `cbor:"6,keyasint,omitzero"`
+	// Before is the predecessor of Layout, or nil if there is none. It stays live until Stable reaches
+	// Layout's number.
 	Before *layout.Version `cbor:"7,keyasint,omitempty"`
-	// Stable is the newest version that was the only live one: all versions before it are retired.
+	// Stable is the newest version whose migration has completed: all earlier versions are retired.
 	Stable uint64 `cbor:"8,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice. Of two layouts the one with the greater number wins, together with the
-// version before it. Two layouts of one number do not exist, since voters choose each version.
+// Join implements crdt.Lattice. The layout with the higher number wins, together with its predecessor. Two
+// different layouts never share a number, because each version is chosen by consensus.
 func (l Layouts) Join(o Layouts) Layouts {
 	j := Layouts{Layout: l.Layout, Before: l.Before, Stable: max(l.Stable, o.Stable),
-		Past: joinPast(l.Past, o.Past)}
-	if o.Newer(l) {
+		Past: joinHistory(l.Past, o.Past)}
+	if o.NewerThan(l) {
 		j.Layout, j.Before = o.Layout, o.Before
 	}
 	return j
 }
 
-// Newer reports whether l has a layout with a greater number than o. The smaller hash breaks a tie.
-func (l Layouts) Newer(o Layouts) bool {
+// NewerThan reports whether l's layout has a higher number than o's. The smaller hash wins a tie.
+func (l Layouts) NewerThan(o Layouts) bool {
 	if l.Layout == nil || o.Layout == nil || l.Number() != o.Number() ||
 		reflect.DeepEqual(l.Layout, o.Layout) {
 		return l.Number() > o.Number()
@@ -42,15 +42,16 @@ func (l Layouts) Newer(o Layouts) bool {
 	return slices.Compare(a[:], b[:]) < 0
 }
 
-// Next returns what a version that was chosen after the newest one adds. It is zero if the version is known.
+// Next returns the delta that installs v, the chosen successor of the newest version. It returns the zero
+// value if v is already known.
 func (l Layouts) Next(v *layout.Version, stamp hlc.Stamp) Layouts {
 	if l.Number() >= v.Number {
 		return Layouts{}
 	}
-	return Layouts{Layout: v, Before: l.Layout, Past: recorded(stamp, v, l.Layout)}
+	return Layouts{Layout: v, Before: l.Layout, Past: historyDelta(stamp, v, l.Layout)}
 }
 
-// Validate reports whether the newest layout is valid, and comes with the version before it.
+// Validate checks that the newest layout is valid and is accompanied by its valid predecessor.
 func (l Layouts) Validate() error {
 	if err := l.Layout.Validate(); err != nil {
 		return fmt.Errorf("layout version %d: %w", l.Number(), err)
@@ -64,7 +65,7 @@ func (l Layouts) Validate() error {
 	return l.Before.Validate()
 }
 
-// Number returns that of the newest layout version; 0 if there is none.
+// Number returns the number of the newest layout version, or 0 if there is none.
 func (l Layouts) Number() uint64 {
 	if l.Layout == nil {
 		return 0
@@ -72,10 +73,10 @@ func (l Layouts) Number() uint64 {
 	return l.Layout.Number
 }
 
-// Migrating reports whether a migration is going on: the version before the newest one is live too.
+// Migrating reports whether a migration is in progress, which means that the previous version is still live.
 func (l Layouts) Migrating() bool { return l.Before != nil && l.Stable < l.Number() }
 
-// Lives reports whether a version is live.
-func (l Layouts) Lives(version uint64) bool {
+// IsLive reports whether a version is the newest one, or the previous one during a migration.
+func (l Layouts) IsLive(version uint64) bool {
 	return l.Number() == version || l.Migrating() && l.Before.Number == version
 }

@@ -46,8 +46,8 @@ func drawLayouts(t *rapid.T) (l Layouts) {
 	l.Stable = uint64(rapid.IntRange(0, 2).Draw(t, "stable"))
 	first := rapid.IntRange(1, 50).Draw(t, "oldest")
 	for n := range rapid.IntRange(0, PastMax).Draw(t, "past") {
-		made := crdt.LWW[pastVersion]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
-			Value: pastVersion{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
+		made := crdt.LWW[historyEntry]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
+			Value: historyEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
 		l.Past = l.Past.With(crdt.Uint(first+n), made)
 	}
 	return l
@@ -55,8 +55,7 @@ func drawLayouts(t *rapid.T) (l Layouts) {
 
 func TestLayoutsLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(drawLayouts)) }
 
-// TestHistoryOfAnotherChain: versions in the history that do not belong to the chain of the newest one are
-// not used.
+// TestHistoryOfAnotherChain checks that history entries outside the newest version's hash chain are not used.
 func TestHistoryOfAnotherChain(t *testing.T) {
 	l := Layouts{}.Next(versions[0], 1)
 	if _, _, err := l.Roles(1); err != nil {
@@ -64,11 +63,11 @@ func TestHistoryOfAnotherChain(t *testing.T) {
 	}
 	made, _ := l.Past.Get(1)
 	made.Value.Hash[0]++
-	l.Past = past{}.With(1, made)
+	l.Past = historyMap{}.With(1, made)
 	if _, _, err := l.Roles(1); !errors.Is(err, ErrNoVersion) {
 		t.Errorf("got %v", err)
 	}
-	l.Past = past{}
+	l.Past = historyMap{}
 	_, _, err := l.Roles(1)
 	if !errors.Is(err, ErrNoVersion) || !strings.Contains(err.Error(), "it is empty") {
 		t.Errorf("without history: %v", err)

@@ -6,41 +6,43 @@ import (
 	"reflect"
 )
 
-// NodeProgress is what one node has done in migrations, by version number. Only the node itself adds to it,
-// except for Lost.
+// NodeProgress records one node's progress in layout migrations, by version number. Only the node itself
+// updates it, except for Lost.
 type NodeProgress struct {
-	// Generation counts the stores that the node has had. Store is the id of the present one.
+	// Generation counts the stores that the node has had. Store is the ID of the current one.
 	Generation uint64 `cbor:"1,keyasint,omitempty"`
 	Store      []byte `cbor:"2,keyasint,omitempty"`
-	// Synced is the last version that the store is in sync with: it holds all acknowledged data that the
-	// version gives the node.
+	// Synced is the newest version with which the store is in sync, meaning that it holds all acknowledged
+	// data that the version assigns to the node.
 	Synced uint64 `cbor:"3,keyasint,omitempty"`
-	// Since is the first version of a range up to Synced: the store is in sync with all versions from Since
-	// to Synced. It may lack data of earlier ones.
+	// Since is the oldest version such that the store is in sync with every version from Since to Synced. The
+	// store may lack data of earlier versions.
 	Since uint64 `cbor:"7,keyasint,omitempty"`
-	// Partly has the migration steps to a newer version of which the store holds all data.
-	Partly StepsDone `cbor:"8,keyasint,omitzero"`
-	// RegistersTransferred is the newest version to whose voters the node has transferred its registers:
-	// every register that it had accepted, as a voter of the version before, is decided among them.
+	// SyncedSteps records the steps of the migration to a newer version for which the store already holds all
+	// data.
+	SyncedSteps StepsDone `cbor:"8,keyasint,omitzero"`
+	// RegistersTransferred is the newest version to whose voters the node has transferred its Paxos
+	// registers. Every register that it accepted as a voter of the previous version is decided among those
+	// voters.
 	RegistersTransferred uint64 `cbor:"4,keyasint,omitempty"`
-	// ReadFenced is the read fence: the node refuses requests that are anchored in an older version.
+	// ReadFenced is the node's read fence: it rejects requests anchored in an older version.
 	ReadFenced uint64 `cbor:"5,keyasint,omitempty"`
-	// ReadFencing has the migration steps to a newer version for which the node already refuses requests that
-	// are anchored in an older one.
+	// ReadFencing records the steps of the migration to a newer version for which the node already rejects
+	// requests anchored in an older one.
 	ReadFencing StepsDone `cbor:"9,keyasint,omitzero"`
-	// Lost says that an operator marked the node as lost: quorums do not wait for it.
+	// Lost is true if an operator has marked the node as lost. Quorums do not wait for a lost node.
 	Lost bool `cbor:"6,keyasint,omitempty"`
-	// Proof is the node's signature of Claims.
+	// Proof is the node's signature over the result of Claims.
 	Proof []byte `cbor:"10,keyasint,omitempty"`
 }
 
-// Claims returns what the node says of itself: all but Lost and Proof.
+// Claims returns the fields that the node asserts about itself: all except Lost and Proof.
 func (s NodeProgress) Claims() NodeProgress {
 	s.Lost, s.Proof = false, nil
 	return s
 }
 
-// StepsDone is the part of a migration to a version that a node has finished: all steps up to Step.
+// StepsDone records that a node has completed the migration to Version up to and including Step.
 type StepsDone struct {
 	Version uint64 `cbor:"1,keyasint"`
 	Step    int    `cbor:"2,keyasint"`
@@ -50,20 +52,20 @@ func (s StepsDone) compare(o StepsDone) int {
 	return cmp.Or(cmp.Compare(s.Version, o.Version), cmp.Compare(s.Step, o.Step))
 }
 
-// covers reports whether a step of the migration to a version is among them.
-func (s StepsDone) covers(version uint64, step int) bool {
+// coversStep reports whether s includes the given step of the migration to version.
+func (s StepsDone) coversStep(version uint64, step int) bool {
 	return s.Version == version && 0 < step && step <= s.Step
 }
 
-// Join returns the least upper bound. It has a proof if the node itself has said all of it. A new store
-// starts without what the old one had synced. The read fence stays, since a replacement store keeps it before
-// it serves anything.
+// Join returns the least upper bound of s and o. The result keeps a proof only if the node signed exactly
+// those claims. A new store does not inherit the old store's sync progress. It does inherit the read fence,
+// which a replacement store applies before it serves any request.
 func (s NodeProgress) Join(o NodeProgress) NodeProgress {
 	j := s
 	if cmp.Or(cmp.Compare(s.Generation, o.Generation), bytes.Compare(s.Store, o.Store),
-		cmp.Compare(s.Synced, o.Synced), cmp.Compare(s.Since, o.Since), s.Partly.compare(o.Partly)) < 0 {
-		j.Generation, j.Store, j.Synced, j.Since, j.Partly = o.Generation, o.Store, o.Synced, o.Since,
-			o.Partly
+		cmp.Compare(s.Synced, o.Synced), cmp.Compare(s.Since, o.Since), s.SyncedSteps.compare(o.SyncedSteps)) < 0 {
+		j.Generation, j.Store, j.Synced, j.Since, j.SyncedSteps = o.Generation, o.Store, o.Synced, o.Since,
+			o.SyncedSteps
 	}
 	if o.ReadFencing.compare(s.ReadFencing) > 0 {
 		j.ReadFencing = o.ReadFencing
@@ -79,7 +81,7 @@ func (s NodeProgress) Join(o NodeProgress) NodeProgress {
 	return j
 }
 
-// WithSynced returns the progress of a node whose store has become in sync with a version.
+// WithSynced returns the progress delta for a store that has become in sync with version.
 func (s NodeProgress) WithSynced(version uint64) NodeProgress {
 	since := s.Since
 	if s.Synced+1 < version {
@@ -88,24 +90,26 @@ func (s NodeProgress) WithSynced(version uint64) NodeProgress {
 	return NodeProgress{Generation: s.Generation, Store: s.Store, Synced: version, Since: since}
 }
 
-// holds reports whether the store holds all acknowledged data of a version's set, for partitions of a step.
-func (s NodeProgress) holds(version uint64, step int) bool {
-	return s.Since <= version && version <= s.Synced || s.Partly.covers(version, step)
+// holdsData reports whether the store holds all acknowledged data of a version for the partitions in a
+// migration step.
+func (s NodeProgress) holdsData(version uint64, step int) bool {
+	return s.Since <= version && version <= s.Synced || s.SyncedSteps.coversStep(version, step)
 }
 
-// synced reports whether the store is in sync with a version or a later one, for partitions of a step.
-func (s NodeProgress) synced(version uint64, step int) bool {
-	return s.Synced >= version || s.Partly.covers(version, step)
+// isSynced reports whether the store is in sync with version, or a later one, for the partitions in a
+// migration step.
+func (s NodeProgress) isSynced(version uint64, step int) bool {
+	return s.Synced >= version || s.SyncedSteps.coversStep(version, step)
 }
 
-// readFenced reports whether the node refuses requests that are anchored before a version, for partitions
-// of a step.
-func (s NodeProgress) readFenced(version uint64, step int) bool {
-	return s.ReadFenced >= version || s.ReadFencing.covers(version, step)
+// isReadFenced reports whether the node rejects requests anchored before version for the partitions in a
+// migration step.
+func (s NodeProgress) isReadFenced(version uint64, step int) bool {
+	return s.ReadFenced >= version || s.ReadFencing.coversStep(version, step)
 }
 
-// WithStore returns the progress of a node after it has got another store: a new generation. It is zero if
-// the node has this store already.
+// WithStore returns the progress delta that starts a new generation with the store id. It returns the zero
+// value if that store is already current.
 func (s NodeProgress) WithStore(id []byte) NodeProgress {
 	if s.Generation > 0 && bytes.Equal(s.Store, id) {
 		return NodeProgress{}

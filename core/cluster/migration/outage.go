@@ -6,18 +6,19 @@ import (
 	"granary/core/rt"
 )
 
-// standing is what a node can do for requests.
-type standing struct {
+// nodeAvailability describes a node's ability to serve requests.
+type nodeAvailability struct {
 	NodeProgress
-	reachable, hasRoom bool
+	reachable, hasSpace bool
 }
 
-// Needs returns what requests need now. Only nodes that are reachable answer, and only those that have room
-// store what is written. It asks that once for each node, so the result does not change later.
+// Requirements returns the quorums that requests currently depend on. Only reachable nodes count, and for
+// partition writes only nodes with free space. The callbacks are evaluated once per node, so the result is a
+// snapshot.
 //
-// A write needs the votes of the read set, so nodes that hold all acknowledged data. In the other live set it
-// needs to be stored.
-func (s *State) Needs(reachable, hasRoom func(rt.NodeID) bool) outage.Cluster {
+// A write needs votes in the read set, from nodes that hold all acknowledged data. In the other live set it
+// only needs to be stored.
+func (s *State) Requirements(reachable, hasSpace func(rt.NodeID) bool) outage.Cluster {
 	if s.Layout == nil {
 		return outage.Cluster{}
 	}
@@ -25,31 +26,31 @@ func (s *State) Needs(reachable, hasRoom func(rt.NodeID) bool) outage.Cluster {
 	if s.Migrating() {
 		live = []*layout.Version{s.Before, s.Layout}
 	}
-	nodes := map[rt.NodeID]*standing{}
+	nodes := map[rt.NodeID]*nodeAvailability{}
 	for _, v := range live {
 		for _, id := range v.StorageNodes() {
-			nodes[id] = &standing{s.Node(id), reachable(id), hasRoom(id)}
+			nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 		}
 	}
-	c := outage.Cluster{Global: needs(s.Global, nodes, false), Zones: outage.Zones(live...)}
+	c := outage.Cluster{Global: requirementsOf(s.Global, nodes, false), Zones: outage.Zones(live...)}
 	for _, view := range s.Parts {
-		c.Parts = append(c.Parts, needs(view, nodes, true))
+		c.Partitions = append(c.Partitions, requirementsOf(view, nodes, true))
 	}
 	return c
 }
 
-// needs returns the quorums of a view. room says that its writes need room.
-func needs(v View, nodes map[rt.NodeID]*standing, room bool) (n outage.Needs) {
+// requirementsOf returns the quorums of a view. needsSpace is true if writes to it require free space.
+func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bool) (n outage.Requirements) {
 	read := v.ReadSet()
-	n.Read = outage.Quorum{Set: read.Reading(), Counts: func(id rt.NodeID) bool {
+	n.Read = outage.Quorum{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
 		node := nodes[id]
-		return node.reachable && node.holds(read.Version, v.Step)
+		return node.reachable && node.holdsData(read.Version, v.Step)
 	}}
 	for i, set := range v.Live {
-		n.Write = append(n.Write, outage.Quorum{Set: set, Counts: func(id rt.NodeID) bool {
+		n.Write = append(n.Write, outage.Quorum{Set: set, Eligible: func(id rt.NodeID) bool {
 			node := nodes[id]
-			stores := node.reachable && (node.hasRoom || !room)
-			return stores && (i != v.Read || node.holds(set.Version, v.Step))
+			stores := node.reachable && (node.hasSpace || !needsSpace)
+			return stores && (i != v.Read || node.holdsData(set.Version, v.Step))
 		}})
 	}
 	return n

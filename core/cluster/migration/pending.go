@@ -4,47 +4,48 @@ import (
 	"granary/core/rt"
 )
 
-// Pending is what a node still has to do for the live layouts.
-type Pending struct {
-	// Version is the version that the node has to get in sync with. It is the newest one or, while reads
-	// still ask the version before and that gives this node data, the one before. Newest is the newest
-	// version.
+// PendingWork is a node's outstanding migration work for the live layouts.
+type PendingWork struct {
+	// Version is the version that the node must sync with next. It is Newest, the newest version, unless
+	// reads still use the previous version and that version assigns data to this node that it lacks.
 	Version, Newest uint64
-	// Sync says that the store does not yet hold all data of Version. Synced is the last version that it is
-	// in sync with. Lost says that it replaces a lost store, and is in sync with no version. Replaced says
-	// that the node has ever lost a store.
+	// Sync is true if the store does not yet hold all data of Version. Synced is the newest version with
+	// which it is in sync. Lost is true if it replaces a lost store and is not yet in sync with any version.
+	// Replaced is true if the node has ever lost a store.
 	Sync           bool
 	Synced         uint64
 	Lost, Replaced bool
-	// Step is the last migration step to Newest of which the store holds all data.
+	// Step is the last step of the migration to Newest for which the store holds all data.
 	Step int
-	// TransferRegisters says that the node, a voter of the version before, has to transfer its registers to
-	// the voters of Newest.
+	// TransferRegisters is true if the node, as a voter of the previous version, must transfer its Paxos
+	// registers to the voters of Newest.
 	TransferRegisters bool
 }
 
-// Pending returns what a node with this store still has to do, and whether that is anything.
-func (s *State) Pending(self rt.NodeID, store []byte) (p Pending, pending bool) {
+// Pending returns the outstanding migration work of a node with the given store. pending is false if there is
+// none.
+func (s *State) Pending(self rt.NodeID, store []byte) (p PendingWork, pending bool) {
 	if s.Layout == nil {
 		return p, false
 	}
-	guard, is := s.Guard(self, store), s.Node(self)
-	p = Pending{Newest: s.Number(), Synced: guard.Synced, Lost: guard.Replacement,
-		Replaced: guard.Replacement || is.Generation > 1, Step: guard.SyncedStep}
+	guard, progress := s.Guard(self, store), s.Node(self)
+	p = PendingWork{Newest: s.Number(), Synced: guard.Synced, Lost: guard.Replacement,
+		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep}
 	wanted := s.Layout
-	if s.Migrating() && guard.Synced < s.Before.Number && s.reads(s.Before.Number) && s.Before.Stores(self) {
+	if s.Migrating() && guard.Synced < s.Before.Number && s.readsUseVersion(s.Before.Number) && s.Before.Stores(self) {
 		wanted = s.Before
 	}
 	p.Version = wanted.Number
 	p.Sync = wanted.Stores(self) && guard.Synced < p.Version
-	p.TransferRegisters = s.Migrating() && !guard.Replacement && is.RegistersTransferred < p.Newest &&
+	p.TransferRegisters = s.Migrating() && !guard.Replacement && progress.RegistersTransferred < p.Newest &&
 		s.Before.Stores(self)
 	return p, p.Sync || p.TransferRegisters
 }
 
-// reads reports whether reads ask a version's set, for any partition or the global tables.
-func (s *State) reads(version uint64) bool {
-	for view := range s.views() {
+// readsUseVersion reports whether reads of any partition, or of the global tables, are served by the given
+// version.
+func (s *State) readsUseVersion(version uint64) bool {
+	for view := range s.allViews() {
 		if view.ReadSet().Version == version {
 			return true
 		}

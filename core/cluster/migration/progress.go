@@ -7,26 +7,26 @@ import (
 	"granary/core/rt"
 )
 
-// Progress is the progress of a migration, as this node knows it.
+// Progress summarizes a running migration, as known to this node.
 type Progress struct {
 	From, To uint64
-	// Parts is the number of partitions, plus one for the global tables. Readable counts those that reads ask
-	// the new set for, Retired those whose old set is retired.
+	// Parts is the number of partitions plus one for the global tables. Of these, Readable are read from the
+	// new replica set, and Retired no longer use the old one.
 	Parts, Readable, Retired int
-	// Syncing are the nodes that are not in sync with the new layout. Carrying are those that have not
-	// transferred their registers, and Closing those that have not read-fenced the old layout. All are
-	// ordered by id.
-	Syncing, Carrying, Closing []rt.NodeID
+	// Syncing lists the nodes that are not in sync with the new layout, Transferring the nodes that have not
+	// transferred their Paxos registers, and Fencing the nodes that have not read-fenced the old layout. All
+	// are sorted by ID.
+	Syncing, Transferring, Fencing []rt.NodeID
 }
 
-// Progress returns the progress of the migration that is going on; nil if there is none.
+// Progress returns the progress of the running migration, or nil if there is none.
 func (s *State) Progress() *Progress {
 	if !s.Migrating() {
 		return nil
 	}
 	j := s.Number()
 	p := &Progress{From: s.Before.Number, To: j, Parts: len(s.Parts) + 1}
-	for v := range s.views() {
+	for v := range s.allViews() {
 		if v.ReadSet().Version == j {
 			p.Readable++
 		}
@@ -36,17 +36,18 @@ func (s *State) Progress() *Progress {
 	}
 	lacking := func(v *layout.Version, done func(NodeProgress) bool) []rt.NodeID {
 		return slices.DeleteFunc(v.StorageNodes(),
-			s.nodes(func(n NodeProgress) bool { return n.Lost || done(n) }))
+			s.progressMatches(func(n NodeProgress) bool { return n.Lost || done(n) }))
 	}
 	p.Syncing = s.Stragglers()
-	p.Carrying = lacking(s.Before, func(n NodeProgress) bool { return n.RegistersTransferred >= j })
-	p.Closing = lacking(s.Before, func(n NodeProgress) bool { return n.ReadFenced >= j })
+	p.Transferring = lacking(s.Before, func(n NodeProgress) bool { return n.RegistersTransferred >= j })
+	p.Fencing = lacking(s.Before, func(n NodeProgress) bool { return n.ReadFenced >= j })
 	return p
 }
 
-// First returns the first replica of a partition that is reachable and holds all acknowledged data, in an
-// order that a hash prefix rotates; ok is false if there is none.
-func (s *State) First(prefix layout.Prefix, reachable func(rt.NodeID) bool) (first rt.NodeID, ok bool) {
+// FirstInSyncReplica returns the first replica of a partition that is reachable and holds all acknowledged
+// data. The order of the replicas is rotated by prefix to spread load. ok is false if there is no such
+// replica.
+func (s *State) FirstInSyncReplica(prefix layout.Prefix, reachable func(rt.NodeID) bool) (first rt.NodeID, ok bool) {
 	if len(s.Parts) == 0 {
 		return first, false
 	}
@@ -54,20 +55,20 @@ func (s *State) First(prefix layout.Prefix, reachable func(rt.NodeID) bool) (fir
 	set := v.ReadSet()
 	for i := range set.Nodes {
 		id := set.Nodes[(i+int(prefix))%len(set.Nodes)]
-		if s.Node(id).holds(set.Version, v.Step) && reachable(id) {
+		if s.Node(id).holdsData(set.Version, v.Step) && reachable(id) {
 			return id, true
 		}
 	}
 	return first, false
 }
 
-// Copies counts the partitions by their reachable replicas that hold all acknowledged data. Entry i is the
-// number of partitions with i such replicas.
+// Copies returns a histogram of replica availability: entry i is the number of partitions with i replicas
+// that are reachable and hold all acknowledged data.
 func (s *State) Copies(reachable func(rt.NodeID) bool) (counts []int) {
 	for _, v := range s.Parts {
 		set := v.ReadSet()
-		n := layout.Count(set.Nodes, func(id rt.NodeID) bool {
-			return s.Node(id).holds(set.Version, v.Step) && reachable(id)
+		n := layout.CountNodes(set.Nodes, func(id rt.NodeID) bool {
+			return s.Node(id).holdsData(set.Version, v.Step) && reachable(id)
 		})
 		for len(counts) <= n {
 			counts = append(counts, 0)

@@ -7,8 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// firstFences returns the migration steps to the newest version up to which one node, and up to which two
-// nodes have read-fenced the version before.
+// firstFences returns the highest migration step that at least one node has read-fenced against the previous
+// version, and the highest that at least two have.
 func (s *State) firstFences() (one, two int) {
 	if !s.Migrating() {
 		return 0, 0
@@ -26,76 +26,81 @@ func (s *State) firstFences() (one, two int) {
 	return one, two
 }
 
-// fenced reports whether a node has read-fenced the version before, for partitions of a step with this set of
-// the newest version. That node found the set readable. The word of one node counts only while that is so: it
-// may be a lie.
-func (s *State) fenced(newest layout.Set, step int) bool {
-	return step <= s.fencedByTwo || step <= s.fencedByOne && s.readable(newest, step)
+// isReadFenced reports whether some node has read-fenced the previous version for the partitions in a step,
+// which implies that it found their set in the newest version readable. A single node might be lying, so its
+// fence counts only while that set really is readable.
+func (s *State) isReadFenced(newest layout.QuorumSet, step int) bool {
+	return step <= s.fencedByTwo || step <= s.fencedByOne && s.isReadable(newest, step)
 }
 
-// readable reports whether a write quorum of a set of the newest version is in sync.
-func (s *State) readable(newest layout.Set, step int) bool {
-	lacks := s.lacks(step)
-	return newest.Writes(func(id rt.NodeID) bool { return !lacks(id) })
+// isReadable reports whether a write quorum of a replica set of the newest version is in sync.
+func (s *State) isReadable(newest layout.QuorumSet, step int) bool {
+	lacks := s.unsyncedFunc(step)
+	return newest.HasWriteQuorum(func(id rt.NodeID) bool { return !lacks(id) })
 }
 
-// FenceableStep returns the migration step up to which a node may read-fence the version before; 0 if none,
-// or if it has done so already. layout.LastStep stands for all of them.
+// FenceableStep returns the migration step up to which node self may read-fence the previous version. It
+// returns 0 if there is no such step or the node has already fenced it, and layout.LastStep if all steps
+// qualify.
 //
-// Three conditions hold up to that step. All sets of the newest version are readable. Every register that can
-// have been decided without the new voters is transferred to them. No straggler is worth waiting for.
+// A step qualifies when all of its replica sets in the newest version are readable, every Paxos register that
+// may have been decided without the new voters has been transferred to them, and no straggler is still being
+// waited for.
 func (s *State) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID) bool) (step int) {
 	if !s.Migrating() || s.Node(self).ReadFenced >= s.Number() {
 		return 0
 	}
 	before := s.globalSet(s.Before)
-	transferred := s.nodes(func(n NodeProgress) bool { return n.RegistersTransferred >= s.Number() })
-	if !slices.Contains(before.Nodes, self) || !before.Reads(transferred) {
+	transferred := s.progressMatches(func(n NodeProgress) bool { return n.RegistersTransferred >= s.Number() })
+	if !slices.Contains(before.Nodes, self) || !before.HasReadQuorum(transferred) {
 		return 0
 	}
-	first := layout.LastStep + 1 // the first step that is not ready
-	for view := range s.views() {
-		if newest := view.Live[len(view.Live)-1]; view.Step < first && !s.fenced(newest, view.Step) &&
-			!s.ready(view, reachable, waitsFor) {
+	first := layout.LastStep + 1 // first step that cannot be fenced yet
+	for view := range s.allViews() {
+		if newest := view.Live[len(view.Live)-1]; view.Step < first && !s.isReadFenced(newest, view.Step) &&
+			!s.canReadFence(view, reachable, waitsFor) {
 			first = view.Step
 		}
 	}
-	if step = first - 1; s.Node(self).readFenced(s.Number(), step) {
+	if step = first - 1; s.Node(self).isReadFenced(s.Number(), step) {
 		return 0
 	}
 	return step
 }
 
-// ready reports whether a node may read-fence the set before for a partition, if no node has done so yet. The
-// newest set must be readable: a write quorum of it is in sync. If it has stragglers, a read quorum of its
-// other nodes must be reachable.
-func (s *State) ready(v View, reachable, waitsFor func(rt.NodeID) bool) bool {
-	newest, lacks := v.Live[len(v.Live)-1], s.lacks(v.Step)
-	if !s.readable(newest, v.Step) {
+// canReadFence reports whether a node may be the first to read-fence a partition's old replica set. A write
+// quorum of the new set must be in sync. If the new set has stragglers, none may still be waited for, and a
+// read quorum of its in-sync nodes must be reachable.
+func (s *State) canReadFence(v View, reachable, waitsFor func(rt.NodeID) bool) bool {
+	newest, lacks := v.Live[len(v.Live)-1], s.unsyncedFunc(v.Step)
+	if !s.isReadable(newest, v.Step) {
 		return false
 	}
 	stragglers := slices.DeleteFunc(slices.Clone(newest.Nodes), func(id rt.NodeID) bool { return !lacks(id) })
 	return len(stragglers) == 0 ||
-		!slices.ContainsFunc(stragglers, waitsFor) && s.answers(newest, v.Step, reachable)
+		!slices.ContainsFunc(stragglers, waitsFor) && s.hasReadQuorum(newest, v.Step, reachable)
 }
 
-// ReadsBlocked reports whether reads of any partition fail that would succeed if the migration went on: the
-// set of the version before has no reachable read quorum, and the newest set has one.
+// ReadsBlocked reports whether reads of some partition fail but would succeed if the migration advanced,
+// because its old replica set has no reachable read quorum and its new set has one.
 func (s *State) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 	if !slices.ContainsFunc(s.Before.StorageNodes(), func(id rt.NodeID) bool { return !reachable(id) }) {
 		return false
 	}
-	for view := range s.views() {
-		if view.ReadSet().Version < view.Layout && !s.answers(view.Live[0], view.Step, reachable) &&
-			s.answers(view.Live[1], view.Step, reachable) {
+	for view := range s.allViews() {
+		if view.ReadSet().Version < view.Layout && !s.hasReadQuorum(view.Live[0], view.Step, reachable) &&
+			s.hasReadQuorum(view.Live[1], view.Step, reachable) {
 			return true
 		}
 	}
 	return false
 }
 
-// answers reports whether a set has a read quorum of nodes that are reachable and hold all acknowledged data,
-// for partitions of a step.
-func (s *State) answers(set layout.Set, step int, reachable func(rt.NodeID) bool) bool {
-	return set.Reads(func(id rt.NodeID) bool { return reachable(id) && s.Node(id).holds(set.Version, step) })
+// hasReadQuorum reports whether a read quorum of set is reachable and holds all acknowledged data for the
+// partitions in a step.
+func (s *State) hasReadQuorum(set layout.QuorumSet, step int, reachable func(rt.NodeID) bool) bool {
+	return set.HasReadQuorum(func(id rt.NodeID) bool {
+		return reachable(id) && s.Node(id).holdsData(set.Version,
+			step)
+	})
 }

@@ -7,75 +7,78 @@ import (
 	"granary/core/rt"
 )
 
-// replicaSets has the sets of a version by partition, without the lost nodes.
+// replicaSets caches a version's replica set for each partition, with lost nodes removed.
 type replicaSets struct {
-	in   *layout.Version
-	lost int // the number of lost nodes, which never shrinks
-	sets []layout.Set
+	version *layout.Version
+	lost    int // number of lost nodes, which never decreases
+	sets    []layout.QuorumSet
 }
 
-// replicaSets returns the sets of a version. It reuses prev, the last result, if nothing changed.
+// replicaSets returns the replica sets of a version. It reuses prev, the previous result, if it is still
+// valid.
 func (s *State) replicaSets(v *layout.Version, prev replicaSets) replicaSets {
-	lost := layout.Count(v.StorageNodes(), s.lost())
-	if prev.in == v && prev.lost == lost {
+	lost := layout.CountNodes(v.StorageNodes(), s.isLostFunc())
+	if prev.version == v && prev.lost == lost {
 		return prev
 	}
-	p := replicaSets{v, lost, make([]layout.Set, v.Params.Partitions)}
+	p := replicaSets{v, lost, make([]layout.QuorumSet, v.Params.Partitions)}
 	for i := range p.sets {
 		first, _ := layout.Partition(i).Range(len(p.sets))
-		if p.sets[i] = v.Set(first); lost > 0 {
-			p.sets[i] = p.sets[i].Without(s.lost())
+		if p.sets[i] = v.QuorumSet(first); lost > 0 {
+			p.sets[i] = p.sets[i].Without(s.isLostFunc())
 		}
 	}
 	return p
 }
 
-// at returns the set of the partition that a prefix belongs to, as a slice of one.
-func (p replicaSets) at(x layout.Prefix) []layout.Set {
+// setAt returns the replica set of the partition that contains x, as a one-element slice.
+func (p replicaSets) setAt(x layout.Prefix) []layout.QuorumSet {
 	i := layout.PartitionOf(x, len(p.sets))
 	return p.sets[i : i+1 : i+1]
 }
 
-// globalSet returns the set of a version for the global tables and the registers.
-func (s *State) globalSet(v *layout.Version) layout.Set { return v.Voters().Without(s.lost()) }
-
-// lost returns a predicate: whether a node is lost. Sets leave lost nodes out. A quorum of such a set needs
-// as many nodes as before, where so many are left, so two quorums always meet. Data that only lost nodes had
-// is lost.
-func (s *State) lost() func(rt.NodeID) bool {
-	return s.nodes(func(n NodeProgress) bool { return n.Lost })
+// globalSet returns a version's quorum set for the global tables and the Paxos registers.
+func (s *State) globalSet(v *layout.Version) layout.QuorumSet {
+	return v.Voters().Without(s.isLostFunc())
 }
 
-// steps has the migration step of each partition.
-type steps struct {
-	of   *layout.Version // the newer version
-	part []int           // by partition of the newer version; nil if no node migrates
+// isLostFunc returns a predicate that reports whether a node is marked as lost. Lost nodes are removed from
+// replica sets, but quorum sizes stay the same as long as enough nodes remain, so quorums still intersect.
+// Data held only by lost nodes is lost.
+func (s *State) isLostFunc() func(rt.NodeID) bool {
+	return s.progressMatches(func(n NodeProgress) bool { return n.Lost })
 }
 
-// stepsOf returns the steps of the migration to the newest version, while any node migrates. It reuses prev,
-// the last result, if the layout is the same.
-func (s *State) stepsOf(prev steps) steps {
+// partitionSteps maps each partition to its migration step.
+type partitionSteps struct {
+	version     *layout.Version // target version of the migration
+	byPartition []int           // indexed by partition of the target version; nil if no node is migrating
+}
+
+// stepsOf returns the steps of the migration to the newest version, or the zero value if no node is
+// migrating. It reuses prev, the previous result, if the layout is unchanged.
+func (s *State) stepsOf(prev partitionSteps) partitionSteps {
 	switch {
-	case !s.bySteps():
-		return steps{}
-	case prev.part == nil || prev.of != s.Layout:
-		return steps{s.Layout, layout.MigrationSteps(s.Before, s.Layout)}
+	case !s.usesSteps():
+		return partitionSteps{}
+	case prev.byPartition == nil || prev.version != s.Layout:
+		return partitionSteps{s.Layout, layout.MigrationSteps(s.Before, s.Layout)}
 	}
 	return prev
 }
 
-// bySteps reports whether any node migrates to the newest version step by step. That is so while the
-// migration goes on, and afterwards until the last straggler is in sync. A replacement store has no steps; it
-// copies everything at once.
-func (s *State) bySteps() bool {
-	isReplacement := s.nodes(func(n NodeProgress) bool { return n.Generation > 1 && n.Synced == 0 })
+// usesSteps reports whether any node is migrating to the newest version in steps. This holds during the
+// migration, and afterwards until the last straggler is in sync. A replacement store does not use steps; it
+// copies all of its data at once.
+func (s *State) usesSteps() bool {
+	isReplacement := s.progressMatches(func(n NodeProgress) bool { return n.Generation > 1 && n.Synced == 0 })
 	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.Stragglers(), isReplacement)) > 0
 }
 
-// at returns the migration step of the partition that a prefix belongs to; 0 if no node migrates.
-func (t steps) at(x layout.Prefix) int {
-	if t.part == nil {
+// stepAt returns the migration step of the partition that contains x, or 0 if no node is migrating.
+func (t partitionSteps) stepAt(x layout.Prefix) int {
+	if t.byPartition == nil {
 		return 0
 	}
-	return t.part[layout.PartitionOf(x, len(t.part))]
+	return t.byPartition[layout.PartitionOf(x, len(t.byPartition))]
 }

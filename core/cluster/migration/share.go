@@ -7,39 +7,42 @@ import (
 	"granary/core/rt"
 )
 
-// Share is a partition, or the global tables, that a node has to hold, with the sources of its data.
-type Share struct {
-	Set   layout.Set // the sources
-	self  rt.NodeID
-	knows bool // the node's own data counts as one source
-	fresh bool // but only together with another source
-	held  bool // the node holds all data already
+// SyncTarget is a partition, or the global tables, that a node must hold, together with the sources to copy
+// it from.
+type SyncTarget struct {
+	Set              layout.QuorumSet // source replicas
+	self             rt.NodeID
+	selfCounts       bool // whether the node's own data counts as a source
+	needsOtherSource bool // whether at least one other source is required too
+	complete         bool // whether the node already holds all of the data
 }
 
-// Share returns the share of a partition with this view; ok is false if the node does not have to hold it.
+// SyncTarget returns the sources for the partition with view v. ok is false if the node does not have to hold
+// the partition.
 //
-// The node copies the data from a read quorum of the view's read set, and then holds all that was
-// acknowledged. It counts itself as a source if its own data is complete enough:
-//   - In the set of g.Version, or of a later one, each member has stored all that it acknowledged since that
-//     version was chosen. A replaced store is the exception.
-//   - Data that was acknowledged before is complete at each member that is in sync.
-func (g Pending) Share(self rt.NodeID, v View) (s Share, ok bool) {
+// The node copies from a read quorum of the view's read set, after which it holds all acknowledged data. It
+// counts itself as a source if its own data is complete enough:
+//
+//   - In the replica set of g.Version or a later version, each member has stored everything that it
+//     acknowledged since that version was chosen, unless its store was replaced.
+//   - Data acknowledged earlier is complete on each member that is in sync.
+func (g PendingWork) SyncTarget(self rt.NodeID, v View) (s SyncTarget, ok bool) {
 	set := v.ReadSet()
-	held := g.Version == g.Newest && StepsDone{g.Newest, g.Step}.covers(v.Layout, v.Step)
-	s = Share{Set: set, self: self, held: held}
+	held := g.Version == g.Newest && StepsDone{g.Newest, g.Step}.coversStep(v.Layout, v.Step)
+	s = SyncTarget{Set: set, self: self, complete: held}
 	member := slices.Contains(set.Nodes, self)
-	s.fresh = set.Version >= g.Version && !g.Replaced
-	s.knows = s.fresh || set.Version < g.Version && g.Synced >= set.Version && member
-	return s, slices.ContainsFunc(v.Live, func(live layout.Set) bool {
+	s.needsOtherSource = set.Version >= g.Version && !g.Replaced
+	s.selfCounts = s.needsOtherSource || set.Version < g.Version && g.Synced >= set.Version && member
+	return s, slices.ContainsFunc(v.Live, func(live layout.QuorumSet) bool {
 		return live.Version == g.Version && slices.Contains(live.Nodes, self)
 	})
 }
 
-// Done reports whether the node has copied the share from enough sources; copied says from which. A share
-// that the node already reported as held is done, whatever its set is now. The only replica of a partition
-// has no sources: its own data is all there is. If fewer sources are left than a quorum needs, all of them
-// are enough.
-func (s Share) Done(copied func(rt.NodeID) bool) bool {
+// Done reports whether the node has copied from enough sources; copied reports whether it has finished
+// copying from a given node. A target that the node has already reported as synced is done, regardless of its
+// current replica set. So is a partition whose only replica is this node. If fewer sources remain than a
+// quorum requires, copying from all of them suffices.
+func (s SyncTarget) Done(copied func(rt.NodeID) bool) bool {
 	others, from := 0, 0
 	for _, id := range s.Set.Nodes {
 		if id == s.self {
@@ -49,13 +52,13 @@ func (s Share) Done(copied func(rt.NodeID) bool) bool {
 			from++
 		}
 	}
-	if from == others || s.held {
+	if from == others || s.complete {
 		return true
 	}
-	return s.Set.Reads(func(id rt.NodeID) bool {
+	return s.Set.HasReadQuorum(func(id rt.NodeID) bool {
 		if id == s.self {
-			return s.knows
+			return s.selfCounts
 		}
 		return copied(id)
-	}) && (from > 0 || !s.fresh)
+	}) && (from > 0 || !s.needsOtherSource)
 }

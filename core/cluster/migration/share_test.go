@@ -8,10 +8,10 @@ import (
 	"granary/core/rt"
 )
 
-// TestShareOfReplacementStore: a replacement store has copied enough exactly if every write quorum, without
-// the lost store, has one of its sources; or if it has copied from all others. The test tries all small
-// clusters, also those whose voters count by zones.
-func TestShareOfReplacementStore(t *testing.T) {
+// TestSyncTargetOfReplacementStore checks that a replacement store has copied enough exactly when its sources
+// intersect every write quorum apart from the lost store, or when it has copied from all other replicas. It
+// covers all small clusters, including those with quorums by zone.
+func TestSyncTargetOfReplacementStore(t *testing.T) {
 	for _, zones := range [][]int{{1}, {2}, {3}, {5}, {2, 2}, {1, 1, 1}, {2, 1, 1}, {2, 2, 1}, {3, 2, 1},
 		{2, 2, 2}, {1, 1, 1, 1}, {2, 1, 1, 1}} {
 		var roles []layout.Role
@@ -22,10 +22,10 @@ func TestShareOfReplacementStore(t *testing.T) {
 			}
 		}
 		set := layout.Voters(1, roles)
-		v := View{Layout: 1, Live: []layout.Set{set}}
+		v := View{Layout: 1, Live: []layout.QuorumSet{set}}
 		for lost := range set.Nodes {
-			g := Pending{Version: 1, Lost: true, Replaced: true}
-			share, ok := g.Share(set.Nodes[lost], v)
+			g := PendingWork{Version: 1, Lost: true, Replaced: true}
+			share, ok := g.SyncTarget(set.Nodes[lost], v)
 			if !ok {
 				t.Fatalf("zones %v: node %d has no share", zones, lost)
 			}
@@ -49,50 +49,50 @@ func inMask(mask int) func(rt.NodeID) bool {
 }
 
 // meetsAll reports whether every write quorum has a node of the mask.
-func meetsAll(set layout.Set, mask int) bool {
+func meetsAll(set layout.QuorumSet, mask int) bool {
 	for q := range 1 << len(set.Nodes) {
-		if set.Writes(inMask(q)) && q&mask == 0 {
+		if set.HasWriteQuorum(inMask(q)) && q&mask == 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// TestShareOfAMember: a node that is in sync with the version before counts itself. A new node of a readable
-// set needs one other source at least. A gateway has no share.
-func TestShareOfAMember(t *testing.T) {
+// TestSyncTargetOfMember checks that a node in sync with the previous version counts itself as a source, that
+// a new node in a readable set needs at least one other source, and that a gateway has no sync target.
+func TestSyncTargetOfMember(t *testing.T) {
 	ids := []rt.NodeID{{0}, {1}, {2}, {3}}
 	before, newest := layout.Majority(1, ids[:3]), layout.Majority(2, ids[1:])
 	for _, c := range []struct {
 		name    string
-		pending Pending
+		pending PendingWork
 		self    int
 		read    int
 		need    int // of others, in any order; -1: no share
 	}{
-		{"in sync with the set that is read", Pending{Version: 2, Synced: 1}, 1, 0, 1},
-		{"not in sync with it", Pending{Version: 2}, 1, 0, 2},
-		{"new, and the set that is read is the old one", Pending{Version: 2}, 3, 0, 2},
-		{"new, and the new set is readable", Pending{Version: 2}, 3, 1, 1},
-		{"lost, and the new set is readable", Pending{Version: 2, Lost: true, Replaced: true}, 3, 1,
+		{"in sync with the set that is read", PendingWork{Version: 2, Synced: 1}, 1, 0, 1},
+		{"not in sync with it", PendingWork{Version: 2}, 1, 0, 2},
+		{"new, and the set that is read is the old one", PendingWork{Version: 2}, 3, 0, 2},
+		{"new, and the new set is readable", PendingWork{Version: 2}, 3, 1, 1},
+		{"lost, and the new set is readable", PendingWork{Version: 2, Lost: true, Replaced: true}, 3, 1,
 			2},
-		{"lost once, and in sync with the set before", Pending{Version: 2, Synced: 1,
+		{"lost once, and in sync with the set before", PendingWork{Version: 2, Synced: 1,
 			Replaced: true}, 1, 0, 1},
-		{"lost once, and the new set is readable", Pending{Version: 2, Synced: 1, Replaced: true}, 3,
+		{"lost once, and the new set is readable", PendingWork{Version: 2, Synced: 1, Replaced: true}, 3,
 			1, 2},
-		{"behind in the set that is read", Pending{Version: 1, Newest: 2}, 1, 0, 1},
-		{"behind in a set that is read no more", Pending{Version: 1, Newest: 2}, 1, 1, 1},
-		{"behind in a set that is read no more, not in the new one", Pending{Version: 1, Newest: 2},
+		{"behind in the set that is read", PendingWork{Version: 1, Newest: 2}, 1, 0, 1},
+		{"behind in a set that is read no more", PendingWork{Version: 1, Newest: 2}, 1, 1, 1},
+		{"behind in a set that is read no more, not in the new one", PendingWork{Version: 1, Newest: 2},
 			0, 1, 2},
-		{"behind, and in the new set alone", Pending{Version: 1, Newest: 2}, 3, 0, -1},
-		{"not in the new set", Pending{Version: 2, Synced: 1}, 0, 0, -1},
-		{"has it already", Pending{Version: 2, Newest: 2, Step: 3}, 3, 1, 0},
-		{"has what comes before it", Pending{Version: 2, Newest: 2, Step: 2}, 3, 1, 1},
-		{"has a part of another change", Pending{Version: 3, Newest: 3, Step: 3}, 3, 1, -1},
-		{"has it for the new set, and is behind", Pending{Version: 1, Newest: 2, Step: 3}, 1, 0, 1},
+		{"behind, and in the new set alone", PendingWork{Version: 1, Newest: 2}, 3, 0, -1},
+		{"not in the new set", PendingWork{Version: 2, Synced: 1}, 0, 0, -1},
+		{"has it already", PendingWork{Version: 2, Newest: 2, Step: 3}, 3, 1, 0},
+		{"has what comes before it", PendingWork{Version: 2, Newest: 2, Step: 2}, 3, 1, 1},
+		{"has a part of another change", PendingWork{Version: 3, Newest: 3, Step: 3}, 3, 1, -1},
+		{"has it for the new set, and is behind", PendingWork{Version: 1, Newest: 2, Step: 3}, 1, 0, 1},
 	} {
-		view := View{Layout: 2, Live: []layout.Set{before, newest}, Read: c.read, Step: 3}
-		share, ok := c.pending.Share(ids[c.self], view)
+		view := View{Layout: 2, Live: []layout.QuorumSet{before, newest}, Read: c.read, Step: 3}
+		share, ok := c.pending.SyncTarget(ids[c.self], view)
 		if ok != (c.need >= 0) {
 			t.Errorf("%s: has a share: %v", c.name, ok)
 		}

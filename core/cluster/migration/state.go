@@ -9,27 +9,27 @@ import (
 	"granary/core/rt"
 )
 
-// State has what follows from the cluster document: which replica sets are live, and which of them answer.
-// It is computed once per change of the document, and never changes.
+// State is the routing state derived from the cluster document: the live replica sets of each partition, and
+// the set that serves reads. It is computed once per document change and is immutable.
 type State struct {
 	Layouts
-	// Node returns the progress of a node; zero if it is no member.
+	// Node returns a node's migration progress, or the zero value for a non-member.
 	Node func(rt.NodeID) NodeProgress
-	// Global is the view of the global tables. Parts has the views of the partitions, by those of the live
-	// version that has more. Both are empty before the first layout.
+	// Global is the view of the global tables. Parts holds the view of each partition, using the larger
+	// partition count of the live versions. Both are empty before the first layout.
 	Global View
 	Parts  []View
 
-	steps steps
-	// before and newest have the replica sets of the two versions.
+	steps partitionSteps
+	// before and newest cache the replica sets of the previous and the newest version.
 	before, newest replicaSets
-	// fencedByOne and fencedByTwo are the steps up to which so many nodes have read-fenced the version
-	// before.
+	// fencedByOne and fencedByTwo are the highest steps that at least one node, and at least two nodes, have
+	// read-fenced against the previous version.
 	fencedByOne, fencedByTwo int
 }
 
-// NewState returns the state for a document with these layouts. It reuses what it can of prev, the state
-// before; nil if there is none.
+// NewState computes the state for the given layouts and node progress. It reuses unchanged parts of prev, the
+// previous state, which may be nil.
 func NewState(l Layouts, node func(rt.NodeID) NodeProgress, prev *State) *State {
 	if prev == nil {
 		prev = &State{}
@@ -42,16 +42,16 @@ func NewState(l Layouts, node func(rt.NodeID) NodeProgress, prev *State) *State 
 	s.fencedByOne, s.fencedByTwo = s.firstFences()
 	s.newest = s.replicaSets(l.Layout, prev.newest)
 	partitions := l.Layout.Params.Partitions
-	var before []layout.Set
+	var before []layout.QuorumSet
 	if l.Migrating() {
 		s.before = s.replicaSets(l.Before, prev.before)
-		partitions, before = max(partitions, l.Before.Params.Partitions), []layout.Set{s.globalSet(l.Before)}
+		partitions, before = max(partitions, l.Before.Params.Partitions), []layout.QuorumSet{s.globalSet(l.Before)}
 	}
 	globalStep := 0
-	if s.steps.part != nil {
+	if s.steps.byPartition != nil {
 		globalStep = layout.GlobalStep
 	}
-	s.Global = s.view(before, []layout.Set{s.globalSet(l.Layout)}, globalStep)
+	s.Global = s.buildView(before, []layout.QuorumSet{s.globalSet(l.Layout)}, globalStep)
 	if s.sameParts(prev) {
 		s.Parts = prev.Parts
 		return s
@@ -60,39 +60,40 @@ func NewState(l Layouts, node func(rt.NodeID) NodeProgress, prev *State) *State 
 	for p := range s.Parts {
 		first, _ := layout.Partition(p).Range(partitions)
 		if l.Migrating() {
-			before = s.before.at(first)
+			before = s.before.setAt(first)
 		}
-		s.Parts[p] = s.view(before, s.newest.at(first), s.steps.at(first))
+		s.Parts[p] = s.buildView(before, s.newest.setAt(first), s.steps.stepAt(first))
 	}
 	return s
 }
 
-// sameParts reports whether the partitions have the views of prev: no layout changes, and no node was lost.
+// sameParts reports whether the partition views of prev are still valid: no migration is running, the layout
+// is the same, and no further node was lost.
 func (s *State) sameParts(prev *State) bool {
-	return !s.Migrating() && !prev.Migrating() && s.steps.of == prev.steps.of &&
-		s.newest.in == prev.newest.in && s.newest.lost == prev.newest.lost
+	return !s.Migrating() && !prev.Migrating() && s.steps.version == prev.steps.version &&
+		s.newest.version == prev.newest.version && s.newest.lost == prev.newest.lost
 }
 
-// view returns the view of the partitions of one step: the set of the newest version and, until it is
-// retired, that of the version before.
-func (s *State) view(before, newest []layout.Set, step int) View {
+// buildView returns the view for partitions in the given step. It contains the replica set of the newest
+// version and, until it is retired, the set of the previous version.
+func (s *State) buildView(before, newest []layout.QuorumSet, step int) View {
 	view := View{Layout: s.Number(), Live: newest, Step: step}
 	if len(before) == 0 {
 		return view
 	}
-	fenced := s.fenced(newest[0], step)
-	if fenced && s.retired(before[0], step) {
+	fenced := s.isReadFenced(newest[0], step)
+	if fenced && s.isSetRetired(before[0], step) {
 		return view
 	}
-	view.Live = []layout.Set{before[0], newest[0]}
+	view.Live = []layout.QuorumSet{before[0], newest[0]}
 	if fenced || s.allSynced(newest[0], step) {
 		view.Read = 1
 	}
 	return view
 }
 
-// views yields the view of each partition, and that of the global tables.
-func (s *State) views() iter.Seq[View] {
+// allViews yields the view of each partition, followed by the view of the global tables.
+func (s *State) allViews() iter.Seq[View] {
 	return func(yield func(View) bool) {
 		for _, view := range s.Parts {
 			if !yield(view) {
@@ -103,9 +104,9 @@ func (s *State) views() iter.Seq[View] {
 	}
 }
 
-// Retired reports whether the version before the newest one is retired in every partition.
+// Retired reports whether the previous version is retired in every partition and in the global tables.
 func (s *State) Retired() bool {
-	for view := range s.views() {
+	for view := range s.allViews() {
 		if len(view.Live) > 1 {
 			return false
 		}
@@ -113,48 +114,50 @@ func (s *State) Retired() bool {
 	return true
 }
 
-// Guard returns the guard of a node's store that follows from the document.
+// Guard returns the guard that the cluster document implies for a node's store.
 func (s *State) Guard(self rt.NodeID, store []byte) Guard {
-	is := s.Node(self)
-	g := Guard{Newest: s.Number(), ReadFence: max(is.ReadFenced, s.Stable)}
-	if bytes.Equal(is.Store, store) {
-		g.Since, g.Synced = is.Since, is.Synced
-		if is.Partly.Version == g.Newest {
-			g.SyncedStep = is.Partly.Step
+	progress := s.Node(self)
+	g := Guard{Newest: s.Number(), ReadFence: max(progress.ReadFenced, s.Stable)}
+	if bytes.Equal(progress.Store, store) {
+		g.Since, g.Synced = progress.Since, progress.Synced
+		if progress.SyncedSteps.Version == g.Newest {
+			g.SyncedStep = progress.SyncedSteps.Step
 		}
 	}
-	if s.Migrating() && is.ReadFencing.Version == g.Newest {
-		g.ReadFenceStep = is.ReadFencing.Step
+	if s.Migrating() && progress.ReadFencing.Version == g.Newest {
+		g.ReadFenceStep = progress.ReadFencing.Step
 	}
-	g.Replacement = g.Synced == 0 && (is.Generation > 1 || !bytes.Equal(is.Store, store) && is.Generation > 0)
+	g.Replacement = g.Synced == 0 && (progress.Generation > 1 || !bytes.Equal(progress.Store, store) &&
+		progress.Generation > 0)
 	return g
 }
 
-// nodes returns a predicate: whether has is true of a node's progress.
-func (s *State) nodes(has func(NodeProgress) bool) func(rt.NodeID) bool {
+// progressMatches returns a predicate that reports whether a node's progress satisfies has.
+func (s *State) progressMatches(has func(NodeProgress) bool) func(rt.NodeID) bool {
 	return func(id rt.NodeID) bool { return has(s.Node(id)) }
 }
 
-// lacks returns a predicate: whether a node is not in sync with the newest version, for partitions of a step.
-func (s *State) lacks(step int) func(rt.NodeID) bool {
-	return s.nodes(func(n NodeProgress) bool { return !n.synced(s.Number(), step) })
+// unsyncedFunc returns a predicate that reports whether a node is not yet in sync with the newest version for
+// the partitions in a step.
+func (s *State) unsyncedFunc(step int) func(rt.NodeID) bool {
+	return s.progressMatches(func(n NodeProgress) bool { return !n.isSynced(s.Number(), step) })
 }
 
-// allSynced reports whether all nodes of a set of the newest version are in sync, for partitions of a step.
-// Then the set tolerates as many failures as the set before.
-func (s *State) allSynced(set layout.Set, step int) bool {
-	return !slices.ContainsFunc(set.Nodes, s.lacks(step))
+// allSynced reports whether every node in a replica set of the newest version is in sync for the partitions
+// in a step. The new set then tolerates as many failures as the old one.
+func (s *State) allSynced(set layout.QuorumSet, step int) bool {
+	return !slices.ContainsFunc(set.Nodes, s.unsyncedFunc(step))
 }
 
-// retired reports whether a set of the version before is retired, for partitions of a step: the nodes without
-// a read fence are no read quorum. So no coordinator that knows only that version can find a read or a write
-// quorum.
-func (s *State) retired(set layout.Set, step int) bool {
-	return !set.Reads(s.nodes(func(n NodeProgress) bool { return !n.readFenced(s.Number(), step) }))
+// isSetRetired reports whether a replica set of the previous version is retired for the partitions in a step.
+// It is retired once its nodes without a read fence no longer form a read quorum, so a coordinator that knows
+// only that version can reach neither a read nor a write quorum.
+func (s *State) isSetRetired(set layout.QuorumSet, step int) bool {
+	return !set.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool { return !n.isReadFenced(s.Number(), step) }))
 }
 
-// Stragglers returns the nodes that are neither lost nor in sync with the newest version.
+// Stragglers returns the storage nodes of the newest version that are neither in sync with it nor lost.
 func (s *State) Stragglers() []rt.NodeID {
 	return slices.DeleteFunc(s.Layout.StorageNodes(),
-		s.nodes(func(n NodeProgress) bool { return n.Lost || n.Synced >= s.Number() }))
+		s.progressMatches(func(n NodeProgress) bool { return n.Lost || n.Synced >= s.Number() }))
 }

@@ -7,12 +7,12 @@ import (
 	"granary/core/rt"
 )
 
-// Range is a range of hash prefixes.
+// Range is an inclusive range of hash prefixes.
 type Range struct{ First, Last layout.Prefix }
 
-// Surplus returns the hash prefixes whose data a node may drop, and how many partitions they are. The newest
-// version gives these partitions to other nodes, which hold all of their data, and no coordinator can ask
-// this node for them.
+// Surplus returns the hash prefix ranges whose data a node may drop, and the number of partitions in them.
+// The newest version assigns these partitions to other nodes, which hold all of their data, and no
+// coordinator can still read them from this node.
 func (s *State) Surplus(self rt.NodeID) (surplus []Range, partitions int) {
 	for p, v := range s.Parts {
 		if slices.Contains(v.Targets(), self) || !s.canDrop(v, self) {
@@ -29,9 +29,9 @@ func (s *State) Surplus(self rt.NodeID) (surplus []Range, partitions int) {
 	return surplus, partitions
 }
 
-// canDrop reports whether a node that had a partition may drop it: all nodes of its only live set are in
-// sync, and no coordinator can ask the former node.
+// canDrop reports whether a former replica may drop a partition. All nodes of the partition's only live set
+// must be in sync, and no coordinator may still be able to read from the former replica.
 func (s *State) canDrop(v View, former rt.NodeID) bool {
 	return len(v.Live) == 1 && s.allSynced(v.Live[0], v.Step) &&
-		(!s.Migrating() || s.Node(former).readFenced(v.Layout, v.Step))
+		(!s.Migrating() || s.Node(former).isReadFenced(v.Layout, v.Step))
 }

@@ -7,26 +7,27 @@ import (
 	"granary/core/rt"
 )
 
-// View has the replica sets of one partition, or of the global tables: one set for each live layout version,
-// oldest first. A write needs a write quorum of every set; only the votes of Live[Read] count. A read asks a
-// read quorum of Live[Read].
+// View holds the replica sets of one partition, or of the global tables: one set per live layout version,
+// oldest first. A write needs a write quorum in every set, but only the votes of Live[Read] count. A read
+// needs a read quorum of Live[Read].
 type View struct {
-	Layout   uint64       // number of the newest live version
-	Live     []layout.Set // never empty in a cluster that has a layout
-	Step     int          // migration step to Layout; 0 if no node migrates
-	Read     int          // index of the newest set that holds all acknowledged data
-	Learners []rt.NodeID  // get every write, but count in no quorum; only for global tables
+	Layout   uint64             // number of the newest live version
+	Live     []layout.QuorumSet // never empty once the cluster has a layout
+	Step     int                // step in the migration to Layout; 0 if no node is migrating
+	Read     int                // index in Live of the newest set that holds all acknowledged data
+	Learners []rt.NodeID        // receive all writes but count toward no quorum; global tables only
 }
 
-// ReadSet returns the set that reads ask.
-func (v View) ReadSet() layout.Set { return v.Live[v.Read] }
+// ReadSet returns the replica set that serves reads.
+func (v View) ReadSet() layout.QuorumSet { return v.Live[v.Read] }
 
-// Plan returns the plan of a request with this view, by which replicas judge it.
+// Plan returns the Plan to send with requests based on this view, which replicas check against their guards.
 func (v View) Plan() Plan {
 	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step}
 }
 
-// Targets returns all nodes that a write goes to, without duplicates: the sets in order, then the learners.
+// Targets returns all nodes that receive a write, without duplicates: the live sets in order, followed by the
+// learners.
 func (v View) Targets() []rt.NodeID {
 	if len(v.Live) == 1 && len(v.Learners) == 0 {
 		return v.Live[0].Nodes

@@ -15,20 +15,21 @@ import (
 	"granary/core/rt"
 )
 
-// Limits of a register.
+// Size limits of a register.
 const (
-	// KeyMax is the longest key, in bytes.
+	// KeyMax is the maximum length of a key, in bytes.
 	KeyMax = 256
-	// ValueMax is the longest value, in bytes.
+	// ValueMax is the maximum length of a value, in bytes.
 	ValueMax = 2 << 20
 )
 
-// keyPrefix begins the local keys of this package.
+// keyPrefix is the prefix of this package's keys in the local store.
 const keyPrefix = "\x01register/"
 
 var kindState = codec.Register(0x60, 1, "register state")
 
-// ballot identifies an attempt to change a register. The greater one wins. Zero is before every attempt.
+// ballot identifies one attempt to change a register. A higher ballot preempts a lower one, and the zero
+// ballot precedes all others.
 type ballot struct {
 	Round uint64    `cbor:"1,keyasint"`
 	Node  rt.NodeID `cbor:"2,keyasint"` // the proposer
@@ -38,22 +39,23 @@ func (b ballot) compare(o ballot) int {
 	return cmp.Or(cmp.Compare(b.Round, o.Round), b.Node.Compare(o.Node))
 }
 
-// state is what a voter has promised and accepted for one register. Promised >= Accepted.
-type state struct {
+// acceptorState is an acceptor's durable record for one register. Promised >= Accepted always holds.
+type acceptorState struct {
 	Promised ballot `cbor:"1,keyasint"`
 	Accepted ballot `cbor:"2,keyasint"`
-	Value    []byte `cbor:"3,keyasint,omitempty"` // accepted; nil if Accepted is zero
+	Value    []byte `cbor:"3,keyasint,omitempty"` // accepted value; nil if Accepted is zero
 }
 
 type prepareRequest struct {
 	Key    string         `cbor:"1,keyasint"`
-	Ballot ballot         `cbor:"2,keyasint"` // zero: only read the state
+	Ballot ballot         `cbor:"2,keyasint"` // zero reads the state without a promise
 	Plan   migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
-// prepareResponse has the state before the promise. The promise is given if State.Promised < Ballot.
+// prepareResponse carries the acceptor's state before the request. The promise was granted if State.Promised
+// is lower than the request's ballot.
 type prepareResponse struct {
-	State state `cbor:"1,keyasint"`
+	State acceptorState `cbor:"1,keyasint"`
 }
 
 type acceptRequest struct {
@@ -63,25 +65,27 @@ type acceptRequest struct {
 	Plan   migration.Plan `cbor:"4,keyasint,omitzero"`
 }
 
-// acceptResponse has the earlier promise. The value is accepted if Promised <= Ballot.
+// acceptResponse carries the acceptor's promise before the request. The value was accepted if Promised is at
+// most the request's ballot.
 type acceptResponse struct {
 	Promised ballot `cbor:"1,keyasint"`
 }
 
 var (
-	// methodPrepare goes from a proposer to a voter: it promises to accept nothing below a ballot, and
-	// returns what was accepted (CASPaxos, phase 1).
+	// methodPrepare is sent by a proposer to an acceptor. The acceptor promises to reject lower ballots and
+	// returns its last accepted value (CASPaxos phase 1).
 	methodPrepare = rpc.NewMethod[prepareRequest, prepareResponse]("register.prepare", rpc.Meta)
-	// methodAccept goes from a proposer to a voter: it accepts a value under a ballot, unless a higher one
-	// was promised (CASPaxos, phase 2).
+	// methodAccept is sent by a proposer to an acceptor. The acceptor accepts the value unless it has
+	// promised a higher ballot (CASPaxos phase 2).
 	methodAccept = rpc.NewMethod[acceptRequest, acceptResponse]("register.accept", rpc.Meta)
 )
 
-// believe refuses what another node says of a register, if no later change could exceed it soon. Rounds count
-// attempts. A voter takes any round up to the number of hlc.Clock.Horizon, which rises faster than rounds.
+// checkHorizon rejects a round or value timestamp from another node that is too high for a later proposal to
+// exceed, so that a faulty node cannot block a register. The limit is the numeric value of hlc.Clock.Horizon,
+// which grows faster than rounds, since rounds only count attempts.
 //
 // Errors: hlc.ErrAhead.
-func (r *Registers) believe(key string, s state) error {
+func (r *Registers) checkHorizon(key string, s acceptorState) error {
 	at := hlc.Stamp(max(s.Promised.Round, s.Accepted.Round))
 	if s.Value != nil && r.stamp != nil {
 		at = max(at, r.stamp(key, s.Value))
@@ -95,20 +99,20 @@ func (r *Registers) believe(key string, s state) error {
 
 func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepareRequest) (*prepareResponse,
 	error) {
-	var before state
-	if err := r.believe(req.Key, state{Promised: req.Ballot}); err != nil {
+	var before acceptorState
+	if err := r.checkHorizon(req.Key, acceptorState{Promised: req.Ballot}); err != nil {
 		return nil, err
 	}
 	if req.Ballot == (ballot{}) {
 		err := r.store.View(func(w kv.Reader) (err error) {
-			if err = r.admit(w, req.Plan); err == nil {
-				before, err = load(w, req.Key)
+			if err = r.admitVote(w, req.Plan); err == nil {
+				before, err = loadState(w, req.Key)
 			}
 			return err
 		})
 		return &prepareResponse{before}, err
 	}
-	before, err := r.change(ctx, req.Key, req.Plan, func(s state) (state, bool) {
+	before, err := r.updateState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
 		if req.Ballot.compare(s.Promised) <= 0 {
 			return s, false
 		}
@@ -124,23 +128,23 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", req.Key, len(req.Value),
 			ValueMax)
 	}
-	if err := r.believe(req.Key, state{Promised: req.Ballot, Value: req.Value}); err != nil {
+	if err := r.checkHorizon(req.Key, acceptorState{Promised: req.Ballot, Value: req.Value}); err != nil {
 		return nil, err
 	}
-	before, err := r.change(ctx, req.Key, req.Plan, func(s state) (state, bool) {
+	before, err := r.updateState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
 		if req.Ballot.compare(s.Promised) < 0 {
 			return s, false
 		}
-		return state{Promised: req.Ballot, Accepted: req.Ballot, Value: req.Value}, true
+		return acceptorState{Promised: req.Ballot, Accepted: req.Ballot, Value: req.Value}, true
 	})
 	return &acceptResponse{before.Promised}, err
 }
 
-// admit refuses requests that were planned with an old layout. It also refuses every vote of a store that may
-// have forgotten votes.
+// admitVote rejects requests planned with an outdated layout, and all requests to a store that may have
+// forgotten earlier votes.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
-func (r *Registers) admit(w kv.Reader, p migration.Plan) error {
+func (r *Registers) admitVote(w kv.Reader, p migration.Plan) error {
 	if _, err := migration.AdmitWrite(r.env, w, p); err != nil {
 		return err
 	}
@@ -151,14 +155,16 @@ func (r *Registers) admit(w kv.Reader, p migration.Plan) error {
 	return nil
 }
 
-// change replaces the state of a register, durably, if f returns true. It returns the state before.
-func (r *Registers) change(ctx context.Context, key string, p migration.Plan, f func(state) (state, bool)) (
-	before state, err error) {
+// updateState durably replaces a register's acceptor state with the result of f, if f returns true. It
+// returns the previous state.
+func (r *Registers) updateState(ctx context.Context, key string, p migration.Plan,
+	f func(acceptorState) (acceptorState, bool)) (
+	before acceptorState, err error) {
 	err = r.store.Update(ctx, func(w kv.Writer) (err error) {
-		if err = r.admit(w, p); err != nil {
+		if err = r.admitVote(w, p); err != nil {
 			return err
 		}
-		if before, err = load(w, key); err != nil {
+		if before, err = loadState(w, key); err != nil {
 			return err
 		}
 		after, changed := f(before)
@@ -175,16 +181,17 @@ func (r *Registers) change(ctx context.Context, key string, p migration.Plan, f 
 	return before, err
 }
 
-// Accepted calls f for the registers whose keys begin with prefix, in order, until f returns false. value is
-// what this node accepted last. It may be undecided; Read decides it. f must be short and must not wait.
+// Accepted calls f, in key order, for each register whose key begins with prefix, until f returns false.
+// value is the last value that this node accepted. It may not be decided; Read decides it. f must be quick
+// and must not block.
 //
-// Errors: codec.ErrCorrupt, of the store.
+// Errors: codec.ErrCorrupt, store errors.
 func (r *Registers) Accepted(prefix string, f func(key string, value []byte) bool) error {
 	start := []byte(keyPrefix + prefix)
 	end := append(slices.Clone(start), 0xff)
 	return r.store.View(func(w kv.Reader) (failed error) {
 		w.Ascend(start, end, func(k, raw []byte) bool {
-			s, err := codec.Load[state](raw, kindState)
+			s, err := codec.Load[acceptorState](raw, kindState)
 			if err != nil {
 				failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
 				return false
@@ -195,20 +202,21 @@ func (r *Registers) Accepted(prefix string, f func(key string, value []byte) boo
 	})
 }
 
-// load reads the state of a register. The value is a copy.
+// loadState reads a register's acceptor state. The returned value is a copy.
 //
-// Errors: a bad key; codec.ErrCorrupt, since a damaged state must not pass for one without promises.
-func load(r kv.Reader, key string) (state, error) {
+// Errors: an invalid key; codec.ErrCorrupt, because a damaged state must not be mistaken for one without
+// promises.
+func loadState(r kv.Reader, key string) (acceptorState, error) {
 	if key == "" || len(key) > KeyMax {
-		return state{}, fmt.Errorf("register key of %d bytes: want 1 to %d", len(key), KeyMax)
+		return acceptorState{}, fmt.Errorf("register key of %d bytes: want 1 to %d", len(key), KeyMax)
 	}
 	raw := r.Get([]byte(keyPrefix + key))
 	if raw == nil {
-		return state{}, nil
+		return acceptorState{}, nil
 	}
-	s, err := codec.Load[state](raw, kindState)
+	s, err := codec.Load[acceptorState](raw, kindState)
 	if err != nil {
-		return state{}, fmt.Errorf("register %.300q: %w", key, err)
+		return acceptorState{}, fmt.Errorf("register %.300q: %w", key, err)
 	}
 	s.Value = bytes.Clone(s.Value)
 	return s, nil

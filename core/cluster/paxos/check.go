@@ -7,13 +7,14 @@ import (
 	"granary/core/lib/codec"
 )
 
-// CheckRecord checks a record of this package in a store at rest. known is false if another package wrote it.
+// CheckRecord validates one of this package's records during an offline check of a store. known is false if
+// the record belongs to another package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	name, ok := strings.CutPrefix(string(key), keyPrefix)
 	if !ok {
 		return false, nil
 	}
-	s, err := codec.Load[state](value, kindState)
+	s, err := codec.Load[acceptorState](value, kindState)
 	switch {
 	case err != nil:
 		return true, err

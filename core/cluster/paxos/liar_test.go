@@ -21,9 +21,9 @@ func stampIn(value []byte) hlc.Stamp {
 	return 0
 }
 
-// TestLiarBlocksNoRegister: a voter sends the greatest round, or a value with the greatest timestamp, and
-// says that it has promised and accepted them. The others change the register, while it answers them and
-// after it was shut out.
+// TestLiarBlocksNoRegister has a voter send the maximum round, or a value with the maximum timestamp, and
+// claim to have promised and accepted them. The others must still be able to change the register, both while
+// that voter responds and after it is removed.
 func TestLiarBlocksNoRegister(t *testing.T) {
 	for name, round := range map[string]func(*hlc.Clock) uint64{
 		"greatest":           func(*hlc.Clock) uint64 { return math.MaxUint64 },
@@ -41,8 +41,8 @@ func TestLiarBlocksNoRegister(t *testing.T) {
 			}
 			do(liar, func(ctx context.Context, r *Registers) {
 				plan := migration.Plan{Newest: 1, Anchor: 1}
-				_, err := r.change(ctx, "k", plan, func(state) (state, bool) {
-					return state{Promised: lie, Accepted: lie, Value: value}, true
+				_, err := r.updateState(ctx, "k", plan, func(acceptorState) (acceptorState, bool) {
+					return acceptorState{Promised: lie, Accepted: lie, Value: value}, true
 				})
 				for _, h := range honest {
 					to := h.env.Self()

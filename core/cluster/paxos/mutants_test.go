@@ -8,7 +8,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// TestBrokenPromise: a voter that accepts what it promised not to is noticed.
+// TestBrokenPromise checks that a voter that accepts a ballot below its promise is detected.
 func TestBrokenPromise(t *testing.T) {
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, "register: broken promise")

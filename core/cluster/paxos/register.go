@@ -21,32 +21,33 @@ const changeTimeout = 10 * time.Second
 // conflictBackoff is the mean delay before a change is retried.
 var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
 
-// Topology is the part of a *membership.Cluster that registers need.
+// Topology is the subset of *membership.Cluster that Registers uses.
 type Topology interface {
-	// GlobalView returns the voters.
+	// GlobalView returns the voters of each live layout version.
 	GlobalView() (migration.View, error)
-	// Describe names a node for people.
+	// Describe returns a node's name for use in messages.
 	Describe(rt.NodeID) string
-	// HedgeDelay returns how long answers from nodes usually take at most.
+	// HedgeDelay returns the time within which the given nodes normally respond.
 	HedgeDelay([]rt.NodeID) time.Duration
-	// Learn fetches the layout of another node.
-	Learn(context.Context, rt.NodeID) error
+	// FetchDocument fetches the cluster document, and with it the layout, from another node.
+	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config has what a node's registers need. All fields but Stamp are required.
+// Config holds the dependencies of Registers. All fields except Stamp are required.
 type Config struct {
 	Env   rt.Env
 	Store kv.Store
 	Clock *hlc.Clock
-	// Stamp returns the newest timestamp in a value, which the next value must exceed. nil: values have none.
+	// Stamp returns the newest HLC timestamp in a value, which the next value must exceed. It is nil if
+	// values contain no timestamps.
 	Stamp    func(key string, value []byte) hlc.Stamp
 	Topology Topology
 	Quorum   *quorum.Engine
 	Endpoint *rpc.Endpoint
 }
 
-// Registers gives a node access to the registers of its cluster, and makes it a voter. Safe for concurrent
-// use.
+// Registers provides a node with access to the cluster's registers, acting as both proposer and acceptor. It
+// is safe for concurrent use.
 type Registers struct {
 	env           rt.Env
 	store         kv.Store
@@ -58,7 +59,7 @@ type Registers struct {
 	expectedDelay quorum.ExpectedDelay
 }
 
-// New returns a node's registers and registers their methods with the endpoint.
+// New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
 		quorum: c.Quorum, endpoint: c.Endpoint,
@@ -69,27 +70,28 @@ func New(c Config) *Registers {
 	return r
 }
 
-// Change replaces the value of a register by the result of f, and returns the result once it is decided. now
-// is nil while no value was decided. If f returns an error, Change returns it, and the value that f got is
-// decided. So an answer such as "the name is taken" is final.
+// Change replaces a register's value with the result of f, and returns that result once it is decided. f
+// receives the current value, which is nil if none has been decided. If f returns an error, Change returns it
+// after ensuring that the value f received is decided, so an outcome such as "the name is taken" is final.
 //
-// Errors: f's; *quorum.Error, which is quorum.ErrUnknown if a voter may have accepted the value.
-// Rounds: 2; one more pair for each concurrent change of the same register.
+// Errors: the error from f; *quorum.Error, which matches quorum.ErrUnknown if a voter may have accepted the
+// value.
+// Round trips: 2, plus 2 for each concurrent change of the same register.
 func (r *Registers) Change(ctx context.Context, key string,
-	f func(now []byte) ([]byte, error)) (decided []byte, err error) {
+	f func(current []byte) ([]byte, error)) (decided []byte, err error) {
 	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	return (&changing{Registers: r, key: key}).run(ctx, f)
+	return (&proposal{Registers: r, key: key}).run(ctx, f)
 }
 
-// Read returns the value of a register, nil if none was ever decided.
+// Read returns a register's value, or nil if none was ever decided.
 //
 // Errors: *quorum.Error.
-// Rounds: 1 if a quorum accepted the same ballot last; else those of a Change that changes nothing.
+// Round trips: 1 if a quorum last accepted the same ballot; otherwise as for a Change that keeps the value.
 func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
 	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	c := &changing{Registers: r, key: key, repeatable: true}
+	c := &proposal{Registers: r, key: key, idempotent: true}
 	newest, decided, err := c.prepare(ctx, ballot{})
 	if err != nil {
 		return nil, err
@@ -97,27 +99,27 @@ func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
 	if decided {
 		return newest.Value, nil
 	}
-	return c.run(ctx, func(now []byte) ([]byte, error) { return now, nil })
+	return c.run(ctx, func(current []byte) ([]byte, error) { return current, nil })
 }
 
-// Decide returns the value that is decided for a register, for good: value, unless another one was decided
-// before.
+// Decide uses a register as a write-once value. It proposes value and returns the decided value, which
+// differs if another one was decided first.
 //
-// Errors, rounds: as Change.
+// Errors and round trips: as for Change.
 func (r *Registers) Decide(ctx context.Context, key string, value []byte) ([]byte, error) {
-	return r.Change(ctx, key, func(now []byte) ([]byte, error) {
-		if now != nil {
-			return now, nil
+	return r.Change(ctx, key, func(current []byte) ([]byte, error) {
+		if current != nil {
+			return current, nil
 		}
 		return value, nil
 	})
 }
 
-// Transfer makes sure that every register of which this node ever accepted a value is decided among the
-// voters of all live layouts. Each voter of an old set calls it, behind its fence: then no change that knows
-// the old set alone can reach the voter any more.
+// Transfer ensures that every register for which this node has accepted a value is decided among the voters
+// of all live layouts. Each voter of the old layout calls it after raising its write fence, so that no
+// proposal that knows only the old voters can still reach it.
 //
-// Errors: those of Read, codec.ErrCorrupt.
+// Errors: as for Read; codec.ErrCorrupt.
 func (r *Registers) Transfer(ctx context.Context) error {
 	var keys []string
 	err := r.Accepted("", func(key string, _ []byte) bool { keys = append(keys, key); return true })
@@ -130,59 +132,61 @@ func (r *Registers) Transfer(ctx context.Context) error {
 }
 
 var (
-	// errOvertaken means that a voter promised, or accepted, a greater ballot.
-	errOvertaken = quorum.ErrPreempted
-	// errSuperseded means that a value went out, and another one was accepted after it. The second may or may
-	// not follow from the first, so a repetition could make the change twice.
+	// errPreempted indicates that a voter has promised or accepted a higher ballot.
+	errPreempted = quorum.ErrPreempted
+	// errSuperseded indicates that the proposal's value was sent, and a different value was accepted
+	// afterwards. The second value may or may not derive from the first, so a retry could apply the change
+	// twice.
 	errSuperseded = errors.New("another change came between")
 )
 
-// changing is one change in progress.
-type changing struct {
+// proposal is the proposer's state for one change of a register, across its attempts.
+type proposal struct {
 	*Registers
 	key        string
-	repeatable bool // whether the change may be made twice
-	pause      time.Duration
-	round      uint64        // the greatest round that a voter reported
-	sent       ballot        // of the last value that went out, and may be accepted; zero: none did
-	last       *quorum.Tally // of the round before
+	idempotent bool // whether the change may safely be applied twice
+	backoff    time.Duration
+	round      uint64        // highest round reported by any voter
+	sent       ballot        // ballot of the last accept request sent; zero if none
+	lastTally  *quorum.Tally // tally of the most recent phase
 }
 
-// run repeats attempts until one is not overtaken.
-func (c *changing) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
+// run retries the proposal, with backoff, until an attempt is not preempted.
+func (c *proposal) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
 	for {
-		value, err := c.attempt(ctx, f)
-		if !errors.Is(err, errOvertaken) {
+		value, err := c.tryBallot(ctx, f)
+		if !errors.Is(err, errPreempted) {
 			return value, err
 		}
-		if err := c.rest(ctx); err != nil {
-			return nil, c.missed(c.last, err)
+		if err := c.backOff(ctx); err != nil {
+			return nil, c.quorumError(c.lastTally, err)
 		}
 	}
 }
 
-// attempt makes one attempt, with a ballot above all that voters reported.
-func (c *changing) attempt(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
+// tryBallot runs the prepare and accept phases once, with a ballot higher than any that the voters have
+// reported.
+func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
 	b := ballot{Round: c.round + 1, Node: c.env.Self()}
 	newest, decided, err := c.prepare(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	if newest.Accepted.compare(c.sent) > 0 && c.sent != (ballot{}) && !c.repeatable {
-		return nil, c.missed(c.last, errSuperseded)
+	if newest.Accepted.compare(c.sent) > 0 && c.sent != (ballot{}) && !c.idempotent {
+		return nil, c.quorumError(c.lastTally, errSuperseded)
 	}
 	value, refused := f(bytes.Clone(newest.Value))
 	switch {
 	case refused != nil && decided:
 		return nil, refused
 	case refused != nil:
-		value = newest.Value // decide the value that f refused
+		value = newest.Value // make sure that the value that f rejected is decided
 	case len(value) > ValueMax:
 		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", c.key, len(value),
 			ValueMax)
 	}
 	if newest.Accepted == (ballot{}) && value == nil {
-		return nil, refused // the register was never set, and stays so
+		return nil, refused // the register was never set and stays unset
 	}
 	if !decided || !bytes.Equal(value, newest.Value) {
 		if err := c.accept(ctx, b, value); err != nil {
@@ -195,15 +199,16 @@ func (c *changing) attempt(ctx context.Context, f func([]byte) ([]byte, error)) 
 	return value, nil
 }
 
-// prepare asks the voters to promise b, and returns the newest state that they accepted. decided says that a
-// quorum accepted that state last, so it is decided already. A zero b asks for no promise.
-func (c *changing) prepare(ctx context.Context, b ballot) (newest state, decided bool, err error) {
+// prepare asks the voters to promise b, and returns the state with the highest accepted ballot. decided is
+// true if a quorum last accepted that ballot, so that its value is already decided. A zero b only reads the
+// states.
+func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState, decided bool, err error) {
 	accepted := map[rt.NodeID]ballot{}
-	view, err := gather(ctx, c, 0, func(ctx context.Context, to rt.NodeID, p migration.Plan) (
+	view, err := callVoters(ctx, c, 0, func(ctx context.Context, to rt.NodeID, p migration.Plan) (
 		*prepareResponse, error) {
 		resp, err := methodPrepare.Call(ctx, c.endpoint, to, &prepareRequest{Key: c.key, Ballot: b, Plan: p})
 		if err == nil {
-			err = c.believe(c.key, resp.State)
+			err = c.checkHorizon(c.key, resp.State)
 		}
 		return resp, err
 	}, func(from rt.NodeID, p *prepareResponse) bool {
@@ -218,7 +223,7 @@ func (c *changing) prepare(ctx context.Context, b ballot) (newest state, decided
 		return true
 	})
 	if err != nil {
-		return state{}, false, err
+		return acceptorState{}, false, err
 	}
 	same := quorum.NewTally(view, false)
 	for _, set := range view.Live {
@@ -232,28 +237,28 @@ func (c *changing) prepare(ctx context.Context, b ballot) (newest state, decided
 }
 
 // accept asks the voters to accept value with ballot b.
-func (c *changing) accept(ctx context.Context, b ballot, value []byte) error {
+func (c *proposal) accept(ctx context.Context, b ballot, value []byte) error {
 	c.sent = b
 	call := func(ctx context.Context, to rt.NodeID, p migration.Plan) (*acceptResponse, error) {
 		req := &acceptRequest{Key: c.key, Ballot: b, Value: value, Plan: p}
 		resp, err := methodAccept.Call(ctx, c.endpoint, to, req)
 		if err == nil {
-			err = c.believe(c.key, state{Promised: resp.Promised})
+			err = c.checkHorizon(c.key, acceptorState{Promised: resp.Promised})
 		}
 		return resp, err
 	}
-	_, err := gather(ctx, c, int64(len(value)), call, func(_ rt.NodeID, a *acceptResponse) bool {
+	_, err := callVoters(ctx, c, int64(len(value)), call, func(_ rt.NodeID, a *acceptResponse) bool {
 		c.round = max(c.round, a.Promised.Round)
 		return a.Promised.compare(b) <= 0
 	})
 	return err
 }
 
-// gather calls all voters, and returns when a quorum of each live set gave an answer for which counts returns
-// true. The other calls go on in the background, each with about so many bytes.
+// callVoters calls all voters, and returns once a quorum of each live set has sent a response that satisfies
+// counts. The remaining calls finish in the background, each accounted as the given number of bytes.
 //
-// Errors: errOvertaken if too many answers were refused; *quorum.Error if too few came.
-func gather[R any](ctx context.Context, c *changing, bytes int64,
+// Errors: errPreempted if too many voters rejected the ballot; *quorum.Error if too few responded.
+func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 	call func(context.Context, rt.NodeID, migration.Plan) (R, error), counts func(rt.NodeID, R) bool) (
 	migration.View, error) {
 	view, err := c.topology.GlobalView()
@@ -267,39 +272,40 @@ func gather[R any](ctx context.Context, c *changing, bytes int64,
 		})
 	defer round.Detach(bytes)
 	tally := quorum.NewTally(view, false)
-	c.last = tally
-	overtaken := false
+	c.lastTally = tally
+	preempted := false
 	for reply := range round.GatherBallot(ctx, c.expectedDelay, tally) {
 		answer := reply.Answer(quorum.Stored)
 		if reply.Err == nil && !counts(reply.Node, reply.Value) {
-			overtaken, answer = true, quorum.Answer{Vote: quorum.Refused, Err: errOvertaken}
+			preempted, answer = true, quorum.Answer{Vote: quorum.Refused, Err: errPreempted}
 		}
 		tally.Add(reply.Node, answer)
 	}
 	switch verdict := tally.Verdict(false); {
 	case verdict == quorum.Acked:
 		return view, nil
-	case verdict == quorum.Exhausted && (overtaken || c.replanned(ctx, view, tally)):
-		return view, errOvertaken // by a new layout: try again with its voters
+	case verdict == quorum.Exhausted && (preempted || c.refreshLayout(ctx, view, tally)):
+		return view, errPreempted // possibly by a new layout; retry with its voters
 	case verdict == quorum.Waiting && tally.Contested():
-		c.replanned(ctx, view, tally)
-		return view, errOvertaken
+		c.refreshLayout(ctx, view, tally)
+		return view, errPreempted
 	}
-	return view, c.missed(tally, round.Err())
+	return view, c.quorumError(tally, round.Err())
 }
 
-// replanned fetches the layout of a voter that refused an older one, and reports whether the voters have
-// changed.
-func (c *changing) replanned(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
-	return quorum.Learn(ctx, c.topology, tally.Failures(),
-		quorum.Replanned(view.Plan(), c.topology.GlobalView))
+// refreshLayout fetches the layout from voters that rejected the request's layout as outdated, and reports
+// whether the plan has changed.
+func (c *proposal) refreshLayout(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
+	return quorum.RefreshLayout(ctx, c.topology, tally.Failures(),
+		quorum.PlanChanged(view.Plan(), c.topology.GlobalView))
 }
 
-// missed returns the error of a failed change. Its outcome is unknown only if a value was sent.
-func (c *changing) missed(tally *quorum.Tally, cause error) error {
-	c.quorum.Missed("register")
+// quorumError returns the error for a failed change. Its outcome is unknown only if an accept request was
+// sent.
+func (c *proposal) quorumError(tally *quorum.Tally, cause error) error {
+	c.quorum.CountFailure("register")
 	sent := c.sent != (ballot{})
-	e := tally.Missed(fmt.Sprintf("register %q", c.key), c.topology.Describe, sent)
+	e := tally.QuorumError(fmt.Sprintf("register %q", c.key), c.topology.Describe, sent)
 	e.Op, e.Unknown = "change", sent
 	if cause != nil && len(e.Causes) == 0 {
 		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: cause})
@@ -307,9 +313,9 @@ func (c *changing) missed(tally *quorum.Tally, cause error) error {
 	return e
 }
 
-// rest waits for a random time before the next attempt, longer each time, so that one of several concurrent
-// changes succeeds.
-func (c *changing) rest(ctx context.Context) error {
-	c.pause = conflictBackoff.Next(c.pause)
-	return c.env.Sleep(ctx, rt.Jitter(c.env.Rand("register/rest"), c.pause))
+// backOff sleeps before the next attempt for a random, exponentially growing time, so that one of several
+// competing proposers succeeds.
+func (c *proposal) backOff(ctx context.Context) error {
+	c.backoff = conflictBackoff.Next(c.backoff)
+	return c.env.Sleep(ctx, rt.Jitter(c.env.Rand("register/rest"), c.backoff))
 }

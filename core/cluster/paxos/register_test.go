@@ -46,11 +46,11 @@ type testNode struct {
 	registers *Registers
 }
 
-func (c *testCluster) GlobalView() (migration.View, error)    { return c.view, nil }
-func (c *testCluster) Describe(id rt.NodeID) string           { return id.Short() }
-func (c *testCluster) HedgeDelay([]rt.NodeID) time.Duration   { return 2 * roundTrip }
-func (c *testCluster) Learn(context.Context, rt.NodeID) error { return nil }
-func (c *testCluster) route(p rt.NodeID) (rpc.Route, bool)    { return rpc.Route{Addr: c.addrs[p]}, true }
+func (c *testCluster) GlobalView() (migration.View, error)            { return c.view, nil }
+func (c *testCluster) Describe(id rt.NodeID) string                   { return id.Short() }
+func (c *testCluster) HedgeDelay([]rt.NodeID) time.Duration           { return 2 * roundTrip }
+func (c *testCluster) FetchDocument(context.Context, rt.NodeID) error { return nil }
+func (c *testCluster) route(p rt.NodeID) (rpc.Route, bool)            { return rpc.Route{Addr: c.addrs[p]}, true }
 
 func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
@@ -74,7 +74,7 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 		ids = append(ids, simnet.PeerOf(h.id))
 		c.homes = append(c.homes, h)
 	}
-	c.view = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
+	c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, ids)}}
 	for _, h := range c.homes {
 		c.boot(h)
 	}
@@ -229,7 +229,7 @@ func (c *testCluster) check(err error) {
 	}
 }
 
-// TestLinearizable: the history of a register is linearizable, despite crashes and partitions.
+// TestLinearizable checks that a register's history is linearizable under crashes and network partitions.
 func TestLinearizable(t *testing.T) {
 	swaps, unknown := 0, 0
 	for seed := range uint64(60) {
@@ -252,8 +252,8 @@ func TestLinearizable(t *testing.T) {
 	}
 }
 
-// TestRounds: a change takes two rounds, a read one.
-func TestRounds(t *testing.T) {
+// TestRoundTrips checks that a change takes two round trips and a read takes one.
+func TestRoundTrips(t *testing.T) {
 	c := newTestCluster(t, 1)
 	set := func(value string) func([]byte) ([]byte, error) {
 		return func([]byte) ([]byte, error) { return []byte(value), nil }
@@ -282,8 +282,9 @@ func TestRounds(t *testing.T) {
 	}
 }
 
-// TestRefusal: the value that a function refuses is decided, and does not change.
-func TestRefusal(t *testing.T) {
+// TestRejectedValueIsDecided checks that a value for which the change function returns an error is decided
+// and left unchanged.
+func TestRejectedValueIsDecided(t *testing.T) {
 	c := newTestCluster(t, 2)
 	h := c.homes[0]
 	taken := errors.New("taken")
@@ -319,8 +320,9 @@ func TestRefusal(t *testing.T) {
 	})
 }
 
-// TestMinority: a node that is cut off from the majority changes nothing, and returns an error.
-func TestMinority(t *testing.T) {
+// TestMinorityCannotChange checks that a node cut off from the majority gets an error and leaves the register
+// unchanged.
+func TestMinorityCannotChange(t *testing.T) {
 	c := newTestCluster(t, 3)
 	for _, h := range c.homes[2:] {
 		c.check(c.model.Isolate(h.name))

@@ -12,31 +12,31 @@ import (
 	"granary/core/rt"
 )
 
-// statesBytesMax bounds the values in one message; the last one may exceed it.
+// statesBytesMax limits the size of the values in one statesResponse. The last value may exceed it.
 const statesBytesMax = 1 << 20
 
-// statesMax bounds the registers in one message.
+// statesMax is the maximum number of registers in one statesResponse.
 const statesMax = 1000
 
 type statesRequest struct {
-	After  string           `cbor:"1,keyasint"` // the last key of the previous message
-	Source migration.Source `cbor:"2,keyasint"` // what the voter must be
+	After  string                      `cbor:"1,keyasint"` // last key of the previous response
+	Source migration.SourceRequirement `cbor:"2,keyasint"` // conditions that the responding voter must meet
 }
 
 type keyedState struct {
-	Key   string `cbor:"1,keyasint"`
-	State state  `cbor:"2,keyasint"`
+	Key   string        `cbor:"1,keyasint"`
+	State acceptorState `cbor:"2,keyasint"`
 }
 
 type statesResponse struct {
-	States []keyedState `cbor:"1,keyasint,omitempty"` // ordered by key; empty at the end
+	States []keyedState `cbor:"1,keyasint,omitempty"` // sorted by key; empty when there are no more
 }
 
-// methodStates goes from a new voter to an old one: it copies promises and accepted values before the new
-// voter takes part.
+// methodStates is sent by a new voter to an existing one. It copies promises and accepted values before the
+// new voter starts to vote.
 var methodStates = rpc.NewMethod[statesRequest, statesResponse]("register.states", rpc.Bulk)
 
-// handleStates returns the promises and accepted values of this voter, from a key on.
+// handleStates returns a page of this voter's acceptor states, starting after the requested key.
 func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequest) (*statesResponse,
 	error) {
 	resp := &statesResponse{}
@@ -48,7 +48,7 @@ func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequ
 		}
 		size, failed := 0, error(nil)
 		w.Ascend(start, end, func(k, raw []byte) bool {
-			s, err := codec.Load[state](raw, kindState)
+			s, err := codec.Load[acceptorState](raw, kindState)
 			if err != nil {
 				failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
 				return false
@@ -63,24 +63,24 @@ func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequ
 	return resp, err
 }
 
-// TakeOver copies the promises and accepted values of another voter. A voter that lost its store does not
-// know its own votes. It must copy from a read quorum of others, after every change that counted its lost
-// votes is over. Then it has promised at least as much as before.
+// CopyVotesFrom merges another voter's promises and accepted values into this node's. A voter that has lost
+// its store does not know its own votes. It must copy from a read quorum of other voters, after every
+// proposal that counted its lost votes has ended. Its promises are then at least as high as before.
 //
-// Errors: migration.ErrOldLayout and migration.ErrSyncing if the peer does not match source; those of the
-// call and of the store.
-func (r *Registers) TakeOver(ctx context.Context, peer rt.NodeID, source migration.Source) error {
+// Errors: migration.ErrOldLayout or migration.ErrSyncing if the peer does not satisfy source; RPC and store
+// errors.
+func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source migration.SourceRequirement) error {
 	for req := (&statesRequest{Source: source}); ; {
 		resp, err := methodStates.Call(ctx, r.endpoint, peer, req)
 		if err != nil || len(resp.States) == 0 {
 			return err
 		}
 		for _, k := range resp.States {
-			if err := r.believe(k.Key, k.State); err != nil {
+			if err := r.checkHorizon(k.Key, k.State); err != nil {
 				return err
 			}
 		}
-		if err := r.store.Update(ctx, func(w kv.Writer) error { return adopt(w, resp.States) }); err != nil {
+		if err := r.store.Update(ctx, func(w kv.Writer) error { return mergeStates(w, resp.States) }); err != nil {
 			return err
 		}
 		last := resp.States[len(resp.States)-1].Key
@@ -91,10 +91,10 @@ func (r *Registers) TakeOver(ctx context.Context, peer rt.NodeID, source migrati
 	}
 }
 
-// adopt raises this voter's states to those of another one.
-func adopt(w kv.Writer, states []keyedState) error {
+// mergeStates raises this voter's promised and accepted ballots to those in states.
+func mergeStates(w kv.Writer, states []keyedState) error {
 	for _, k := range states {
-		mine, err := load(w, k.Key)
+		mine, err := loadState(w, k.Key)
 		if err != nil {
 			return err
 		}

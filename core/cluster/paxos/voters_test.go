@@ -34,7 +34,7 @@ func (c *testCluster) guard(h *testNode, g migration.Guard) {
 	})
 }
 
-func (c *testCluster) voters(version uint64, homes ...*testNode) layout.Set {
+func (c *testCluster) voters(version uint64, homes ...*testNode) layout.QuorumSet {
 	var ids []rt.NodeID
 	for _, h := range homes {
 		ids = append(ids, h.env.Self())
@@ -42,17 +42,17 @@ func (c *testCluster) voters(version uint64, homes ...*testNode) layout.Set {
 	return layout.Majority(version, ids)
 }
 
-// TestTransfer: the voters of one layout transfer their registers to those of the next, which are other
-// nodes, before the old ones are left out. Otherwise decided values are forgotten (invariant 4).
+// TestTransfer checks that decided values survive a layout change that replaces all voters, provided that the
+// old voters transfer their registers before they are retired (invariant 4).
 func TestTransfer(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: registers not transferred") {
 		c := newTestCluster(t, 5, mutant)
 		old, newer := c.voters(1, c.homes[:3]...), c.voters(2, c.homes[3:]...)
-		c.view = migration.View{Layout: 1, Live: []layout.Set{old}}
+		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{old}}
 		if got, err := c.decide(c.homes[0], "first"); got != "first" || err != nil {
 			t.Fatal(got, err)
 		}
-		c.view = migration.View{Layout: 2, Live: []layout.Set{old, newer}}
+		c.view = migration.View{Layout: 2, Live: []layout.QuorumSet{old, newer}}
 		for _, h := range c.homes[:2] {
 			c.guard(h, migration.Guard{Newest: 2})
 			c.do(h, func(ctx context.Context) {
@@ -61,25 +61,25 @@ func TestTransfer(t *testing.T) {
 				}
 			})
 		}
-		c.view = migration.View{Layout: 2, Live: []layout.Set{newer}}
+		c.view = migration.View{Layout: 2, Live: []layout.QuorumSet{newer}}
 		got, err := c.decide(c.homes[3], "second")
 		if err != nil || (got == "first") != (mutant == "") {
 			t.Errorf("mutant %q: decided %q, %v", mutant, got, err)
 		}
-		c.view = migration.View{Layout: 1, Live: []layout.Set{old}}
+		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{old}}
 		if got, err := c.decide(c.homes[2], "late"); !errors.Is(err, migration.ErrOldLayout) {
 			t.Errorf("mutant %q: with the old voters alone: %q, %v", mutant, got, err)
 		}
 	}
 }
 
-// TestLostVoter: a voter that lost its store is silent until it has copied the votes of the others. Otherwise
-// a majority that includes it decides again (invariant 5).
+// TestLostVoter checks that a voter that lost its store does not vote until it has copied the other voters'
+// states. Otherwise a majority that includes it could decide a second value (invariant 5).
 func TestLostVoter(t *testing.T) {
 	for _, mutant := range sched.Variants("register: a lost store votes") {
 		c := newTestCluster(t, 6, mutant)
 		a, b, late := c.homes[0], c.homes[1], c.homes[2]
-		c.view = migration.View{Layout: 1, Live: []layout.Set{c.voters(1, a, b, late)}}
+		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{c.voters(1, a, b, late)}}
 		late.env.Kill()
 		if got, err := c.decide(a, "first"); got != "first" || err != nil {
 			t.Fatal(got, err)
@@ -107,7 +107,7 @@ func TestLostVoter(t *testing.T) {
 		c.run(time.Second)
 		for _, from := range []*testNode{a, late} {
 			c.do(b, func(ctx context.Context) {
-				if err := b.registers.TakeOver(ctx, from.env.Self(), migration.Source{}); err != nil {
+				if err := b.registers.CopyVotesFrom(ctx, from.env.Self(), migration.SourceRequirement{}); err != nil {
 					t.Error(err)
 				}
 			})

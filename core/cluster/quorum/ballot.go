@@ -11,14 +11,14 @@ import (
 	"granary/core/rt"
 )
 
-// ErrPreempted, as the error of an Answer, means that the replica has promised a higher ballot.
+// ErrPreempted, as the error of an Answer, indicates that the replica has promised a higher Paxos ballot.
 var ErrPreempted = errors.New("preempted by a higher ballot")
 
-// ExpectedDelay returns how long those of the nodes that have not answered usually take at most. It is 0 if
-// none of them can be expected to answer.
+// ExpectedDelay returns the time within which the nodes that have not yet answered would normally respond. It
+// returns 0 if none of them is expected to respond.
 type ExpectedDelay func(nodes []rt.NodeID, answered func(rt.NodeID) bool) time.Duration
 
-// NewExpectedDelay returns an ExpectedDelay that expects answers from node self and from connected nodes,
+// NewExpectedDelay returns an ExpectedDelay that expects responses from node self and from connected nodes
 // within their hedge delay.
 func NewExpectedDelay(self rt.NodeID, connected func(rt.NodeID) bool,
 	hedgeDelay func([]rt.NodeID) time.Duration) ExpectedDelay {
@@ -33,12 +33,13 @@ func NewExpectedDelay(self rt.NodeID, connected func(rt.NodeID) bool,
 	}
 }
 
-// GatherBallot is Gather for one phase of Paxos, which was sent to all nodes at once.
+// GatherBallot is a variant of Gather for one Paxos phase, which is sent to all nodes at once.
 //
-// A ballot that one replica of three has rejected needs both others, and one of them may be silent or slow. A
-// higher ballot would not need that one. So once the tally is [Tally.Contested], GatherBallot ends without a
-// verdict when the remaining nodes are overdue. They get their expected delay, and at least half as long
-// again as the others took, since round trip estimates do not include the time for a commit.
+// A ballot that one of three replicas has rejected needs both of the others, one of which may be slow or
+// down, whereas a higher ballot would not need that replica. Once the tally is [Tally.Contested],
+// GatherBallot therefore ends without a verdict when the remaining nodes are overdue. It waits for their
+// expected delay, and for at least half of the time elapsed so far, because round-trip estimates do not
+// include commit latency.
 func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay,
 	tally *Tally) iter.Seq[Reply[R]] {
 	env := r.engine.env
@@ -65,16 +66,16 @@ func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay
 	}
 }
 
-// Contested reports whether the tally is not acknowledged, although the replicas that have answered would be
-// enough for another attempt: those among them that rejected this one want a higher ballot or a newer layout.
+// Contested reports whether the tally is unacknowledged even though the replicas that have answered would
+// suffice for a retry, because some of them rejected this attempt only for its ballot, timestamp or layout.
 func (t *Tally) Contested() bool {
 	rejected := func(id rt.NodeID) bool {
-		a, _ := t.answer(id)
+		a, _ := t.answerOf(id)
 		return a.Vote == TooOld || errors.Is(a.Err, ErrPreempted) || errors.Is(a.Err, migration.ErrOldLayout)
 	}
 	for i, set := range t.sets {
-		counts := t.counts(i)
-		if !set.Writes(func(id rt.NodeID) bool { return counts(id) || rejected(id) }) {
+		counts := t.countsInSet(i)
+		if !set.HasWriteQuorum(func(id rt.NodeID) bool { return counts(id) || rejected(id) }) {
 			return false
 		}
 	}

@@ -9,40 +9,41 @@ import (
 	"granary/core/rt"
 )
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors for use with errors.Is.
 var (
-	// ErrUnavailable means that too few replicas answered.
+	// ErrUnavailable indicates that too few replicas responded.
 	ErrUnavailable = errors.New("not enough replicas answered")
-	// ErrUnknown means that a write may have taken effect, or may yet. Such an error is ErrUnavailable too.
+	// ErrUnknown indicates that a write may have taken effect, or may still do so. An error that matches it
+	// also matches ErrUnavailable.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrSilent is the cause given for a replica that did not answer in time.
+	// ErrSilent is the cause reported for a replica that did not respond in time.
 	ErrSilent = errors.New("no answer")
 )
 
 // Cause is one replica's error.
 type Cause struct {
-	Node string // name and zone
+	Node string // the node's name and zone
 	Err  error
 }
 
-// Error says which quorum was missed.
+// Error describes an operation that failed to reach a quorum.
 type Error struct {
 	Op      string // "read" or "write"
 	Subject string
-	Need    int // answers needed
+	Need    int // number of responses needed
 	Got     int
-	Of      int // replicas asked; 0 if none was
+	Of      int // number of replicas asked; 0 if none
 	Unknown bool
-	// Zones are the zones that the quorum lacks, where voters count by zones. Need, Got and Of count zones
-	// then.
+	// Zones describes the zones missing from the quorum, if quorums count zones. Need, Got and Of are then
+	// numbers of zones.
 	Zones  []string
 	Causes []Cause
 }
 
-// Lack fills in the quorum that is missed, where only the nodes that answered reports gave an answer.
-func (e *Error) Lack(set layout.Set, answered func(rt.NodeID) bool) {
-	e.Need, e.Of, e.Zones = set.Write, len(set.Nodes), set.Lacking(answered)
-	e.Got = layout.Count(set.Nodes, answered)
+// SetCounts sets Need, Got, Of and Zones for a write quorum of set, given the nodes that have answered.
+func (e *Error) SetCounts(set layout.QuorumSet, answered func(rt.NodeID) bool) {
+	e.Need, e.Of, e.Zones = set.Write, len(set.Nodes), set.ZonesBelowQuorum(answered)
+	e.Got = layout.CountNodes(set.Nodes, answered)
 	if set.Zones != nil {
 		e.Of, e.Got = len(set.Zones), len(set.Zones)-len(e.Zones)
 	}
@@ -74,8 +75,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Incomplete returns the error of an operation with several steps, of which one failed with err after an
-// earlier one may have taken effect. It is ErrUnknown whatever err is, and wraps err. It returns nil for nil.
+// Incomplete wraps the error of a multi-step operation in which one step failed after an earlier step may
+// have taken effect. The result always matches ErrUnknown. Incomplete returns nil if err is nil.
 func Incomplete(subject string, err error) error {
 	if err == nil || errors.Is(err, ErrUnknown) {
 		return err
@@ -83,8 +84,9 @@ func Incomplete(subject string, err error) error {
 	return &Error{Op: "write", Subject: subject, Unknown: true, Causes: []Cause{{Node: "one step", Err: err}}}
 }
 
-// Prevented reports whether so many replicas failed for a reason that the others are no quorum.
-func Prevented(err, reason error) bool {
+// BlockedBy reports whether err is an *Error in which so many replicas failed with reason that the rest
+// cannot form a quorum.
+func BlockedBy(err, reason error) bool {
 	var e *Error
 	if !errors.As(err, &e) || len(e.Zones) > 0 {
 		return false

@@ -10,25 +10,26 @@ import (
 	"granary/core/rt"
 )
 
-// Gather yields replies, in the order of arrival, until no tally waits for more. The caller adds what each
-// reply means to the tallies. After a silence of hedgeDelay (0: never) Gather asks another node, or, if all
-// were asked, takes hedged verdicts from then on. It also asks another node when no call is outstanding.
-// Source: Dean and Barroso, "The Tail at Scale" (hedged requests).
+// Gather yields replies in order of arrival until no tally is Waiting. The caller must add each reply to the
+// tallies. If no reply arrives for hedgeDelay (0 disables hedging), Gather calls another node or, if all have
+// been called, switches to hedged verdicts. It also calls another node whenever no call is outstanding.
 //
-// Gather ends early without a verdict if ctx ends; Err says why.
+// If ctx ends, Gather stops without a verdict and Err returns the reason.
+//
+// Source: Dean and Barroso, "The Tail at Scale" (hedged requests).
 func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 	tallies ...*Tally) iter.Seq[Reply[R]] {
 	hedged := false
 	waits := func(t *Tally) bool { return t.Verdict(hedged) == Waiting }
 	return func(yield func(Reply[R]) bool) {
 		for slices.ContainsFunc(tallies, waits) {
-			if r.Outstanding() == 0 && !r.More() {
+			if r.Outstanding() == 0 && !r.CallNext() {
 				return
 			}
 			reply, err := r.Next(ctx, hedgeDelay)
 			switch {
 			case errors.Is(err, rt.ErrTimeout):
-				if !r.More() {
+				if !r.CallNext() {
 					hedged, hedgeDelay = true, 0
 				}
 			case err != nil:
@@ -41,10 +42,10 @@ func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 	}
 }
 
-// Err is why Gather ended without a verdict; nil if it did not.
+// Err returns the error that made Gather stop without a verdict, or nil.
 func (r *Round[R]) Err() error { return r.err }
 
-// Answer is the answer of a replica whose call succeeded and means vote. If the call failed, it is Failed.
+// Answer converts the reply to an Answer with the given vote, or with Failed if the call returned an error.
 func (r Reply[R]) Answer(vote Vote) Answer {
 	if r.Err != nil {
 		return Answer{Vote: Failed, Err: r.Err}

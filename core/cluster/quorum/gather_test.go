@@ -12,7 +12,7 @@ import (
 	"granary/sim/sched"
 )
 
-var set3 = layout.Set{Version: 1, Nodes: three, Write: 2, Read: 2}
+var set3 = layout.QuorumSet{Version: 1, Nodes: three, Write: 2, Read: 2}
 
 // gathered runs a round over three nodes, of which first are asked at once, and adds each reply as vote to
 // tally. It returns the time that took, and how many nodes were asked.
@@ -34,7 +34,8 @@ func gathered(env *sched.Env, e *Engine, ctx context.Context, first int, hedgeDe
 	return env.Now() - began, asked, r.Err()
 }
 
-// Gather ends as soon as the tally is decided, and asks more nodes only when it must.
+// TestGather checks that Gather ends as soon as the tally has a verdict, and calls more nodes only when
+// necessary.
 func TestGather(t *testing.T) {
 	const ms = time.Millisecond
 	tests := []struct {
@@ -62,7 +63,7 @@ func TestGather(t *testing.T) {
 			inSim(t, 0, func(env *sched.Env, e *Engine) {
 				ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 				defer cancel()
-				tally := NewTally(migration.View{Live: []layout.Set{set3}}, true)
+				tally := NewTally(migration.View{Live: []layout.QuorumSet{set3}}, true)
 				delays := map[rt.NodeID]int{}
 				for i, d := range tt.delays {
 					delays[node(i)] = d
@@ -77,14 +78,14 @@ func TestGather(t *testing.T) {
 	}
 }
 
-// An exact tally is exhausted only when all have answered.
-func TestExact(t *testing.T) {
+// TestExactWaitsForAllAnswers checks that an exact tally is exhausted only after all replicas have answered.
+func TestExactWaitsForAllAnswers(t *testing.T) {
 	inSim(t, 0, func(env *sched.Env, e *Engine) {
-		tally := NewTally(migration.View{Live: []layout.Set{set3}}, true).Exact()
+		tally := NewTally(migration.View{Live: []layout.QuorumSet{set3}}, true).Exact()
 		delays := map[rt.NodeID]int{node(0): -1, node(1): -1, node(2): 300}
 		took, _, _ := gathered(env, e, env.Background(), 0, 0, Newest, delays, tally)
-		if took != 300*time.Millisecond || tally.Verdict(false) != Exhausted || tally.Got() != 1 {
-			t.Errorf("verdict %v after %v with %d stored", tally.Verdict(false), took, tally.Got())
+		if took != 300*time.Millisecond || tally.Verdict(false) != Exhausted || tally.StoredCount() != 1 {
+			t.Errorf("verdict %v after %v with %d stored", tally.Verdict(false), took, tally.StoredCount())
 		}
 	})
 }

@@ -41,9 +41,9 @@ func drawVersions(t *rapid.T) (before, after *layout.Version) {
 	return before, after
 }
 
-// TestOutage: what the status says of reads and writes is what coordinators find when they count the answers
-// of replicas. That holds while nodes are down or lost, and while a new layout is half copied.
-func TestOutage(t *testing.T) {
+// TestOutageMatchesTallies checks that the availability reported in the status matches the verdicts that
+// coordinators reach, with nodes down or lost and during a migration.
+func TestOutageMatchesTallies(t *testing.T) {
 	env := sched.New(sched.Options{Seed: 1}).NewEnv(rt.NodeID{99}, "replica")
 	rapid.Check(t, func(t *rapid.T) {
 		before, after := drawVersions(t)
@@ -57,7 +57,7 @@ func TestOutage(t *testing.T) {
 			case 0:
 				p = p.WithSynced(2)
 			case 1:
-				p.Partly = migration.StepsDone{Version: 2, Step: rapid.IntRange(1, 3).Draw(t, "step")}
+				p.SyncedSteps = migration.StepsDone{Version: 2, Step: rapid.IntRange(1, 3).Draw(t, "step")}
 			}
 			p.Lost = rapid.IntRange(0, 9).Draw(t, "marked lost") == 0
 			progress[node(i)], down[node(i)] = p, rapid.IntRange(0, 3).Draw(t, "down") == 0
@@ -67,10 +67,10 @@ func TestOutage(t *testing.T) {
 		progressOf := func(id rt.NodeID) migration.NodeProgress { return progress[id] }
 		s := migration.NewState(layouts, progressOf, nil)
 		up := func(id rt.NodeID) bool { return !down[id] }
-		needs := s.Needs(up, func(rt.NodeID) bool { return true })
+		needs := s.Requirements(up, func(rt.NodeID) bool { return true })
 		for p, view := range s.Parts {
 			var want outage.Effect
-			write, read := NewTally(view, true), NewReadTally(view.ReadSet().Reading())
+			write, read := NewTally(view, true), NewReadTally(view.ReadSet().ForReads())
 			for _, id := range view.Targets() {
 				if !up(id) {
 					continue
@@ -94,7 +94,7 @@ func TestOutage(t *testing.T) {
 			if read.Verdict(false) != Acked {
 				want.Reads = 1
 			}
-			got := outage.Cluster{Parts: needs.Parts[p : p+1]}.Without(func(rt.NodeID) bool { return false })
+			got := outage.Cluster{Partitions: needs.Partitions[p : p+1]}.Without(func(rt.NodeID) bool { return false })
 			if got.Changes = false; got != want {
 				t.Fatalf("partition %d, view %+v: %+v, and the answers of the replicas say %+v", p, view, got,
 					want)

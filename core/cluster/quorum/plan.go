@@ -8,45 +8,46 @@ import (
 	"granary/core/rt"
 )
 
-// LayoutSource fetches the layout that a node knows. That layout is at least as new as any by which the node
-// has refused a request. The node may be this one.
+// LayoutSource fetches the layout from a node, which may be the local node. The fetched layout is at least as
+// new as any layout on the basis of which that node has rejected a request.
 type LayoutSource interface {
-	Learn(context.Context, rt.NodeID) error
+	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Learn reports whether a request that replicas refused for its old layout has another plan now. It fetches
-// their layouts, one after the other, until replanned says so. Only that counts: the layout may have come by
-// gossip, or by a fetch that failed later, and one replica may know less than the next.
-func Learn(ctx context.Context, t LayoutSource, fails []Failure, replanned func() bool) bool {
-	for _, f := range fails {
+// RefreshLayout fetches the layout from each replica that rejected a request with migration.ErrOldLayout,
+// until planChanged returns true. It reports whether the request should be retried with the new plan. Only
+// planChanged decides this, because the layout may arrive by gossip or through a fetch that later fails, and
+// one replica may know less than the next.
+func RefreshLayout(ctx context.Context, t LayoutSource, failures []Failure, planChanged func() bool) bool {
+	for _, f := range failures {
 		if !errors.Is(f.Err, migration.ErrOldLayout) || ctx.Err() != nil {
 			continue
 		}
-		if replanned() {
+		if planChanged() {
 			return true
 		}
-		_ = t.Learn(ctx, f.Node) // if it fails, the request ends with the refusal
-		if replanned() {
+		_ = t.FetchDocument(ctx, f.Node) // if this fails, the request ends with the replica's rejection
+		if planChanged() {
 			return ctx.Err() == nil
 		}
 	}
 	return false
 }
 
-// Replanned returns a function that reports whether view has another plan than old.
-func Replanned(old migration.Plan, view func() (migration.View, error)) func() bool {
+// PlanChanged returns a function that reports whether the plan of the current view differs from old.
+func PlanChanged(old migration.Plan, view func() (migration.View, error)) func() bool {
 	return func() bool {
 		now, err := view()
 		return err == nil && now.Plan() != old
 	}
 }
 
-// Planned makes an attempt with a view. If replicas refuse it because its layout is old, it fetches theirs
-// and makes another attempt. Versions of layouts only grow, so this ends. The attempt returns the replicas
-// that failed.
+// RetryOnOldLayout calls attempt with the current view. If replicas reject the attempt because its layout is
+// outdated, it fetches their layout and tries again. The loop terminates because layout versions only
+// increase. attempt must return the replicas that failed.
 //
-// Errors: those of view and of the last attempt.
-func Planned(ctx context.Context, env rt.Env, t LayoutSource, view func() (migration.View, error),
+// Errors: from view, or from the last attempt.
+func RetryOnOldLayout(ctx context.Context, env rt.Env, t LayoutSource, view func() (migration.View, error),
 	attempt func(migration.View) ([]Failure, error)) error {
 	for {
 		v, err := view()
@@ -54,7 +55,7 @@ func Planned(ctx context.Context, env rt.Env, t LayoutSource, view func() (migra
 			return err
 		}
 		fails, err := attempt(v)
-		if err == nil || !Learn(ctx, t, fails, Replanned(v.Plan(), view)) {
+		if err == nil || !RefreshLayout(ctx, t, fails, PlanChanged(v.Plan(), view)) {
 			return err
 		}
 		env.Sometimes("planned again with a newer layout", true)

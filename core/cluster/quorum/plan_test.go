@@ -11,10 +11,11 @@ import (
 
 type layoutSource func(rt.NodeID) error
 
-func (f layoutSource) Learn(_ context.Context, node rt.NodeID) error { return f(node) }
+func (f layoutSource) FetchDocument(_ context.Context, node rt.NodeID) error { return f(node) }
 
-// TestLearn: a refused request is sent again whenever its plan has changed, however that came about.
-func TestLearn(t *testing.T) {
+// TestRefreshLayout checks that a rejected request is retried whenever its plan has changed, however the new
+// layout arrived.
+func TestRefreshLayout(t *testing.T) {
 	old, lost := migration.ErrOldLayout, errors.New("connection lost")
 	for name, c := range map[string]struct {
 		answers []error // of the replicas
@@ -36,7 +37,7 @@ func TestLearn(t *testing.T) {
 		}
 		fetched := 0
 		source := layoutSource(func(rt.NodeID) error { fetched++; return c.fetch })
-		again := Learn(t.Context(), source, fails, func() bool { return fetched >= c.enough })
+		again := RefreshLayout(t.Context(), source, fails, func() bool { return fetched >= c.enough })
 		if again != c.again || fetched != c.fetched {
 			t.Errorf("%s: %v after %d fetches, want %v after %d", name, again, fetched, c.again, c.fetched)
 		}

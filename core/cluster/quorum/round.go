@@ -9,19 +9,19 @@ import (
 	"granary/core/rt"
 )
 
-// Limits of work that outlives its request.
+// Limits on calls that outlive their request.
 const (
-	// BackgroundMax is how many calls may go on after their writes were acknowledged. Further calls are
-	// cancelled, and anti-entropy brings the rows.
+	// BackgroundMax is the maximum number of calls that may continue after their writes were acknowledged.
+	// Further calls are canceled, and anti-entropy delivers their rows later.
 	BackgroundMax = 4096
-	// BackgroundBytesMax bounds the bytes those calls carry.
+	// BackgroundBytesMax is the maximum total payload of the background calls, in bytes.
 	BackgroundBytesMax = 64 << 20
 )
 
 // ErrAllAnswered is returned by Round.Next when no call is outstanding.
 var ErrAllAnswered = errors.New("quorum: every replica has answered")
 
-// Engine runs rounds for one node.
+// Engine runs a node's quorum rounds and enforces the limits on background calls.
 type Engine struct {
 	env   rt.Env
 	lock  rt.Locker
@@ -30,27 +30,27 @@ type Engine struct {
 	group *rt.Group
 }
 
-// New returns the engine of a node; its calls run in group.
+// New returns an Engine whose calls run in group.
 func New(env rt.Env, group *rt.Group) *Engine {
 	return &Engine{env: env, lock: env.NewLock(), group: group}
 }
 
-// InTime reports whether ctx's deadline is still to come. A write is acknowledged before its deadline or not
-// at all, even if the answers are there.
+// BeforeDeadline reports whether ctx is still active and its deadline has not passed. A write must be
+// acknowledged before its deadline or not at all, even if enough responses have arrived.
 //
-// A replica that lost its store waits for the longest deadline before it copies the rows of others. So it
-// copies every write that counted one of its lost answers. Answers to a read are joined, so they must be of
-// one time too.
-func InTime(env rt.Env, ctx context.Context) bool {
+// A replica that has lost its store waits for the longest deadline before it copies rows from others, and so
+// copies every write that counted one of its lost responses. The responses to a read are merged, so they too
+// must come from a bounded period.
+func BeforeDeadline(env rt.Env, ctx context.Context) bool {
 	left, ok := env.Remaining(ctx)
 	return ctx.Err() == nil && (!ok || left > 0)
 }
 
-// Missed counts a failed operation ("read", "write" or "list") that too few replicas answered.
-func (e *Engine) Missed(op string) { e.env.Count("quorum_failures_total", 1, "op", op) }
+// CountFailure increments the metric of operations ("read", "write" or "list") that failed to reach a quorum.
+func (e *Engine) CountFailure(op string) { e.env.Count("quorum_failures_total", 1, "op", op) }
 
-// Background is the number of calls that go on after their writes were acknowledged.
-func (e *Engine) Background() int {
+// BackgroundCalls returns the number of calls still running after their writes were acknowledged.
+func (e *Engine) BackgroundCalls() int {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	return e.calls
@@ -63,31 +63,33 @@ type Reply[R any] struct {
 	Err   error
 }
 
-// Round is one broadcast. It belongs to one task; Close or Detach ends it.
+// Round is one broadcast of a call to a list of nodes. It must be used by a single task, and ended with Close
+// or Detach.
 type Round[R any] struct {
 	engine  *Engine
 	ctx     context.Context
 	cancel  context.CancelFunc
 	call    func(context.Context, rt.NodeID) (R, error)
 	nodes   []rt.NodeID
-	timeout time.Duration // of each call
+	timeout time.Duration // per call
 	started int
 	taken   int
-	err     error // see Err
+	err     error // returned by Err
 	replies *rt.Queue[Reply[R]]
 	state   *roundState
 }
 
-// roundState is shared by a round and its calls.
+// roundState is the state shared between a Round and its running calls.
 type roundState struct {
 	lock     rt.Locker
 	running  int
 	detached bool
-	bytes    int64 // per call, once detached
+	bytes    int64 // payload per call, set by Detach
 }
 
-// Start begins a round over nodes. It asks the first few at once, in that order (all if first is 0 or exceeds
-// their number); More asks the others. Each call ends after timeout, or with Close, but not with the request.
+// Start begins a round. It immediately calls the leading first nodes, in order, or all nodes if first is 0 or
+// exceeds their number; CallNext calls the rest. Each call ends after timeout or on Close, independently of
+// the request's context.
 func Start[R any](e *Engine, nodes []rt.NodeID, first int, timeout time.Duration,
 	call func(context.Context, rt.NodeID) (R, error)) *Round[R] {
 	r := &Round[R]{engine: e, call: call, nodes: nodes, timeout: timeout,
@@ -98,13 +100,13 @@ func Start[R any](e *Engine, nodes []rt.NodeID, first int, timeout time.Duration
 		first = len(nodes)
 	}
 	for r.started < min(first, len(nodes)) {
-		r.More()
+		r.CallNext()
 	}
 	return r
 }
 
-// More asks the next node, and reports whether there was one.
-func (r *Round[R]) More() bool {
+// CallNext starts the call to the next node. It returns false if all nodes have been called.
+func (r *Round[R]) CallNext() bool {
 	if r.started == len(r.nodes) {
 		return false
 	}
@@ -123,36 +125,37 @@ func (r *Round[R]) More() bool {
 			return err
 		})
 		r.replies.TryPut(Reply[R]{Node: node, Value: v, Err: err})
-		r.finish()
+		r.finishCall()
 		return nil
 	})
 	return true
 }
 
-func (r *Round[R]) finish() {
+func (r *Round[R]) finishCall() {
 	s := r.state
 	s.lock.Lock()
 	s.running--
 	last, detached, bytes := s.running == 0, s.detached, s.bytes
 	s.lock.Unlock()
 	if detached {
-		r.engine.release(1, bytes)
+		r.engine.releaseBackground(1, bytes)
 		if last {
 			r.cancel()
 		}
 	}
 }
 
-// Outstanding is the number of calls whose replies were not taken yet.
+// Outstanding returns the number of started calls whose replies have not been consumed.
 func (r *Round[R]) Outstanding() int { return r.started - r.taken }
 
-// Left is the number of replies that may still come, also from nodes that were not asked yet.
-func (r *Round[R]) Left() int { return len(r.nodes) - r.taken }
+// Remaining returns the number of replies that may still arrive, including those from nodes not yet called.
+func (r *Round[R]) Remaining() int { return len(r.nodes) - r.taken }
 
-// Next returns the next reply in order of arrival. It waits for at most wait (0: until ctx ends).
+// Next returns the next reply in order of arrival. It waits for at most wait, or until ctx ends if wait is 0.
 //
-// Errors: rt.ErrTimeout after wait; ErrAllAnswered if no call is outstanding; ctx's error. A reply that is
-// found after ctx's deadline, as by a node that was paused, does not count ([InTime]); Drain gets it.
+// Errors: rt.ErrTimeout after wait; ErrAllAnswered if no call is outstanding; the error of ctx. A reply found
+// after the deadline of ctx, for example by a node that was paused, is not returned (see [BeforeDeadline])
+// but is left for Drain.
 func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R], err error) {
 	if r.Outstanding() == 0 {
 		return reply, ErrAllAnswered
@@ -162,7 +165,7 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 	} else {
 		reply, err = r.replies.Get(ctx)
 	}
-	if err == nil && !InTime(r.engine.env, ctx) {
+	if err == nil && !BeforeDeadline(r.engine.env, ctx) {
 		r.replies.TryPut(reply)
 		return Reply[R]{}, cmp.Or(ctx.Err(), context.DeadlineExceeded)
 	}
@@ -175,8 +178,8 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 // Close cancels the outstanding calls.
 func (r *Round[R]) Close() { r.cancel() }
 
-// Drain passes to f the values that were not taken, and those of calls that still succeed. Cancel the calls
-// first. Drain returns at once.
+// Drain calls f in the background for each successful reply that has not been consumed, including replies
+// that are still to arrive. It returns immediately. The caller should cancel the calls first.
 func (r *Round[R]) Drain(f func(R)) {
 	if r.Outstanding() == 0 {
 		return
@@ -196,20 +199,20 @@ func (r *Round[R]) Drain(f func(R)) {
 	})
 }
 
-// Detach lets the outstanding calls finish in the background; each carries about the given number of bytes.
-// If that would exceed the engine's limits, it cancels them all.
+// Detach lets the outstanding calls finish in the background, accounting the given number of bytes for each.
+// If that would exceed the engine's limits, it cancels all of them instead.
 func (r *Round[R]) Detach(bytes int64) {
 	s := r.state
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if s.running == 0 || !r.engine.reserve(s.running, int64(s.running)*bytes) {
+	if s.running == 0 || !r.engine.reserveBackground(s.running, int64(s.running)*bytes) {
 		r.cancel()
 		return
 	}
 	s.detached, s.bytes = true, bytes
 }
 
-func (e *Engine) reserve(calls int, bytes int64) bool {
+func (e *Engine) reserveBackground(calls int, bytes int64) bool {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	if e.calls+calls > BackgroundMax || e.bytes+bytes > BackgroundBytesMax {
@@ -221,7 +224,7 @@ func (e *Engine) reserve(calls int, bytes int64) bool {
 	return true
 }
 
-func (e *Engine) release(calls int, bytes int64) {
+func (e *Engine) releaseBackground(calls int, bytes int64) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	e.calls -= calls

@@ -24,9 +24,9 @@ func inSim(t *testing.T, seed uint64, f func(env *sched.Env, e *Engine)) {
 	if err := s.Run(time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	if !done || group.Live() != 0 || e.Background() != 0 || e.bytes != 0 {
+	if !done || group.Live() != 0 || e.BackgroundCalls() != 0 || e.bytes != 0 {
 		t.Fatalf("seed %d: done %v, %d calls live, %d in the background with %d bytes\n%s", seed, done,
-			group.Live(), e.Background(), e.bytes, s.Waiting())
+			group.Live(), e.BackgroundCalls(), e.bytes, s.Waiting())
 	}
 }
 
@@ -64,7 +64,7 @@ func TestRepliesComeInOrderOfArrival(t *testing.T) {
 	}
 }
 
-func TestMoreAsksOneByOne(t *testing.T) {
+func TestCallNextCallsOneNode(t *testing.T) {
 	for seed := range uint64(6) {
 		inSim(t, seed, func(env *sched.Env, e *Engine) {
 			asked := 0
@@ -81,7 +81,7 @@ func TestMoreAsksOneByOne(t *testing.T) {
 				if late := want < 3; late != errors.Is(err, rt.ErrTimeout) {
 					t.Fatalf("with %d asked: %v", want, err)
 				}
-				if more := r.More(); more != (want < 3) {
+				if more := r.CallNext(); more != (want < 3) {
 					t.Fatalf("More after %d: %v", want, more)
 				}
 			}
@@ -99,7 +99,7 @@ func TestMoreAsksOneByOne(t *testing.T) {
 	}
 }
 
-// TestNextEndsWithItsContext: a caller that stops waiting does not end the calls.
+// TestNextEndsWithItsContext checks that the calls continue when the caller stops waiting.
 func TestNextEndsWithItsContext(t *testing.T) {
 	inSim(t, 0, func(env *sched.Env, e *Engine) {
 		r := Start(e, three, 0, time.Hour, after(env,
@@ -128,8 +128,8 @@ func TestPanicIsAnAnswer(t *testing.T) {
 	})
 }
 
-// TestDetach: calls in the background are counted until they end, and their context lives as long (invariant
-// 6).
+// TestDetach checks that background calls are counted, and their context stays alive, until they finish
+// (invariant 6).
 func TestDetach(t *testing.T) {
 	for seed := range uint64(6) {
 		inSim(t, seed, func(env *sched.Env, e *Engine) {
@@ -145,19 +145,20 @@ func TestDetach(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.Detach(100)
-			if e.Background() != 2 || e.bytes != 200 {
-				t.Errorf("%d calls with %d bytes in the background", e.Background(), e.bytes)
+			if e.BackgroundCalls() != 2 || e.bytes != 200 {
+				t.Errorf("%d calls with %d bytes in the background", e.BackgroundCalls(), e.bytes)
 			}
 			env.Sleep(rt.Forever, time.Second)
-			if finished != 3 || cut != 0 || e.Background() != 0 || r.ctx.Err() == nil {
-				t.Errorf("%d finished, %d cut, %d go on, context %v", finished, cut, e.Background(),
+			if finished != 3 || cut != 0 || e.BackgroundCalls() != 0 || r.ctx.Err() == nil {
+				t.Errorf("%d finished, %d cut, %d go on, context %v", finished, cut, e.BackgroundCalls(),
 					r.ctx.Err())
 			}
 		})
 	}
 }
 
-// TestDetachWithinLimits: a round that would exceed a limit is cancelled whole (invariant 6).
+// TestDetachWithinLimits checks that a round that would exceed a background limit is canceled entirely
+// (invariant 6).
 func TestDetachWithinLimits(t *testing.T) {
 	tests := []struct {
 		name     string
@@ -184,8 +185,8 @@ func TestDetachWithinLimits(t *testing.T) {
 					r.Detach(tt.bytes)
 				}
 				env.Sleep(rt.Forever, time.Second)
-				if e.Background() != 3*tt.detached || cut != 15 {
-					t.Errorf("%d in the background, %d cut, want %d and 15", e.Background(), cut,
+				if e.BackgroundCalls() != 3*tt.detached || cut != 15 {
+					t.Errorf("%d in the background, %d cut, want %d and 15", e.BackgroundCalls(), cut,
 						3*tt.detached)
 				}
 			})
@@ -193,7 +194,7 @@ func TestDetachWithinLimits(t *testing.T) {
 	}
 }
 
-// TestDrain: every value is either taken or drained, whenever the calls end (invariant 7).
+// TestDrain checks that every value is either consumed or drained, whenever the calls finish (invariant 7).
 func TestDrain(t *testing.T) {
 	for seed := range uint64(24) {
 		inSim(t, seed, func(env *sched.Env, e *Engine) {
@@ -221,8 +222,9 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// TestOverdue: answers that a node finds after its deadline do not count, and are left to be drained.
-func TestOverdue(t *testing.T) {
+// TestLateRepliesAreLeftForDrain checks that replies found after the deadline do not count and remain
+// available to Drain.
+func TestLateRepliesAreLeftForDrain(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env, e *Engine) {
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 		defer cancel()
@@ -242,19 +244,19 @@ func TestOverdue(t *testing.T) {
 	})
 }
 
-// TestInTime: answers found after the deadline do not count.
-func TestInTime(t *testing.T) {
+// TestBeforeDeadline checks that answers found after the deadline do not count.
+func TestBeforeDeadline(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env, _ *Engine) {
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)
-		early := InTime(env, ctx) && InTime(env, env.Background())
+		early := BeforeDeadline(env, ctx) && BeforeDeadline(env, env.Background())
 		env.Sleep(env.Background(), time.Second)
-		late := InTime(env, ctx)
+		late := BeforeDeadline(env, ctx)
 		cancel()
 		ended, end := env.WithCancel(env.Background())
 		end()
-		if !early || late || InTime(env, ended) {
+		if !early || late || BeforeDeadline(env, ended) {
 			t.Errorf("in time before the deadline: %v, at it: %v, without one that ended: %v", early, late,
-				InTime(env, ended))
+				BeforeDeadline(env, ended))
 		}
 	})
 }

@@ -10,127 +10,131 @@ import (
 	"granary/core/rt"
 )
 
-// Vote is a replica's answer to a write.
+// Vote classifies a replica's response to a write.
 type Vote uint8
 
-// The votes.
+// The possible votes. The order matters: Stored and above mean that the replica has the row.
 const (
-	// Failed: the call failed or will get no answer. The replica may have stored the row.
+	// Failed means that the call failed or will get no response. The replica may have stored the row.
 	Failed Vote = iota
-	// Refused: the replica stored nothing, and will never store this write.
+	// Refused means that the replica did not store this write and never will.
 	Refused
-	// TooOld: the replica stored nothing, since stamp <= its closed timestamp, and will never store this
-	// stamp for a coordinator.
+	// TooOld means that the replica did not store the write because its timestamp is at or below the
+	// replica's closed timestamp. The replica will never accept this timestamp from a coordinator.
 	TooOld
-	// Stored: the replica stored the row without a vote. The row has no stamp, or the replica is syncing, or
-	// it no longer remembers its vote.
+	// Stored means that the replica stored the row without voting on its order, because the row has no
+	// timestamp, the replica is syncing, or it no longer remembers its vote.
 	Stored
-	// Superseded: the replica stored the row, but something at least as new was there.
+	// Superseded means that the replica stored the row but already had a write at least as new.
 	Superseded
-	// Newest: the replica stored the row, and it was the newest there.
+	// Newest means that the replica stored the row, and that it was the newest write for its key there.
 	Newest
 )
 
-// Answer is one replica's answer to one item of a write.
+// Answer is one replica's response to one item of a write.
 type Answer struct {
 	Vote Vote
-	// Head is, with Superseded, the newest stamp that the replica has for the key. With TooOld it is the
-	// stamp that a new one must exceed.
+	// Head is the replica's newest timestamp for the key if Vote is Superseded, or the timestamp that a retry
+	// must exceed if Vote is TooOld.
 	Head hlc.Stamp
-	Err  error // with Failed and Refused: why
+	Err  error // the cause, if Vote is Failed or Refused
 }
 
-// Verdict is what the answers so far mean for a write.
+// Verdict is the outcome of a write according to the answers received so far.
 type Verdict uint8
 
-// The verdicts.
+// The possible verdicts.
 const (
 	Waiting    Verdict = iota // more answers are needed
 	Acked                     // the write is acknowledged
-	RetryNewer                // retry with a stamp above Tally.Head: too many answered Superseded or TooOld
-	Exhausted                 // no acknowledgement is possible, with a higher stamp neither
+	RetryNewer                // too many Superseded or TooOld; retry with a timestamp above Tally.Head
+	Exhausted                 // no quorum is possible, even with a higher timestamp
 )
 
-// Tally counts the answers to one item of a write over the live sets of its partition.
+// Tally counts the answers to one item of a write across the live replica sets of its partition.
 //
-// A voted write is acknowledged at a write quorum of Newest answers in the read set. Every other live set
-// must have a write quorum of stored answers (Newest, Superseded or Stored). A write without a vote needs a
-// write quorum of stored answers in every set. A TooOld answer counts for neither, but a higher stamp may
-// change it.
+// A voted write is acknowledged when a write quorum of the read set has answered Newest, and a write quorum
+// of every other live set has stored it (Newest, Superseded or Stored). An unvoted write needs a write quorum
+// that has stored it in every set. A TooOld answer counts toward neither, but may change on a retry with a
+// higher timestamp.
 //
-// Add counts the first answer of each node, and only of nodes of the sets: learners decide nothing.
+// Only the first answer of each node counts, and answers from nodes outside the sets, such as learners, are
+// ignored.
 //
 // Source: DESIGN.md, "Acknowledgement".
 type Tally struct {
-	sets    []layout.Set // oldest first
-	readSet int          // index of the set that votes
-	read    bool         // it counts answers to a read
+	sets    []layout.QuorumSet // oldest first
+	readSet int                // index of the set whose votes count
+	read    bool               // whether the tally is for a read
 	voted   bool
 	certain bool
 	exact   bool
 	head    hlc.Stamp
-	answers []answered // in order of arrival
+	answers []nodeAnswer // in order of arrival
 }
 
-// pending is the vote of a node that has not answered yet.
-const pending = Newest + 1
+// votePending stands for the vote of a node that has not answered yet.
+const votePending = Newest + 1
 
-type answered struct {
+type nodeAnswer struct {
 	node rt.NodeID
 	Answer
 }
 
-// Failure is an answer without a vote.
+// Failure is the error returned by one replica.
 type Failure struct {
 	Node rt.NodeID
 	Err  error
 }
 
-// NewTally starts a count over view. voted is whether the item has a stamp that replicas vote on.
+// NewTally returns a tally for a write to view. voted is true if the item has a timestamp that replicas vote
+// on.
 func NewTally(view migration.View, voted bool) *Tally {
 	return &Tally{sets: view.Live, readSet: view.Read, voted: voted}
 }
 
-// NewReadTally starts a count of answers to a read. It is Acked when a write quorum of set answered Stored.
-// To count a read quorum, pass [layout.Set.Reading].
-func NewReadTally(set layout.Set) *Tally { return &Tally{sets: []layout.Set{set}, read: true} }
+// NewReadTally returns a tally for a read. Its verdict is Acked once a write quorum of set has answered
+// Stored. To wait for a read quorum, pass the result of [layout.QuorumSet.ForReads].
+func NewReadTally(set layout.QuorumSet) *Tally {
+	return &Tally{sets: []layout.QuorumSet{set}, read: true}
+}
 
-// Exact makes the tally wait for all answers before it is Exhausted. Then the caller knows whether any
-// replica stored the item.
+// Exact makes the tally wait for all answers before it reports Exhausted, so that the caller knows whether
+// any replica stored the item.
 func (t *Tally) Exact() *Tally {
 	t.exact = true
 	return t
 }
 
-// Certain makes the tally ask for a higher stamp only when W Newest votes are impossible for ever, because
-// too many replicas answered Superseded. Writes need this where reads are monotonic.
+// Certain makes the tally report RetryNewer only when W Newest votes are permanently impossible because too
+// many replicas answered Superseded. Writes need this mode if reads must be monotonic.
 //
-// A replica whose call failed may have stored the row. One that was never asked may have got it from a
-// reader, which found it at W replicas. Without Certain, both count as votes that are lost.
+// A replica whose call failed may have stored the row, and one that was never called may have received it
+// from a reader that found it on W replicas. Without Certain, both count as lost votes.
 func (t *Tally) Certain() *Tally {
 	t.certain = true
 	return t
 }
 
-// Add counts node's answer.
+// Add records a node's answer.
 func (t *Tally) Add(node rt.NodeID, a Answer) {
-	if _, again := t.answer(node); again {
+	if _, again := t.answerOf(node); again {
 		return
 	}
-	member := func(set layout.Set) bool { return slices.Contains(set.Nodes, node) }
+	member := func(set layout.QuorumSet) bool { return slices.Contains(set.Nodes, node) }
 	if !slices.ContainsFunc(t.sets, member) {
 		return
 	}
-	t.answers = append(t.answers, answered{node, a})
+	t.answers = append(t.answers, nodeAnswer{node, a})
 	if a.Vote == Superseded || a.Vote == TooOld {
 		t.head = max(t.head, a.Head)
 	}
 }
 
-// Answered reports whether node's answer was counted.
-func (t *Tally) Answered(node rt.NodeID) bool { _, ok := t.answer(node); return ok }
+// Answered reports whether an answer from node has been recorded.
+func (t *Tally) Answered(node rt.NodeID) bool { _, ok := t.answerOf(node); return ok }
 
-func (t *Tally) answer(node rt.NodeID) (Answer, bool) {
+func (t *Tally) answerOf(node rt.NodeID) (Answer, bool) {
 	for _, a := range t.answers {
 		if a.node == node {
 			return a.Answer, true
@@ -139,10 +143,10 @@ func (t *Tally) answer(node rt.NodeID) (Answer, bool) {
 	return Answer{}, false
 }
 
-// Head is the newest stamp that a Superseded or TooOld answer named.
+// Head returns the highest timestamp reported in a Superseded or TooOld answer.
 func (t *Tally) Head() hlc.Stamp { return t.head }
 
-// Failures returns the answers so far that hold an error.
+// Failures returns the errors among the answers received so far.
 func (t *Tally) Failures() (fails []Failure) {
 	for _, a := range t.answers {
 		if a.Err != nil {
@@ -152,8 +156,8 @@ func (t *Tally) Failures() (fails []Failure) {
 	return fails
 }
 
-// Got is the number of replicas that stored the item so far.
-func (t *Tally) Got() (n int) {
+// StoredCount returns the number of replicas known to have stored the item.
+func (t *Tally) StoredCount() (n int) {
 	for _, a := range t.answers {
 		if a.Vote >= Stored {
 			n++
@@ -162,48 +166,48 @@ func (t *Tally) Got() (n int) {
 	return n
 }
 
-// vote returns the vote of a node, or pending.
-func (t *Tally) vote(node rt.NodeID) Vote {
-	if a, ok := t.answer(node); ok {
+// voteOf returns a node's vote, or votePending if it has not answered.
+func (t *Tally) voteOf(node rt.NodeID) Vote {
+	if a, ok := t.answerOf(node); ok {
 		return a.Vote
 	}
-	return pending
+	return votePending
 }
 
-// votedQuorum reports whether the nodes of a set whose votes f accepts are a write quorum.
-func (t *Tally) votedQuorum(set layout.Set, f func(Vote) bool) bool {
-	return set.Writes(func(id rt.NodeID) bool { return f(t.vote(id)) })
+// votedQuorum reports whether the nodes of set whose votes satisfy f form a write quorum.
+func (t *Tally) votedQuorum(set layout.QuorumSet, f func(Vote) bool) bool {
+	return set.HasWriteQuorum(func(id rt.NodeID) bool { return f(t.voteOf(id)) })
 }
 
-// anyVoted reports whether a node of a set has this vote.
-func (t *Tally) anyVoted(set layout.Set, v Vote) bool {
-	return slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool { return t.vote(id) == v })
+// anyVoted reports whether any node of set has vote v.
+func (t *Tally) anyVoted(set layout.QuorumSet, v Vote) bool {
+	return slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool { return t.voteOf(id) == v })
 }
 
-// Verdict decides. With hedged, one Superseded or TooOld answer is enough to retry an unacknowledged write:
-// the others have been silent for long.
+// Verdict returns the outcome according to the answers so far. hedged indicates that the remaining replicas
+// are overdue; a single Superseded or TooOld answer is then enough to retry an unacknowledged write.
 func (t *Tally) Verdict(hedged bool) Verdict {
-	v := t.verdict(hedged)
-	silent := func(set layout.Set) bool { return t.anyVoted(set, pending) }
+	v := t.baseVerdict(hedged)
+	silent := func(set layout.QuorumSet) bool { return t.anyVoted(set, votePending) }
 	if v == Exhausted && t.exact && slices.ContainsFunc(t.sets, silent) {
 		return Waiting
 	}
 	return v
 }
 
-func (t *Tally) verdict(hedged bool) Verdict {
+func (t *Tally) baseVerdict(hedged bool) Verdict {
 	acked, storable := true, true
 	for i, set := range t.sets {
 		storable = storable && t.votedQuorum(set, func(v Vote) bool { return v >= Stored })
-		acked = acked && t.reached(i)
+		acked = acked && t.hasQuorum(i)
 	}
 	voters := t.sets[t.readSet]
 	switch {
 	case acked:
 		return Acked
-	case storable && (!t.voted || t.reached(t.readSet)):
-		return Waiting // for other sets, where Superseded counts too
-	case !t.retryable():
+	case storable && (!t.voted || t.hasQuorum(t.readSet)):
+		return Waiting // waiting for the other sets, where Superseded counts too
+	case !t.isRetryable():
 		return Exhausted
 	case t.certain && t.voted:
 		return t.certainVerdict(voters)
@@ -215,9 +219,9 @@ func (t *Tally) verdict(hedged bool) Verdict {
 	return Waiting
 }
 
-// retryable reports whether a higher stamp could be acknowledged. It turns Superseded and TooOld answers into
-// Newest.
-func (t *Tally) retryable() bool {
+// isRetryable reports whether a retry with a higher timestamp could be acknowledged, assuming that it turns
+// Superseded and TooOld answers into Newest.
+func (t *Tally) isRetryable() bool {
 	for i, set := range t.sets {
 		least := Stored
 		if t.voted && i == t.readSet {
@@ -230,23 +234,24 @@ func (t *Tally) retryable() bool {
 	return true
 }
 
-// certainVerdict decides for Certain, while the voting set lacks Newest answers. It asks for a higher stamp
-// in two cases: so many replicas answered Superseded that W Newest are impossible; or no replica has the row,
-// nor will get it. A replica that answered TooOld may still get the row from another one, and vote Newest.
-func (t *Tally) certainVerdict(voters layout.Set) Verdict {
+// certainVerdict returns the verdict of a Certain tally while the voting set lacks Newest answers. It returns
+// RetryNewer in two cases: so many replicas answered Superseded that W Newest votes are impossible, or no
+// replica has the row or will ever receive it. A replica that answered TooOld may still receive the row from
+// another replica and then vote Newest.
+func (t *Tally) certainVerdict(voters layout.QuorumSet) Verdict {
 	if !t.votedQuorum(voters, func(v Vote) bool { return v != Superseded }) {
 		return RetryNewer
 	}
 	unstored, waiting := true, false
 	for _, set := range t.sets {
 		for _, id := range set.Nodes {
-			v := t.vote(id)
-			unstored = unstored && (v == TooOld || v == Refused || v == pending)
-			waiting = waiting || v == pending
+			v := t.voteOf(id)
+			unstored = unstored && (v == TooOld || v == Refused || v == votePending)
+			waiting = waiting || v == votePending
 		}
 	}
 	switch {
-	case t.anyVoted(voters, pending), waiting && unstored:
+	case t.anyVoted(voters, votePending), waiting && unstored:
 		return Waiting
 	case unstored:
 		return RetryNewer
@@ -254,46 +259,47 @@ func (t *Tally) certainVerdict(voters layout.Set) Verdict {
 	return Exhausted
 }
 
-// reached reports whether set i has given the answers that it must.
-func (t *Tally) reached(i int) bool { return t.sets[i].Writes(t.counts(i)) }
+// hasQuorum reports whether set i has a write quorum of answers that count.
+func (t *Tally) hasQuorum(i int) bool { return t.sets[i].HasWriteQuorum(t.countsInSet(i)) }
 
-// counts returns whether a node's answer counts in set i.
-func (t *Tally) counts(i int) func(rt.NodeID) bool {
+// countsInSet returns a predicate that reports whether a node's answer counts toward the quorum of set i.
+func (t *Tally) countsInSet(i int) func(rt.NodeID) bool {
 	least := Stored
 	if t.voted && i == t.readSet {
 		least = Newest
 	}
 	return func(id rt.NodeID) bool {
-		v := t.vote(id)
-		return v >= least && v < pending
+		v := t.voteOf(id)
+		return v >= least && v < votePending
 	}
 }
 
-// ErrTooOld, in an Error, says that a replica refused the stamp as too old and stored nothing.
+// ErrTooOld, as a cause in an Error, indicates that a replica rejected the write's timestamp as too old and
+// did not store it.
 var ErrTooOld = errors.New("refuses stamps this old; check the clocks of both nodes")
 
-// Why a replica's answer did not count, in an Error.
+// Causes in an Error for replicas that stored the row but whose answers did not count.
 var (
 	errSuperseded = errors.New("stored it, but has a newer one")
 	errNoVote     = errors.New("stored it, but cannot tell whether it is the newest")
 )
 
-// Missed explains an unacknowledged write, or a failed read, by the first set that lacks answers. describe
-// returns a node's name for people. The outcome of a write is unknown unless every replica certainly stored
-// nothing; earlier says that an earlier attempt left it unknown.
-func (t *Tally) Missed(subject string, describe func(rt.NodeID) string, earlier bool) *Error {
+// QuorumError returns the error for an unacknowledged write or a failed read, based on the first set without
+// a quorum. describe returns a node's display name. The outcome of a write is unknown unless every replica
+// definitely did not store it; earlier indicates that a previous attempt already left the outcome unknown.
+func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, earlier bool) *Error {
 	e := &Error{Op: "write", Subject: subject, Unknown: earlier}
 	if t.read {
 		e.Op = "read"
 	}
 	for i, set := range t.sets {
 		for _, node := range set.Nodes {
-			e.Unknown = e.Unknown || !t.read && t.vote(node) != Refused && t.vote(node) != TooOld
+			e.Unknown = e.Unknown || !t.read && t.voteOf(node) != Refused && t.voteOf(node) != TooOld
 		}
-		if e.Of > 0 || t.reached(i) {
+		if e.Of > 0 || t.hasQuorum(i) {
 			continue
 		}
-		e.Lack(set, t.counts(i))
+		e.SetCounts(set, t.countsInSet(i))
 		for _, node := range set.Nodes {
 			if why := t.causeOf(i, node); why != nil {
 				e.Causes = append(e.Causes, Cause{Node: describe(node), Err: why})
@@ -303,9 +309,9 @@ func (t *Tally) Missed(subject string, describe func(rt.NodeID) string, earlier 
 	return e
 }
 
-// causeOf returns why node's answer does not count in set i, nil if it does.
+// causeOf returns the reason why a node's answer does not count in set i, or nil if it counts.
 func (t *Tally) causeOf(i int, node rt.NodeID) error {
-	a, ok := t.answer(node)
+	a, ok := t.answerOf(node)
 	switch {
 	case !ok:
 		return ErrSilent

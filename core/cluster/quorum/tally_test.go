@@ -30,7 +30,7 @@ func drawView(t *rapid.T) migration.View {
 		n := rapid.IntRange(1, min(len(all), 5)).Draw(t, "n")
 		nodes := rapid.Permutation(all).Draw(t, "set")[:n]
 		w := rapid.IntRange(n/2+1, n).Draw(t, "W")
-		v.Live = append(v.Live, layout.Set{Version: uint64(i + 1), Nodes: nodes, Write: w, Read: n + 1 - w})
+		v.Live = append(v.Live, layout.QuorumSet{Version: uint64(i + 1), Nodes: nodes, Write: w, Read: n + 1 - w})
 	}
 	return v
 }
@@ -124,9 +124,9 @@ func ackedBy(v migration.View, voted bool, answers map[rt.NodeID]Answer) bool {
 	return true
 }
 
-// TestTallyIsItsTwin compares the tally with its twin after every prefix of random answers in random order
-// (DESIGN.md, invariant 1). It also checks that verdicts are final (invariant 2).
-func TestTallyIsItsTwin(t *testing.T) {
+// TestTallyMatchesReference compares Tally with a naive reference implementation after every prefix of random
+// answers in random order (DESIGN.md, invariant 1). It also checks that verdicts are final (invariant 2).
+func TestTallyMatchesReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		view, voted := drawView(t), rapid.Bool().Draw(t, "voted")
 		targets := view.Targets()
@@ -172,15 +172,15 @@ func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID
 		}
 		certain = certain && (a.Vote == Refused || a.Vote == TooOld)
 	}
-	if tally.Head() != head || tally.Got() != got || len(tally.Failures()) != fails {
-		t.Fatalf("head %v got %d failures %v, want %v, %d, %d", tally.Head(), tally.Got(), tally.Failures(),
+	if tally.Head() != head || tally.StoredCount() != got || len(tally.Failures()) != fails {
+		t.Fatalf("head %v got %d failures %v, want %v, %d, %d", tally.Head(), tally.StoredCount(), tally.Failures(),
 			head, got, fails)
 	}
 	if tally.Verdict(false) == Acked {
 		return
 	}
-	e := tally.Missed("x", describe, false)
-	if e.Unknown == certain || !tally.Missed("x", describe, true).Unknown {
+	e := tally.QuorumError("x", describe, false)
+	if e.Unknown == certain || !tally.QuorumError("x", describe, true).Unknown {
 		t.Fatalf("unknown is %v after %v", e.Unknown, so)
 	}
 	if e.Got >= e.Need || e.Got+len(e.Causes) != e.Of || e.Need == 0 {
@@ -188,9 +188,9 @@ func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID
 	}
 }
 
-// TestNewestQuorumsMeet: two acknowledged writes have a replica in common that answered Newest to both
+// TestNewestQuorumsIntersect checks that two acknowledged writes share a replica that answered Newest to both
 // (invariant 3).
-func TestNewestQuorumsMeet(t *testing.T) {
+func TestNewestQuorumsIntersect(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		view := drawView(t)
 		newest := func(name string) []rt.NodeID {
@@ -265,9 +265,9 @@ func (r *register) put(t *rapid.T, view migration.View, clock *hlc.Stamp) hlc.St
 	}
 }
 
-// TestAcknowledgedWritesAreVisible lets coordinators with wrong clocks write one after another, while
-// deliveries left under way arrive at any time. Every read quorum sees each acknowledged write, or a newer
-// one, at once and ever after (invariant 4).
+// TestAcknowledgedWritesAreVisible has coordinators with skewed clocks write in sequence while delayed
+// messages arrive at arbitrary times. Every read quorum must see each acknowledged write, or a newer one,
+// immediately and from then on (invariant 4).
 func TestAcknowledgedWritesAreVisible(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "n")
@@ -276,7 +276,7 @@ func TestAcknowledgedWritesAreVisible(t *testing.T) {
 			nodes = append(nodes, node(i))
 		}
 		set := layout.Majority(1, nodes)
-		view := migration.View{Live: []layout.Set{set}}
+		view := migration.View{Live: []layout.QuorumSet{set}}
 		r := register{heads: make([]hlc.Stamp, n)}
 		clocks := make([]hlc.Stamp, 3)
 		for i := range clocks {
@@ -308,7 +308,7 @@ func TestAcknowledgedWritesAreVisible(t *testing.T) {
 }
 
 func TestErrorText(t *testing.T) {
-	view := migration.View{Live: []layout.Set{{Nodes: []rt.NodeID{node(0), node(1), node(2)}, Write: 2,
+	view := migration.View{Live: []layout.QuorumSet{{Nodes: []rt.NodeID{node(0), node(1), node(2)}, Write: 2,
 		Read: 2}}}
 	cause := errors.New("down")
 	tests := []struct {
@@ -338,7 +338,7 @@ func TestErrorText(t *testing.T) {
 			for i, a := range tt.answers {
 				tally.Add(node(i), a)
 			}
-			err := error(tally.Missed(`object "k"`, describe, false))
+			err := error(tally.QuorumError(`object "k"`, describe, false))
 			if err.Error() != tt.want {
 				t.Errorf("got  %v\nwant %s", err, tt.want)
 			}
@@ -357,9 +357,8 @@ func TestErrorText(t *testing.T) {
 	}
 }
 
-// TestCertain: a certain tally asks for a higher stamp only in two cases. So many replicas answered
-// Superseded that W Newest votes are impossible, whatever the others did; or no replica has stored the row.
-// Its verdict is final.
+// TestCertain checks that a Certain tally requests a higher timestamp only if W Newest votes are impossible
+// because of Superseded answers, or if no replica has stored the row, and that its verdict is final.
 func TestCertain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		view := drawView(t)

@@ -23,7 +23,7 @@ func BenchmarkSurvey(b *testing.B) {
 		b.Run(fmt.Sprintf("%dx%d", size.nodes, size.partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if Of(v).Survey().Survives() != AnySite {
+				if ForLayout(v).Survey().Survives() != AnyZone {
 					b.Fatal("a site's loss stops something")
 				}
 			}

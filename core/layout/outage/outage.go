@@ -1,8 +1,9 @@
-// Package outage says which requests stop when nodes are lost.
+// Package outage determines which requests fail when nodes or zones are lost.
 //
-// A Cluster has the quorums that its requests need: as things are now (core/cluster/migration makes it), or in a
-// planned layout (Of). Without says what stops without some nodes. Survey says what the loss of any single
-// site or node would stop. All of it is pure.
+// A [Cluster] describes the quorums that requests depend on, either for the running cluster (built by
+// core/cluster/migration) or for a planned layout ([ForLayout]). [Cluster.Without] evaluates the loss of a
+// given set of nodes, and [Cluster.Survey] evaluates the loss of each single zone and node. All functions are
+// pure.
 package outage
 
 import (
@@ -12,67 +13,71 @@ import (
 	"granary/core/rt"
 )
 
-// Quorum is met while the nodes that count include a write quorum of Set.
+// Quorum is a quorum requirement. It is met while the eligible nodes include a write quorum of Set.
 type Quorum struct {
-	Set    layout.Set // of a read quorum, layout.Set.Reading
-	Counts func(rt.NodeID) bool
+	Set      layout.QuorumSet // for a read quorum, the result of ForReads
+	Eligible func(rt.NodeID) bool
 }
 
-func (q Quorum) met(lost func(rt.NodeID) bool) bool {
-	return q.Set.Writes(func(id rt.NodeID) bool { return q.Counts(id) && !lost(id) })
+func (q Quorum) isMet(lost func(rt.NodeID) bool) bool {
+	return q.Set.HasWriteQuorum(func(id rt.NodeID) bool { return q.Eligible(id) && !lost(id) })
 }
 
-// Needs are the quorums of some data. A write needs all of its quorums.
-type Needs struct {
+// Requirements lists the quorums and replicas needed to read and write a partition or the global tables. A
+// write needs every quorum in Write.
+type Requirements struct {
 	Read  Quorum
 	Write []Quorum
-	// Whole are the replicas that have all blocks, if others lack some. Reads need one of them, too.
-	Whole []rt.NodeID
-	// Partial are the replicas if none is whole. Each may have the only copy of a block, so reads need all.
+	// Complete lists the replicas that have all blocks, if other replicas are missing some. Reads also need
+	// one of these replicas.
+	Complete []rt.NodeID
+	// Partial lists the replicas if none of them has all blocks. Each may hold the only copy of a block, so
+	// reads need all of them.
 	Partial []rt.NodeID
 }
 
-func (n Needs) writable(lost func(rt.NodeID) bool) bool {
-	return !slices.ContainsFunc(n.Write, func(q Quorum) bool { return !q.met(lost) })
+func (n Requirements) isWritable(lost func(rt.NodeID) bool) bool {
+	return !slices.ContainsFunc(n.Write, func(q Quorum) bool { return !q.isMet(lost) })
 }
 
-// Cluster is what the requests of a cluster need.
+// Cluster describes the quorums that a cluster's requests depend on.
 type Cluster struct {
-	// Global has the quorums of buckets, access keys and layouts. Every request needs its read quorum.
-	Global Needs
-	Parts  []Needs // of the partitions
-	// Zones has the zones of all storage nodes.
+	// Global holds the quorums for buckets, access keys and layouts. Every request needs its read quorum.
+	Global     Requirements
+	Partitions []Requirements // indexed by partition
+	// Zones maps each storage node to its zone.
 	Zones map[rt.NodeID]layout.ZoneName
 }
 
-// Effect is what stops.
+// Effect describes the requests that fail during an outage.
 type Effect struct {
-	Reads, Writes int  // number of partitions
-	Changes       bool // of buckets, access keys and layouts
+	Reads, Writes int  // number of affected partitions
+	Changes       bool // whether changes to buckets, access keys and layouts fail
 }
 
-// Nothing reports whether all requests go on.
-func (e Effect) Nothing() bool { return e == Effect{} }
+// IsZero reports whether no requests are affected.
+func (e Effect) IsZero() bool { return e == Effect{} }
 
 func (e Effect) plus(o Effect) Effect {
 	return Effect{e.Reads + o.Reads, e.Writes + o.Writes, e.Changes || o.Changes}
 }
 
-// Of returns what the requests of a version need once every node is up and has its data.
-func Of(v *layout.Version) Cluster {
+// ForLayout returns the quorum requirements of a layout version, assuming that every node is up and in sync.
+func ForLayout(v *layout.Version) Cluster {
 	all := func(rt.NodeID) bool { return true }
-	needs := func(s layout.Set) Needs {
-		return Needs{Read: Quorum{s.Reading(), all}, Write: []Quorum{{s, all}}}
+	needs := func(s layout.QuorumSet) Requirements {
+		return Requirements{Read: Quorum{s.ForReads(), all}, Write: []Quorum{{s, all}}}
 	}
 	c := Cluster{Global: needs(v.Voters()), Zones: Zones(v)}
 	for p := range layout.Partition(v.Params.Partitions) {
 		first, _ := p.Range(v.Params.Partitions)
-		c.Parts = append(c.Parts, needs(v.Set(first)))
+		c.Partitions = append(c.Partitions, needs(v.QuorumSet(first)))
 	}
 	return c
 }
 
-// Zones returns the zones of the storage nodes of some versions. For a node that moves, the last one counts.
+// Zones maps the storage nodes of the given versions to their zones. If a node changes zone, the last version
+// wins.
 func Zones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
 	zones := map[rt.NodeID]layout.ZoneName{}
 	for _, v := range versions {
@@ -85,46 +90,47 @@ func Zones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
 	return zones
 }
 
-// Without returns what stops, or has stopped already, without the lost nodes.
+// Without returns the requests that would fail without the lost nodes, including requests that already fail.
 //
 // Cost: O(P·n + N) for P partitions of n replicas and N nodes.
 func (c Cluster) Without(lost func(rt.NodeID) bool) Effect {
-	all, changes := c.global(lost)
+	all, changes := c.globalOutage(lost)
 	if all {
-		return c.everything()
+		return c.totalOutage()
 	}
 	e := Effect{Changes: changes}
-	for _, p := range c.Parts {
-		e = e.plus(p.effect(lost))
+	for _, p := range c.Partitions {
+		e = e.plus(p.effectOf(lost))
 	}
 	return e
 }
 
-// global reports whether all requests stop for want of the global tables, and whether their changes do.
-func (c Cluster) global(lost func(rt.NodeID) bool) (all, changes bool) {
-	return !c.Global.Read.met(lost), !c.Global.writable(lost)
+// globalOutage reports whether the global tables lose their read quorum, which fails all requests, and
+// whether they lose their write quorum, which fails changes to them.
+func (c Cluster) globalOutage(lost func(rt.NodeID) bool) (all, changes bool) {
+	return !c.Global.Read.isMet(lost), !c.Global.isWritable(lost)
 }
 
-func (c Cluster) everything() Effect { return Effect{len(c.Parts), len(c.Parts), true} }
+func (c Cluster) totalOutage() Effect { return Effect{len(c.Partitions), len(c.Partitions), true} }
 
-// effect is that on one partition.
-func (n Needs) effect(lost func(rt.NodeID) bool) (e Effect) {
-	if !n.Read.met(lost) || len(n.Whole) > 0 && layout.Count(n.Whole, lost) == len(n.Whole) ||
+// effectOf returns the effect of losing nodes on a single partition.
+func (n Requirements) effectOf(lost func(rt.NodeID) bool) (e Effect) {
+	if !n.Read.isMet(lost) || len(n.Complete) > 0 && layout.CountNodes(n.Complete, lost) == len(n.Complete) ||
 		slices.ContainsFunc(n.Partial, lost) {
 		e.Reads = 1
 	}
-	if !n.writable(lost) {
+	if !n.isWritable(lost) {
 		e.Writes = 1
 	}
 	return e
 }
 
-// Stopped returns what has stopped in the partition of a hash prefix.
+// Stopped returns the requests that currently fail in the partition that contains prefix x.
 func (c Cluster) Stopped(x layout.Prefix) Effect {
-	if all, _ := c.global(nobody); all || len(c.Parts) == 0 {
+	if all, _ := c.globalOutage(noneLost); all || len(c.Partitions) == 0 {
 		return Effect{1, 1, true}
 	}
-	return c.Parts[layout.PartitionOf(x, len(c.Parts))].effect(nobody)
+	return c.Partitions[layout.PartitionOf(x, len(c.Partitions))].effectOf(noneLost)
 }
 
-func nobody(rt.NodeID) bool { return false }
+func noneLost(rt.NodeID) bool { return false }

@@ -71,9 +71,9 @@ func naive(v *layout.Version, good func(rt.NodeID) bool) (e Effect) {
 	return e
 }
 
-// TestSurvey compares a survey with the loss of every site, and of every node, one after the other. The
-// layouts are random, and some of their nodes are down.
-func TestSurvey(t *testing.T) {
+// TestSurveyMatchesExhaustiveLosses compares Survey with evaluating the loss of each zone and node
+// separately, on random layouts with some nodes down.
+func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	seen := map[Survives]int{}
 	for range 400 {
@@ -94,8 +94,8 @@ func TestSurvey(t *testing.T) {
 				got.Now, want)
 		}
 		var want []Loss
-		for _, l := range c.candidates(v.StorageNodes()) {
-			lost := c.hits(l)
+		for _, l := range c.candidateLosses(v.StorageNodes()) {
+			lost := c.lostBy(l)
 			l.Stops = naive(v, func(id rt.NodeID) bool { return up(id) && !lost(id) })
 			if l.Stops != got.Now {
 				want = append(want, l)
@@ -107,7 +107,7 @@ func TestSurvey(t *testing.T) {
 		}
 		seen[got.Survives()]++
 	}
-	for _, s := range []Survives{AnySite, AnyNode, Nothing} {
+	for _, s := range []Survives{AnyZone, AnyNode, Nothing} {
 		if seen[s] < 10 {
 			t.Errorf("%d of the random clusters survive %s", seen[s], s)
 		}
@@ -116,18 +116,18 @@ func TestSurvey(t *testing.T) {
 
 // of returns the needs of a version of which only some nodes answer.
 func of(v *layout.Version, up func(rt.NodeID) bool) Cluster {
-	c := Of(v)
-	for _, n := range append(c.Parts, c.Global) {
-		n.Write[0].Counts = up
+	c := ForLayout(v)
+	for _, n := range append(c.Partitions, c.Global) {
+		n.Write[0].Eligible = up
 	}
-	c.Global.Read.Counts = up
-	for i := range c.Parts {
-		c.Parts[i].Read.Counts = up
+	c.Global.Read.Eligible = up
+	for i := range c.Partitions {
+		c.Partitions[i].Read.Eligible = up
 	}
 	return c
 }
 
-// TestText has the words that people read.
+// TestText checks the summaries shown to operators.
 func TestText(t *testing.T) {
 	for _, tt := range []struct {
 		replicas int
@@ -157,12 +157,13 @@ func TestText(t *testing.T) {
 	}
 }
 
-// TestWorse: a layout is worse than another if a single site, or node, can stop more kinds of requests.
-func TestWorse(t *testing.T) {
-	three := Of(version(t, 3, "a", "b", "c")).Survey()
-	twoSites := Of(version(t, 3, "a", "a", "b")).Survey()
-	twoCopies := Of(version(t, 2, "a", "b", "c")).Survey()
-	four := Of(version(t, 3, "a", "b", "c", "d")).Survey()
+// TestWorseThan checks that a layout counts as worse if a single zone or node can fail more kinds of
+// requests.
+func TestWorseThan(t *testing.T) {
+	three := ForLayout(version(t, 3, "a", "b", "c")).Survey()
+	twoSites := ForLayout(version(t, 3, "a", "a", "b")).Survey()
+	twoCopies := ForLayout(version(t, 2, "a", "b", "c")).Survey()
+	four := ForLayout(version(t, 3, "a", "b", "c", "d")).Survey()
 	for _, tt := range []struct {
 		name          string
 		after, before Survey
@@ -170,7 +171,7 @@ func TestWorse(t *testing.T) {
 	}{{"unchanged", three, three, false}, {"one site less", twoSites, three, true},
 		{"one site more", three, twoSites, false}, {"one copy less", twoCopies, three, true},
 		{"a fourth site", four, three, false}} {
-		if got := tt.after.Worse(tt.before); got != tt.want {
+		if got := tt.after.WorseThan(tt.before); got != tt.want {
 			t.Errorf("%s: worse: %v", tt.name, got)
 		}
 	}

@@ -9,43 +9,44 @@ import (
 	"granary/core/rt"
 )
 
-// Loss is a site or a node that may be lost, and what stops then.
+// Loss is the hypothetical loss of a zone or node, and its effect on requests.
 type Loss struct {
 	Zone  layout.ZoneName
-	Node  rt.NodeID // zero: the whole zone
+	Node  rt.NodeID // zero for the whole zone
 	Stops Effect
 }
 
-// Survey is what may fail now.
+// Survey reports a cluster's current fault tolerance.
 type Survey struct {
-	Parts int
-	// Now is what has stopped already.
+	Partitions int
+	// Now describes the requests that already fail.
 	Now Effect
-	// Losses are the single sites and nodes whose loss would stop more, by zone and node.
+	// Losses lists the single zones and nodes whose loss would fail further requests, sorted by zone and
+	// node.
 	Losses []Loss
 }
 
-// Survey tries the loss of every single site and node.
+// Survey evaluates the loss of each single zone and node.
 //
-// Cost: a partition is looked at once for each of its own nodes and zones; O(P·n² + N²).
+// Cost: O(P·n² + N²), since a partition is evaluated once for each of its own nodes and zones.
 func (c Cluster) Survey() Survey {
-	s := Survey{Parts: len(c.Parts), Now: c.Without(nobody)}
-	if s.Now == c.everything() {
+	s := Survey{Partitions: len(c.Partitions), Now: c.Without(noneLost)}
+	if s.Now == c.totalOutage() {
 		return s
 	}
-	more := map[Loss]Effect{} // in partitions, beyond what has stopped already
-	for _, p := range c.Parts {
-		now := p.effect(nobody)
-		for _, l := range c.candidates(p.nodes()) {
-			then := p.effect(c.hits(l))
+	more := map[Loss]Effect{} // partitions affected in addition to those that already fail
+	for _, p := range c.Partitions {
+		now := p.effectOf(noneLost)
+		for _, l := range c.candidateLosses(p.quorumNodes()) {
+			then := p.effectOf(c.lostBy(l))
 			more[l] = more[l].plus(Effect{then.Reads - now.Reads, then.Writes - now.Writes, false})
 		}
 	}
-	for _, l := range c.candidates(slices.SortedFunc(maps.Keys(c.Zones), rt.NodeID.Compare)) {
-		all, changes := c.global(c.hits(l))
+	for _, l := range c.candidateLosses(slices.SortedFunc(maps.Keys(c.Zones), rt.NodeID.Compare)) {
+		all, changes := c.globalOutage(c.lostBy(l))
 		stops := s.Now.plus(more[l]).plus(Effect{Changes: changes})
 		if all {
-			stops = c.everything()
+			stops = c.totalOutage()
 		}
 		if stops != s.Now {
 			l.Stops = stops
@@ -55,17 +56,17 @@ func (c Cluster) Survey() Survey {
 	return s
 }
 
-// nodes returns the nodes of all quorums, some of them more than once.
-func (n Needs) nodes() (ids []rt.NodeID) {
+// quorumNodes returns the nodes of all quorums, possibly with duplicates.
+func (n Requirements) quorumNodes() (ids []rt.NodeID) {
 	for _, q := range slices.Concat(n.Write, []Quorum{n.Read}) {
 		ids = append(ids, q.Set.Nodes...)
 	}
 	return ids
 }
 
-// candidates returns the losses that would hit some nodes: each node, and each of their zones. They are
-// ordered by zone and node.
-func (c Cluster) candidates(nodes []rt.NodeID) (list []Loss) {
+// candidateLosses returns the single losses that involve the given nodes: each node and each of their zones,
+// sorted by zone and node.
+func (c Cluster) candidateLosses(nodes []rt.NodeID) (list []Loss) {
 	for _, id := range nodes {
 		list = append(list, Loss{Zone: c.Zones[id]}, Loss{Zone: c.Zones[id], Node: id})
 	}
@@ -75,60 +76,62 @@ func (c Cluster) candidates(nodes []rt.NodeID) (list []Loss) {
 	return slices.Compact(list)
 }
 
-// hits returns a predicate: whether a node is lost.
-func (c Cluster) hits(l Loss) func(rt.NodeID) bool {
+// lostBy returns a predicate that reports whether l includes a node.
+func (c Cluster) lostBy(l Loss) func(rt.NodeID) bool {
 	if l.Node.IsZero() {
 		return func(id rt.NodeID) bool { return c.Zones[id] == l.Zone }
 	}
 	return func(id rt.NodeID) bool { return id == l.Node }
 }
 
-// Survives is the greatest single loss after which all requests go on.
+// Survives is the largest single failure that leaves all requests working. Its value completes the phrase
+// "survives the loss of".
 type Survives string
 
 // The values of Survives.
 const (
-	AnySite Survives = "any site"
+	AnyZone Survives = "any site"
 	AnyNode Survives = "any node"
 	Nothing Survives = "nothing"
 )
 
-// Survives returns the greatest single loss that stops nothing. It is Nothing if something has stopped
-// already.
+// Survives returns the largest single failure that leaves all requests working. It returns Nothing if some
+// requests already fail.
 func (s Survey) Survives() Survives {
 	switch {
-	case !s.Now.Nothing() || slices.ContainsFunc(s.Losses, func(l Loss) bool { return !l.Node.IsZero() }):
+	case !s.Now.IsZero() || slices.ContainsFunc(s.Losses, func(l Loss) bool { return !l.Node.IsZero() }):
 		return Nothing
 	case len(s.Losses) > 0:
 		return AnyNode
 	}
-	return AnySite
+	return AnyZone
 }
 
-// Worse reports whether a single site, or a single node, can stop some kind of requests that it could not
-// stop before.
-func (s Survey) Worse(before Survey) bool {
-	site, node := s.worst()
-	siteBefore, nodeBefore := before.worst()
-	return site&^siteBefore|node&^nodeBefore != 0
+// WorseThan reports whether the loss of a single zone, or of a single node, fails a kind of request that it
+// did not fail in before.
+func (s Survey) WorseThan(before Survey) bool {
+	zone, node := s.vulnerableKinds()
+	zoneBefore, nodeBefore := before.vulnerableKinds()
+	return zone&^zoneBefore|node&^nodeBefore != 0
 }
 
-// worst returns the kinds of requests that some site, and that some node, would stop.
-func (s Survey) worst() (site, node kinds) {
+// vulnerableKinds returns the kinds of requests that the loss of some zone would fail, and the same for the
+// loss of some node.
+func (s Survey) vulnerableKinds() (zone, node requestKinds) {
 	for _, l := range s.Losses {
 		if l.Node.IsZero() {
-			site |= l.Stops.kinds()
+			zone |= l.Stops.affectedKinds()
 		} else {
-			node |= l.Stops.kinds()
+			node |= l.Stops.affectedKinds()
 		}
 	}
-	return site, node
+	return zone, node
 }
 
-// kinds is a set of kinds of requests.
-type kinds uint8
+// requestKinds is a bit set of request kinds: reads, writes and changes to the global tables.
+type requestKinds uint8
 
-func (e Effect) kinds() (k kinds) {
+func (e Effect) affectedKinds() (k requestKinds) {
 	for i, stops := range []bool{e.Reads > 0, e.Writes > 0, e.Changes} {
 		if stops {
 			k |= 1 << i

@@ -7,15 +7,15 @@ import (
 	"granary/core/rt"
 )
 
-// namesMax is how many sites or nodes a text names.
+// namesMax is the number of zones or nodes that a message lists by name.
 const namesMax = 3
 
-// Text returns what may fail, in a line: "any node; without site paris, everything stops". name returns the
-// name of a node.
+// Text returns a one-line summary that completes the phrase "survives the loss of", such as "any node;
+// without zone paris, everything stops". name returns a node's display name.
 func (s Survey) Text(name func(rt.NodeID) string) string {
 	text, level := string(s.Survives()), "site"
-	if !s.Now.Nothing() {
-		return text + "; stopped now: " + s.Now.Text(s.Parts)
+	if !s.Now.IsZero() {
+		return text + "; stopped now: " + s.Now.Text(s.Partitions)
 	}
 	if s.Survives() == Nothing {
 		level = "node"
@@ -23,45 +23,46 @@ func (s Survey) Text(name func(rt.NodeID) string) string {
 	var effects []string
 	names := map[string][]string{}
 	for _, l := range s.Losses {
-		who := string(l.Zone)
+		subject := string(l.Zone)
 		if !l.Node.IsZero() {
-			who = name(l.Node)
+			subject = name(l.Node)
 		}
 		if l.Node.IsZero() != (level == "site") {
 			continue
 		}
-		effect := l.Stops.Text(s.Parts)
+		effect := l.Stops.Text(s.Partitions)
 		if len(names[effect]) == 0 {
 			effects = append(effects, effect)
 		}
-		names[effect] = append(names[effect], who)
+		names[effect] = append(names[effect], subject)
 	}
 	for _, effect := range effects {
 		verb := "stop"
 		if effect == everything {
 			verb = "stops"
 		}
-		text += fmt.Sprintf("; without %s %s, %s %s", level, either(names[effect]), effect, verb)
+		text += fmt.Sprintf("; without %s %s, %s %s", level, joinAlternatives(names[effect]), effect, verb)
 	}
 	return text
 }
 
-// everything is the text of an effect on all requests.
+// everything describes an outage that affects all requests.
 const everything = "everything"
 
-// Text names what stops, of a cluster with so many partitions: "writes and some reads".
-func (e Effect) Text(parts int) string {
-	if e == (Effect{parts, parts, true}) {
+// Text describes the failing requests in a cluster with the given number of partitions, such as "some reads
+// and writes".
+func (e Effect) Text(partitions int) string {
+	if e == (Effect{partitions, partitions, true}) {
 		return everything
 	}
 	var list []string
 	for _, k := range []struct {
-		parts int
-		what  string
+		partitions int
+		what       string
 	}{{e.Reads, "reads"}, {e.Writes, "writes"}} {
-		switch k.parts {
+		switch k.partitions {
 		case 0:
-		case parts:
+		case partitions:
 			list = append(list, k.what)
 		default:
 			list = append(list, "some "+k.what)
@@ -70,19 +71,19 @@ func (e Effect) Text(parts int) string {
 	if e.Changes {
 		list = append(list, "changes of buckets and keys")
 	}
-	return join(list, " and ")
+	return joinList(list, " and ")
 }
 
-// either returns names as alternatives, at most namesMax of them.
-func either(names []string) string {
+// joinAlternatives joins names with "or", abbreviating a long list to the first namesMax.
+func joinAlternatives(names []string) string {
 	if more := len(names) - namesMax; more > 1 {
 		names = append(names[:namesMax:namesMax], fmt.Sprintf("%d others", more))
 	}
-	return join(names, " or ")
+	return joinList(names, " or ")
 }
 
-// join joins with commas, and the last two with a word.
-func join(list []string, last string) string {
+// joinList joins list with commas, using last as the final separator.
+func joinList(list []string, last string) string {
 	if len(list) < 2 {
 		return strings.Join(list, "")
 	}

@@ -49,18 +49,18 @@ func BenchmarkVariants(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := &maker{Report: newReport(), in: Input{Roles: first.Roles, Params: p}}
+	m := &reportBuilder{Report: newReport(), in: Input{Roles: first.Roles, Params: p}}
 	m.Next, m.nodeTable = first, newNodeTable(&m.in)
-	m.nodeTable.rows(&m.in, first)
+	m.nodeTable.loadRows(&m.in, first)
 	if m.bound, err = layout.NewBound(roles, p); err != nil {
 		b.Fatal(err)
 	}
-	m.settings()
-	m.usable()
-	m.describe()
+	m.fillSettings()
+	m.fillUsable()
+	m.fillNodesAndZones()
 	for b.Loop() {
 		m.WhatIf = nil
-		m.whatIf()
+		m.fillWhatIf()
 		if len(m.WhatIf) < variantsMax {
 			b.Fatalf("%d variants", len(m.WhatIf))
 		}
@@ -74,7 +74,7 @@ func BenchmarkBuy(b *testing.B) {
 	for i := range 10 {
 		in.Prices[layout.ZoneName(fmt.Sprintf("z%02d", i))] = float64(1 + i%3)
 	}
-	in.Target = optimum(in.Roles, p) * 3 / 2
+	in.Target = optimalUsable(in.Roles, p) * 3 / 2
 	for b.Loop() {
 		if _, err := Buy(in); err != nil {
 			b.Fatal(err)

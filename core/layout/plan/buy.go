@@ -12,123 +12,125 @@ import (
 	"granary/core/rt"
 )
 
-// Purchase is a request for the cheapest capacity that makes Target usable.
+// Purchase is the input of Buy: a cluster, a target for its usable capacity, and the prices and limits for
+// adding capacity.
 type Purchase struct {
 	Roles  []layout.Role
 	Params layout.Params
 	Names  map[rt.NodeID]string
-	// Target is to be usable, in bytes.
+	// Target is the desired usable capacity, in bytes.
 	Target uint64
-	// Prices are per terabyte of capacity, by zone, in any currency. A zone without a price sells nothing.
+	// Prices gives the price per terabyte of capacity in each zone, in any currency. No capacity is added to
+	// a zone without a price.
 	Prices map[layout.ZoneName]float64
-	// NodeMax is the capacity, in bytes, up to which a node can be enlarged. AnyNodeMax applies to nodes that
-	// it lacks. Zero means no limit.
+	// NodeMax is the capacity in bytes up to which each node can be enlarged. AnyNodeMax applies to nodes not
+	// listed. Zero means no limit.
 	NodeMax    map[rt.NodeID]uint64
 	AnyNodeMax uint64
-	// NewNodes is how many nodes may be added to a zone, which may be new. They are enlarged from nothing, up
-	// to AnyNodeMax, after the present nodes have all the capacity that they can use.
+	// NewNodes is the number of nodes that may be added to each zone; the zone itself may be new. New nodes
+	// grow from zero up to AnyNodeMax, but only after the existing nodes have all the capacity they can use.
 	NewNodes map[layout.ZoneName]int
-	// Unit is the least amount of capacity for sale, in bytes. Zero is 1 GB.
+	// Unit is the smallest amount of capacity that can be bought, in bytes. Zero means 1 GB.
 	Unit uint64
 }
 
-// Order is the capacity to buy.
+// Order is the result of Buy: the capacity to add to each node, and its cost.
 type Order struct {
 	Target uint64 `json:"target_bytes"`
-	// Usable is the most that a table holds after the purchase, and Before what one holds now.
+	// Usable is the optimal usable capacity after the purchase, and Before the optimum without it.
 	Usable uint64      `json:"usable_bytes"`
 	Before uint64      `json:"before_bytes"`
 	Added  uint64      `json:"added_bytes"`
 	Cost   float64     `json:"cost"`
-	Items  []OrderItem `json:"items"` // by zone, then by name
-	// Bound is the cost if partitions could be split at will. No order costs less.
+	Items  []OrderItem `json:"items"` // sorted by zone, then by node name
+	// Bound is a lower bound on the cost: the cost if partitions were infinitely divisible.
 	Bound float64 `json:"cost_bound"`
 
-	// Roles are those of the cluster after the purchase.
+	// Roles are the cluster's roles after the purchase.
 	Roles []layout.Role `json:"-"`
 }
 
 // OrderItem is the capacity to add to one node.
 type OrderItem struct {
-	Node  string  `json:"node"`
-	Zone  string  `json:"zone"`
-	New   bool    `json:"new"` // the node has to be added
-	Was   uint64  `json:"capacity_before_bytes"`
-	Added uint64  `json:"added_bytes"`
-	Cost  float64 `json:"cost"`
+	Node           string  `json:"node"`
+	Zone           string  `json:"zone"`
+	New            bool    `json:"new"` // the node does not exist yet
+	CapacityBefore uint64  `json:"capacity_before_bytes"`
+	Added          uint64  `json:"added_bytes"`
+	Cost           float64 `json:"cost"`
 }
 
-// ErrUnreachable means that no purchase reaches the target.
+// ErrUnreachable indicates that the target cannot be reached within the given limits.
 var ErrUnreachable = errors.New("target cannot be reached")
 
 const (
-	terabytePriced = 1e12
-	defaultUnit    = 1_000_000_000
-	// priceMin and priceMax bound the price of a terabyte, so that sums keep their precision.
+	bytesPerTerabyte = 1e12
+	defaultUnit      = 1_000_000_000
+	// priceMin and priceMax bound the price per terabyte, so that floating-point sums stay precise.
 	priceMin = 1e-6
 	priceMax = 1e12
 )
 
-// Buy returns the cheapest capacity that makes Target usable. It solves a linear program over the zones, in
-// whole partitions of the size that Target needs. It enlarges the nodes of a zone one after the other, so
-// that few are changed.
+// Buy returns the cheapest capacity to add so that the usable capacity reaches Target. It solves a linear
+// program over the zones, in whole partitions of the size that Target requires. Within a zone it fills one
+// node before enlarging the next, so that few nodes change.
 //
-// Errors: ErrUnreachable with the reason; ErrTooLarge with more than about 40 zones; ErrParams of
+// Errors: ErrUnreachable, with the reason; ErrTooLarge for more than about 40 zones; ErrParams as for
 // layout.Assign; an invalid price or target.
 func Buy(in Purchase) (*Order, error) {
 	s, err := newPurchase(in)
 	if err != nil {
 		return nil, err
 	}
-	order := &Order{Target: in.Target, Before: optimum(in.Roles, in.Params), Items: []OrderItem{},
+	order := &Order{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []OrderItem{},
 		Roles: s.Purchase.Roles}
 	if order.Usable = order.Before; order.Before >= in.Target {
 		return order, nil
 	}
-	_, bound, err := s.cheapest(func(capacity uint64) float64 {
+	_, bound, err := s.solveCheapest(func(capacity uint64) float64 {
 		return float64(capacity) / float64(in.Target)
 	})
 	if err != nil {
 		return nil, err
 	}
-	slots, _, err := s.cheapest(func(capacity uint64) float64 {
+	slots, _, err := s.solveCheapest(func(capacity uint64) float64 {
 		return float64(capacity/s.size) / float64(in.Params.Partitions)
 	})
 	if err != nil {
 		return nil, err
 	}
 	order.Bound = bound
-	if s.fill(order, slots); order.Usable < in.Target {
+	if s.fillOrder(order, slots); order.Usable < in.Target {
 		return nil, fmt.Errorf("plan: %s usable: %w in units of %s; give a smaller unit",
 			formatBytes(in.Target), ErrUnreachable, formatBytes(s.Unit))
 	}
 	return order, nil
 }
 
-// purchase is the state of Buy.
-type purchase struct {
+// purchaseSolver holds the state of a call to Buy.
+type purchaseSolver struct {
 	Purchase
-	roles    []layout.Role // with the possible new nodes, which have no capacity
-	isNew    []bool        // by role
-	order    []int         // roles in the order in which they are enlarged
+	roles    []layout.Role // includes the candidate new nodes, with zero capacity
+	isNew    []bool        // indexed like roles
+	order    []int         // role indices, in the order in which nodes are enlarged
 	zones    []layout.ZoneName
-	size     uint64  // of a partition, if the target is usable
-	minZones int     // resolved; grows with the zones that have storing nodes
-	dearest  float64 // the highest price
+	size     uint64  // partition size needed to reach the target
+	minZones int     // with the default resolved; grows as zones gain storage nodes
+	maxPrice float64 // highest price of any zone
 }
 
 func compareItems(a, b OrderItem) int {
 	return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.Node, b.Node))
 }
 
-// name returns the name of a node.
-func (s *purchase) name(i int) string {
+// nodeName returns the display name of the node with role index i.
+func (s *purchaseSolver) nodeName(i int) string {
 	node := s.roles[i].Node
 	return cmp.Or(s.Names[node], node.Short())
 }
 
-// newPurchase validates a request.
-func newPurchase(in Purchase) (*purchase, error) {
+// newPurchase validates a purchase request and returns a solver for it.
+func newPurchase(in Purchase) (*purchaseSolver, error) {
 	if err := in.Params.Validate(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
@@ -141,7 +143,7 @@ func newPurchase(in Purchase) (*purchase, error) {
 	if in.Unit == 0 {
 		in.Unit = defaultUnit
 	}
-	s := &purchase{Purchase: in, roles: slices.Clone(in.Roles)}
+	s := &purchaseSolver{Purchase: in, roles: slices.Clone(in.Roles)}
 	s.Names = map[rt.NodeID]string{}
 	maps.Copy(s.Names, in.Names)
 	for _, zone := range sortedKeys(in.NewNodes) {
@@ -166,21 +168,21 @@ func newPurchase(in Purchase) (*purchase, error) {
 		if _, ok := slices.BinarySearch(s.zones, zone); !ok {
 			return nil, fmt.Errorf("plan: price in %s: no node is there, and none may be added", zone)
 		}
-		s.dearest = max(s.dearest, in.Prices[zone])
+		s.maxPrice = max(s.maxPrice, in.Prices[zone])
 	}
 	s.minZones = max(1, minZones(in.Roles, in.Params))
 	partitions := uint64(in.Params.Partitions)
 	s.size = (in.Target + partitions - 1) / partitions
-	// The smallest nodes come first, so that few are changed; new nodes come last.
+	// Enlarge the smallest nodes first, so that few nodes change, and new nodes last.
 	slices.SortStableFunc(s.order, func(a, b int) int {
 		return cmp.Or(boolOrder(s.isNew[a], s.isNew[b]),
-			cmp.Compare(s.roles[a].Capacity, s.roles[b].Capacity), cmp.Compare(s.name(a), s.name(b)))
+			cmp.Compare(s.roles[a].Capacity, s.roles[b].Capacity), cmp.Compare(s.nodeName(a), s.nodeName(b)))
 	})
 	return s, nil
 }
 
-// most returns the capacity up to which a role can be enlarged. A gateway stays one.
-func (s *purchase) most(i int) uint64 {
+// maxCapacity returns the capacity up to which role i can be enlarged. A gateway is never enlarged.
+func (s *purchaseSolver) maxCapacity(i int) uint64 {
 	r := s.roles[i]
 	if s.Prices[r.Zone] == 0 || !s.isNew[i] && !r.Stores() {
 		return r.Capacity

@@ -21,8 +21,9 @@ func (o *Order) String() string {
 	return strings.Join(items, ", ")
 }
 
-// TestBuyTalk checks the purchases known for the well-known cluster, at one price everywhere.
-func TestBuyTalk(t *testing.T) {
+// TestBuyReferenceCluster checks known purchases for the reference cluster, with the same price in every
+// zone.
+func TestBuyReferenceCluster(t *testing.T) {
 	alike := map[layout.ZoneName]float64{"atuin": 1, "jupiter": 1, "neptune": 1}
 	dear := map[layout.ZoneName]float64{"atuin": 1, "jupiter": 1, "neptune": 10}
 	three := layout.DefaultParams()
@@ -61,7 +62,8 @@ func TestBuyTalk(t *testing.T) {
 	}
 }
 
-// TestBuyNewNode: a purchase skips nodes that hold every partition already, and those at their maximum.
+// TestBuyNewNode checks that a purchase skips nodes that already hold every partition or are at their
+// maximum.
 func TestBuyNewNode(t *testing.T) {
 	giant := uint64(100 * terabyte)
 	in := Purchase{
@@ -124,9 +126,9 @@ func TestBuyRefuses(t *testing.T) {
 	}
 }
 
-// TestBuyEnough: a purchase makes the target usable in whole partitions. No node exceeds its maximum, and the
-// cost is close to that of a cluster whose partitions can be split at will.
-func TestBuyEnough(t *testing.T) {
+// TestBuyReachesTarget checks that a purchase reaches the target in whole partitions, that no node exceeds
+// its maximum, and that the cost is close to the lower bound.
+func TestBuyReachesTarget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
 		c.params.Partitions = 256
@@ -139,7 +141,7 @@ func TestBuyEnough(t *testing.T) {
 				in.Prices[r.Zone] = float64(rapid.IntRange(1, 9).Draw(t, "price"))
 			}
 		}
-		before := optimum(in.Roles, in.Params)
+		before := optimalUsable(in.Roles, in.Params)
 		if _, err := layout.NewBound(in.Roles, in.Params); err != nil {
 			return // a capacity became none
 		}
@@ -152,14 +154,14 @@ func TestBuyEnough(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if o.Usable < in.Target || o.Usable != optimum(o.Roles, in.Params) {
+		if o.Usable < in.Target || o.Usable != optimalUsable(o.Roles, in.Params) {
 			t.Fatalf("%d usable, %d wanted", o.Usable, in.Target)
 		}
 		if o.Cost < o.Bound*(1-1e-6) {
 			t.Fatalf("cost %g is below its bound %g", o.Cost, o.Bound)
 		}
 		// Enlarging a node by a partition and its remainder does what a split partition would.
-		most := o.Bound + 9*float64(len(c.roles))*2*float64(s.size)/terabytePriced
+		most := o.Bound + 9*float64(len(c.roles))*2*float64(s.size)/bytesPerTerabyte
 		if o.Cost > most*(1+1e-6) {
 			t.Fatalf("cost %g, bound %g; %g is enough", o.Cost, o.Bound, most)
 		}

@@ -8,37 +8,39 @@ import (
 	"granary/core/layout"
 )
 
-// checkTolerance is the relative difference from the exact bound above which the check raises an alarm.
+// checkTolerance is the relative difference from the exact bound above which the cross-check raises an alarm.
 const checkTolerance = 1e-9
 
-// level is a failure level in a linear program: the replicas of a partition are in at least spread domains.
-type level struct {
-	spread int
-	of     []int // the domain of each class
-	count  int   // domains
+// failureLevel is a spread constraint in a linear program: the replicas of a partition span at least spread
+// domains.
+type failureLevel struct {
+	spread   int
+	domainOf []int // domain index of each node class
+	count    int   // number of domains
 }
 
-// class is a set of equal nodes. By symmetry they may all store the same amount.
-type class struct {
+// nodeClass is a set of interchangeable nodes. By symmetry, an optimal solution exists in which they all
+// store the same amount.
+type nodeClass struct {
 	zone     layout.ZoneName
-	capacity float64 // of one node, in units of the bound
+	capacity float64 // per node, as a multiple of the bound
 	nodes    []layout.Role
 }
 
-// ample is the capacity, in units of the bound, to which greater ones are cut: such a node has more than
-// enough. The simplex method loses precision if numbers differ by a factor of millions. A bound that is too
-// low by less than this factor is still noticed.
-const ample = 4
+// capacityCap caps node capacities, as a multiple of the bound; a node this large has more than it can use.
+// The cap is needed because the simplex method loses precision when values differ by a factor of millions. A
+// bound that is too low by less than this factor is still detected.
+const capacityCap = 4
 
-// classes groups the storing nodes by region, zone and capacity. Capacities are in units of the bound.
-func classes(roles []layout.Role, bound float64) []class {
-	var out []class
+// groupNodeClasses groups the storing nodes by region, zone and capacity. Capacities are in units of the bound.
+func groupNodeClasses(roles []layout.Role, bound float64) []nodeClass {
+	var out []nodeClass
 	for _, r := range roles {
 		if !r.Stores() {
 			continue
 		}
-		capacity := min(float64(r.Capacity)/bound, ample)
-		c := class{zone: r.Zone, capacity: capacity, nodes: []layout.Role{r}}
+		capacity := min(float64(r.Capacity)/bound, capacityCap)
+		c := nodeClass{zone: r.Zone, capacity: capacity, nodes: []layout.Role{r}}
 		i, found := slices.BinarySearchFunc(out, c, compareClasses)
 		if found {
 			out[i].nodes = append(out[i].nodes, r)
@@ -49,14 +51,14 @@ func classes(roles []layout.Role, bound float64) []class {
 	return out
 }
 
-func compareClasses(a, b class) int {
+func compareClasses(a, b nodeClass) int {
 	return cmp.Or(cmp.Compare(a.zone.Region(), b.zone.Region()), cmp.Compare(a.zone, b.zone),
 		cmp.Compare(a.capacity, b.capacity))
 }
 
-// levelsOf returns the levels above the nodes: the zones, and the regions if MinRegions > 1.
-func levelsOf(all []class, roles []layout.Role, p layout.Params) []level {
-	zone, region := level{spread: minZones(roles, p)}, level{spread: p.MinRegions}
+// levelsOf returns the failure levels above the node level: zones, and regions if MinRegions > 1.
+func levelsOf(all []nodeClass, roles []layout.Role, p layout.Params) []failureLevel {
+	zone, region := failureLevel{spread: minZones(roles, p)}, failureLevel{spread: p.MinRegions}
 	for i, c := range all {
 		if i == 0 || all[i-1].zone != c.zone {
 			zone.count++
@@ -64,42 +66,42 @@ func levelsOf(all []class, roles []layout.Role, p layout.Params) []level {
 		if i == 0 || all[i-1].zone.Region() != c.zone.Region() {
 			region.count++
 		}
-		zone.of = append(zone.of, zone.count-1)
-		region.of = append(region.of, region.count-1)
+		zone.domainOf = append(zone.domainOf, zone.count-1)
+		region.domainOf = append(region.domainOf, region.count-1)
 	}
 	if p.MinRegions > 1 {
-		return []level{zone, region}
+		return []failureLevel{zone, region}
 	}
-	return []level{zone}
+	return []failureLevel{zone}
 }
 
-// aggregate is the linear program of Theorem 2, for the most that a cluster holds. It has one variable for
-// each class.
-type aggregate struct {
-	program
-	usable int   // the column of S
-	stored []int // the columns of the classes
+// classProgram is the linear program of Theorem 2, which maximizes usable capacity. It has one variable per
+// node class.
+type classProgram struct {
+	linearProgram
+	usable int   // column of the usable capacity S
+	stored []int // column of each node class
 }
 
-func newAggregate(all []class, replicas int, levels []level) *aggregate {
-	a := &aggregate{}
-	a.usable = a.column(-1)
+func newClassProgram(all []nodeClass, replicas int, levels []failureLevel) *classProgram {
+	a := &classProgram{}
+	a.usable = a.addColumn(-1)
 	every := []term{{a.usable, float64(replicas)}}
 	for _, c := range all {
-		x, n := a.column(0), float64(len(c.nodes))
+		x, n := a.addColumn(0), float64(len(c.nodes))
 		a.stored = append(a.stored, x)
 		a.atMost(n*c.capacity, term{x, 1})
-		a.atMost(0, term{x, 1}, term{a.usable, -n}) // a node has a partition once
+		a.atMost(0, term{x, 1}, term{a.usable, -n}) // a node stores each partition at most once
 		every = append(every, term{x, -1})
 	}
 	a.atMost(0, every...)
 	for _, l := range levels {
 		spread := []term{{a.usable, float64(l.spread)}}
 		for d := range l.count {
-			counts := a.column(0) // the domain's part of the spread
+			counts := a.addColumn(0) // the domain's contribution to the spread
 			a.atMost(0, term{counts, 1}, term{a.usable, -1})
 			inside := []term{{counts, 1}}
-			for i, of := range l.of {
+			for i, of := range l.domainOf {
 				if of == d {
 					inside = append(inside, term{a.stored[i], -1})
 				}
@@ -112,11 +114,11 @@ func newAggregate(all []class, replicas int, levels []level) *aggregate {
 	return a
 }
 
-// newCuts returns the same program with one variable: for each level and k, (spread−k)·S is at most the
-// capacity of all but the k greatest domains.
-func newCuts(all []class, replicas int, levels []level) *program {
-	p := &program{}
-	usable := p.column(-1)
+// newCutProgram returns an equivalent of classProgram with a single variable S: for each level and each k,
+// (spread−k)·S is at most the capacity of all but the k largest domains.
+func newCutProgram(all []nodeClass, replicas int, levels []failureLevel) *linearProgram {
+	p := &linearProgram{}
+	usable := p.addColumn(-1)
 	var nodes []float64
 	for _, c := range all {
 		for range c.nodes {
@@ -125,7 +127,7 @@ func newCuts(all []class, replicas int, levels []level) *program {
 	}
 	cut := func(domains []float64, spread int) {
 		slices.Sort(domains)
-		sums := make([]float64, len(domains)+1) // of the smallest
+		sums := make([]float64, len(domains)+1) // prefix sums, smallest domain first
 		for i, d := range domains {
 			sums[i+1] = sums[i] + d
 		}
@@ -137,18 +139,18 @@ func newCuts(all []class, replicas int, levels []level) *program {
 	for _, l := range levels {
 		domains := make([]float64, l.count)
 		for i, c := range all {
-			domains[l.of[i]] += float64(len(c.nodes)) * c.capacity
+			domains[l.domainOf[i]] += float64(len(c.nodes)) * c.capacity
 		}
 		cut(domains, l.spread)
 	}
 	return p
 }
 
-// check computes the bound again with a linear program.
-func (m *maker) check() {
+// fillCheck cross-checks the capacity bound with a linear program, and warns if they disagree.
+func (m *reportBuilder) fillCheck() {
 	m.Check = checkBound(m.in.Roles, m.in.Params, m.bound)
 	if m.Check.Alarms > 0 {
-		m.advise(CheckFails, "report it, with this plan; the layout is not affected",
+		m.addWarning(CheckFails, "report it, with this plan; the layout is not affected",
 			"the bound is %s, a linear program finds %s", formatBytes(m.Usable.Bound),
 			formatBytes(uint64(m.Check.Bound)))
 	}
@@ -156,15 +158,15 @@ func (m *maker) check() {
 
 func checkBound(roles []layout.Role, p layout.Params, bound *layout.Bound) Check {
 	exact, _ := bound.Usable.Float64()
-	all := classes(roles, exact)
+	all := groupNodeClasses(roles, exact)
 	levels := levelsOf(all, roles, p)
 	c := Check{Program: "classes"}
-	least := &newAggregate(all, p.Replicas, levels).program
+	least := &newClassProgram(all, p.Replicas, levels).linearProgram
 	if len(least.rows) > RowsMax {
 		c.Program = "cuts"
-		least = newCuts(all, p.Replicas, levels)
+		least = newCutProgram(all, p.Replicas, levels)
 	}
-	c.Rows, c.Columns = len(least.rows), len(least.cost)+least.slacks()
+	c.Rows, c.Columns = len(least.rows), len(least.cost)+least.slackCount()
 	value, _, err := least.solve()
 	if err != nil {
 		c.Error = err.Error()

@@ -48,7 +48,7 @@ func genCluster() *rapid.Generator[cluster] {
 	}).Filter(func(c cluster) bool { return c.bound != nil })
 }
 
-// TestCheck: both programs find the bound of Theorem 2.
+// TestCheck checks that both linear programs find the bound of Theorem 2.
 func TestCheck(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
@@ -56,17 +56,17 @@ func TestCheck(t *testing.T) {
 		if got.Program != "classes" || got.Error != "" || got.Alarms != 0 {
 			t.Fatalf("%+v", got)
 		}
-		all := classes(c.roles, floatOf(c.bound))
+		all := groupNodeClasses(c.roles, floatOf(c.bound))
 		levels := levelsOf(all, c.roles, c.params)
-		value, _, err := newCuts(all, c.params.Replicas, levels).solve()
+		value, _, err := newCutProgram(all, c.params.Replicas, levels).solve()
 		if err != nil || math.Abs(value+1) > checkTolerance {
 			t.Fatalf("cuts: %g of 1, %v", -value, err)
 		}
 	})
 }
 
-// TestCheckNotices: a bound that is wrong by a millionth raises the alarm.
-func TestCheckNotices(t *testing.T) {
+// TestCheckDetectsWrongBound checks that a bound that is off by one millionth raises the alarm.
+func TestCheckDetectsWrongBound(t *testing.T) {
 	other := talk()
 	other[4].Capacity += 15 * terabyte / 1_000_000
 	bound, err := layout.NewBound(other, layout.DefaultParams())
@@ -88,7 +88,8 @@ func randomCluster(nodes, zones int) []layout.Role {
 	return roles
 }
 
-// TestCheckSizes: if there are too many classes, cuts replace them. A few disk sizes are few classes.
+// TestCheckSizes checks that the cut program is used when there are too many node classes, and that a few
+// disk sizes yield few classes.
 func TestCheckSizes(t *testing.T) {
 	sizes := make([]layout.Role, 1000)
 	for i := range sizes {

@@ -2,53 +2,55 @@ package plan
 
 import "granary/core/layout"
 
-// NewDispersion measures how evenly the nodes of a table share partitions. The expected number for two nodes
-// is proportional to the product of their loads, over all pairs that may share. Nodes of one zone may not if
-// every replica needs its own zone. An expected number below one counts as one.
+// NewDispersion measures how evenly the nodes of a layout share partitions. The expected number of partitions
+// shared by two nodes is proportional to the product of their loads, normalized over all pairs that can
+// share. Nodes in the same zone cannot share if every replica must be in a different zone. An expected number
+// below one is rounded up to one.
 func NewDispersion(v *layout.Version) *Dispersion {
-	s := newSharing(v)
+	s := newSharingStats(v)
 	d := &Dispersion{Partners: 1}
-	scale := s.scale()
-	for u := range s.holds {
-		s.dispersionOf(u, scale, d)
+	scale := s.expectationFactor()
+	for u := range s.partitionsOf {
+		s.measureNode(u, scale, d)
 	}
 	return d
 }
 
-// sharing counts shared partitions. Nodes have the indices of the version's roles.
-type sharing struct {
+// sharingStats counts the partitions that nodes share. Nodes are identified by their index in the version's
+// roles.
+type sharingStats struct {
 	*layout.Version
-	holds    [][]layout.Partition // by node
-	distinct bool                 // replicas of a partition are in distinct zones
-	shared   []int                // partitions shared with the current node, by other node
-	sends    []int                // partitions to send if the current node is lost, by other node
+	partitionsOf [][]layout.Partition // indexed by node
+	distinct     bool                 // whether every replica of a partition is in a different zone
+	shared       []int                // per peer: partitions shared with the current node
+	sends        []int                // per peer: partitions it must send if the current node is lost
 }
 
-func newSharing(v *layout.Version) *sharing {
-	s := &sharing{
-		Version: v, holds: make([][]layout.Partition, len(v.Roles)),
+func newSharingStats(v *layout.Version) *sharingStats {
+	s := &sharingStats{
+		Version: v, partitionsOf: make([][]layout.Partition, len(v.Roles)),
 		distinct: minZones(v.Roles, v.Params) == v.Params.Replicas,
 		shared:   make([]int, len(v.Roles)), sends: make([]int, len(v.Roles)),
 	}
 	for p := range layout.Partition(v.Params.Partitions) {
 		for _, n := range v.Row(p) {
-			s.holds[n] = append(s.holds[n], p)
+			s.partitionsOf[n] = append(s.partitionsOf[n], p)
 		}
 	}
 	return s
 }
 
-// may reports whether two nodes may share partitions.
-func (s *sharing) may(u, v int) bool {
+// canShare reports whether the zone constraint allows two nodes to hold the same partition.
+func (s *sharingStats) canShare(u, v int) bool {
 	return u != v && !(s.distinct && s.Roles[u].Zone == s.Roles[v].Zone)
 }
 
-// scale returns the factor by which the product of two loads becomes their expected number of shared
-// partitions.
-func (s *sharing) scale() float64 {
-	sum, squares := 0.0, 0.0 // over all nodes; the products of all pairs, and of those that may not share
+// expectationFactor returns the factor that converts the product of two nodes' loads into their expected
+// number of shared partitions.
+func (s *sharingStats) expectationFactor() float64 {
+	sum, squares := 0.0, 0.0 // sum of all node loads, and of their squares
 	inZone := map[layout.ZoneName]float64{}
-	for u, held := range s.holds {
+	for u, held := range s.partitionsOf {
 		n := float64(len(held))
 		sum += n
 		squares += n * n
@@ -57,25 +59,25 @@ func (s *sharing) scale() float64 {
 	forbidden := squares
 	if s.distinct {
 		forbidden = 0
-		for u, held := range s.holds {
+		for u, held := range s.partitionsOf {
 			forbidden += float64(len(held)) * inZone[s.Roles[u].Zone]
 		}
 	}
 	replicas := s.Params.Replicas
-	pairs := float64(s.Params.Partitions) * float64(replicas*(replicas-1)) // each in both directions
+	pairs := float64(s.Params.Partitions) * float64(replicas*(replicas-1)) // ordered pairs
 	return ratio(pairs, sum*sum-forbidden)
 }
 
-// dispersionOf adds one node to the measures.
-func (s *sharing) dispersionOf(u int, scale float64, d *Dispersion) {
-	held := len(s.holds[u])
+// measureNode updates d with the sharing statistics of node u.
+func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
+	held := len(s.partitionsOf[u])
 	if held == 0 || s.Params.Replicas < 2 {
 		return
 	}
 	clear(s.shared)
 	clear(s.sends)
 	rebuild := 0
-	for _, p := range s.holds[u] {
+	for _, p := range s.partitionsOf[u] {
 		from := -1
 		for _, n := range s.Row(p) {
 			v := int(n)
@@ -92,14 +94,14 @@ func (s *sharing) dispersionOf(u int, scale float64, d *Dispersion) {
 	}
 	partners, possible := 0, 0
 	for v, n := range s.shared {
-		if s.may(u, v) && len(s.holds[v]) > 0 {
+		if s.canShare(u, v) && len(s.partitionsOf[v]) > 0 {
 			possible++
 		}
 		if n == 0 {
 			continue
 		}
 		partners++
-		expected := max(1, scale*float64(held)*float64(len(s.holds[v])))
+		expected := max(1, scale*float64(held)*float64(len(s.partitionsOf[v])))
 		d.Excess = max(d.Excess, float64(n)/expected)
 		d.MaxPair = max(d.MaxPair, n)
 		d.WorstPartner = max(d.WorstPartner, ratio(float64(n), float64(held)))
@@ -109,18 +111,18 @@ func (s *sharing) dispersionOf(u int, scale float64, d *Dispersion) {
 	d.Rebuild = max(d.Rebuild, ratio(float64(rebuild), float64(held)))
 }
 
-// clumpedFrom is the excess above which a rebalance is advised.
-const clumpedFrom = 2
+// clumpedThreshold is the Dispersion.Excess above which the report recommends a rebalance.
+const clumpedThreshold = 2
 
-// dispersion measures the new table and the previous one.
-func (m *maker) dispersion() {
+// fillDispersion measures the dispersion of the new and the previous layout.
+func (m *reportBuilder) fillDispersion() {
 	m.Dispersion = NewDispersion(m.Next)
 	if m.in.Previous != nil {
 		m.DispersionBefore = NewDispersion(m.in.Previous)
 	}
-	if d := m.Dispersion; d.Excess > clumpedFrom {
-		m.advise(Clumped, "spend some moves on a rebalance", "two nodes share %s times the partitions that"+
+	if d := m.Dispersion; d.Excess > clumpedThreshold {
+		m.addWarning(Clumped, "spend some moves on a rebalance", "two nodes share %s times the partitions that"+
 			" chance gives; if a node is lost, one other must send up to %s of what it had",
-			significant(d.Excess), formatPercent(d.Rebuild))
+			formatNumber(d.Excess), formatPercent(d.Rebuild))
 	}
 }

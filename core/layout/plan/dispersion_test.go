@@ -9,7 +9,7 @@ import (
 	"granary/core/layout"
 )
 
-// TestDispersion compares counts with a table of all pairs.
+// TestDispersion compares the dispersion figures with a table of all node pairs.
 func TestDispersion(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
@@ -45,12 +45,12 @@ func TestDispersion(t *testing.T) {
 		if d.Partners <= 0 || d.Partners > 1 || d.Rebuild <= 0 || d.Rebuild > 1 {
 			t.Fatalf("%+v is out of range", d)
 		}
-		s := newSharing(v)
+		s := newSharingStats(v)
 		expected := 0.0
 		for a := range v.Roles {
 			for b := range v.Roles {
-				if s.may(a, b) {
-					expected += s.scale() * float64(loads[a]*loads[b])
+				if s.canShare(a, b) {
+					expected += s.expectationFactor() * float64(loads[a]*loads[b])
 				}
 			}
 		}
@@ -60,8 +60,8 @@ func TestDispersion(t *testing.T) {
 	})
 }
 
-// TestDispersionTalk: the numbers that were measured for the well-known cluster.
-func TestDispersionTalk(t *testing.T) {
+// TestDispersionOfReferenceCluster checks the figures measured for the reference cluster.
+func TestDispersionOfReferenceCluster(t *testing.T) {
 	d := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Dispersion
 	if d.MaxPair != 110 || d.Excess > 1.1 || d.WorstPartner != 1 || d.Partners != 1 || d.Rebuild > 0.3 {
 		t.Errorf("%+v", d)

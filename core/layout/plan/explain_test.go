@@ -9,7 +9,7 @@ import (
 	"granary/core/rt"
 )
 
-// TestExplain compares what is said of a cluster and its nodes with testdata/explain.txt.
+// TestExplain compares the explanations of a cluster and its nodes with testdata/explain.txt.
 func TestExplain(t *testing.T) {
 	var told strings.Builder
 	tell := func(title string, r *Report) {

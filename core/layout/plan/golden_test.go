@@ -27,7 +27,7 @@ func events() []event {
 	}
 }
 
-// TestText compares the reports that people read with those of testdata.
+// TestText compares rendered reports with the golden files in testdata.
 func TestText(t *testing.T) {
 	first := Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
 	r := make1(t, first)

@@ -7,61 +7,62 @@ import (
 	"granary/core/rt"
 )
 
-// Input has what Make needs. Roles and Params are required.
+// Input is the input of Make. Only Roles and Params are required.
 type Input struct {
-	// Previous is the live version, whose successor is planned; nil for a first layout.
+	// Previous is the live version whose successor is being planned, or nil for a first layout.
 	Previous *layout.Version
 	Roles    []layout.Role
 	Params   layout.Params
-	// Next is the layout to describe, if layout.Assign did not make it: a rebalance, or a return to an
-	// earlier version. Its roles and parameters replace the given ones.
+	// Next, if set, is the layout to describe instead of the result of layout.Assign: a rebalance, or a
+	// revert to an earlier version. Its roles and parameters override Roles and Params.
 	Next *layout.Version
-	// Names are for people. A node without a name is shown by the first characters of its id.
+	// Names gives the display names of nodes. A node without a name is shown by its abbreviated ID.
 	Names map[rt.NodeID]string
-	// PartitionBytes has the size of a replica of each partition of Previous; empty if not measured.
+	// PartitionBytes is the measured size of one replica of each partition of Previous, or empty if unknown.
 	PartitionBytes []uint64
-	// Bandwidth is how much a node sends and receives, in bytes per second, as measured.
+	// Bandwidth is the measured send and receive rate of each node, in bytes per second.
 	Bandwidth map[rt.NodeID]uint64
-	// AnyBandwidth applies to nodes that Bandwidth lacks. Zero means unknown; if a node that sends or
-	// receives is unknown, so is the time.
+	// AnyBandwidth applies to nodes missing from Bandwidth. Zero means unknown. The migration time is not
+	// estimated if the bandwidth of any sender or receiver is unknown.
 	AnyBandwidth uint64
-	// ZoneBandwidth limits what all nodes of a zone together send to other zones, and receive from them, in
-	// bytes per second. A zone that it lacks has no limit.
+	// ZoneBandwidth limits each zone's total traffic to and from other zones, in bytes per second in each
+	// direction. Zones not listed are unlimited.
 	ZoneBandwidth map[layout.ZoneName]uint64
-	// Down has the nodes that do not answer now, so that no data can be copied from them.
+	// Down lists the nodes that are offline and so cannot be a source of data.
 	Down []rt.NodeID
-	// Encrypted has the nodes that encrypt what they store.
+	// Encrypted lists the nodes that encrypt data at rest.
 	Encrypted []rt.NodeID
-	// TransfersMax is how many replicas a node sends and receives in one transfer round. Zero is
-	// DefaultTransfersMax.
+	// TransfersMax is the number of replicas that a node may send, and receive, per transfer round. Zero
+	// means DefaultTransfersMax.
 	TransfersMax int
-	// Step is the capacity, in bytes, that the report tries to add to limiting nodes. Zero is the greatest
-	// power of ten that is at most a fifth of the largest of them.
+	// Step is the capacity in bytes that the what-if analysis adds to limiting nodes. Zero means the largest
+	// power of ten that is at most a fifth of the largest limiting node.
 	Step uint64
-	// Interrupt is polled between the layouts and variants that Make computes. Once it returns an error, it
-	// must keep doing so, and Make fails with it. Pass the Err method of a context. Nil never interrupts.
+	// Interrupt is polled between the layouts and variants that Make computes, and Make fails with its error.
+	// Once it has returned an error it must keep doing so, like the Err method of a context. If nil, Make is
+	// never interrupted.
 	Interrupt func() error
 }
 
-// interrupted returns the error of Interrupt.
-func (in *Input) interrupted() error {
+// checkInterrupt polls Interrupt, if it is set.
+func (in *Input) checkInterrupt() error {
 	if in.Interrupt == nil {
 		return nil
 	}
 	return in.Interrupt()
 }
 
-// DefaultTransfersMax is how many transfers a node takes part in at once, each way.
+// DefaultTransfersMax is the default limit on a node's concurrent transfers in each direction.
 const DefaultTransfersMax = layout.TransfersPerNode
 
-func (in *Input) name(node rt.NodeID) string {
+func (in *Input) nodeName(node rt.NodeID) string {
 	if name := in.Names[node]; name != "" {
 		return name
 	}
 	return node.Short()
 }
 
-func (in *Input) down(node rt.NodeID) bool { return slices.Contains(in.Down, node) }
+func (in *Input) isDown(node rt.NodeID) bool { return slices.Contains(in.Down, node) }
 
 func (in *Input) transfersMax() int {
 	if in.TransfersMax > 0 {

@@ -9,8 +9,8 @@ import (
 	"granary/core/layout"
 )
 
-// TestInterrupt: Make polls between its variants, whose number grows with the cluster, and fails at whichever
-// poll the deadline has passed.
+// TestInterrupt checks that Make polls between variants, whose number grows with the cluster, and fails at
+// the first poll after the deadline.
 func TestInterrupt(t *testing.T) {
 	const nodes = 20
 	in := Input{Params: layout.Params{Replicas: 3, Partitions: 64}}

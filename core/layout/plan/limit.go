@@ -10,17 +10,17 @@ import (
 	"granary/core/rt"
 )
 
-// variantsMax bounds the nodes that whatIf enlarges one by one.
+// variantsMax limits the number of nodes that fillWhatIf enlarges individually.
 const variantsMax = 50
 
-// limit describes what limits the cluster, at the highest tight level.
-func (m *maker) limit() {
-	level := m.tight()
+// fillLimit sets Report.Limit from the highest failure level that limits capacity.
+func (m *reportBuilder) fillLimit() {
+	level := m.limitingLevel()
 	full, limiting := map[string]bool{}, map[string]bool{}
 	for i := range m.nodeTable.members {
-		if c := &m.nodeTable.members[i]; c.is.Stores() {
-			domain := m.domain(level, c)
-			if m.bound.Full(level, c.id) {
+		if c := &m.nodeTable.members[i]; c.newRole.Stores() {
+			domain := m.domainName(level, c)
+			if m.bound.HasSurplus(level, c.id) {
 				full[domain] = true
 			} else {
 				limiting[domain] = true
@@ -32,8 +32,8 @@ func (m *maker) limit() {
 	m.Limit.Text = m.limitText()
 }
 
-// tight returns the highest level that limits the cluster.
-func (m *maker) tight() *layout.LevelBound {
+// limitingLevel returns the highest failure level that limits the cluster's capacity.
+func (m *reportBuilder) limitingLevel() *layout.LevelBound {
 	for i := len(m.bound.Levels) - 1; i > 0; i-- {
 		if l := &m.bound.Levels[i]; l.Tight {
 			return l
@@ -42,19 +42,19 @@ func (m *maker) tight() *layout.LevelBound {
 	return &m.bound.Levels[0]
 }
 
-// domain returns the name of a node's domain at a level.
-func (m *maker) domain(l *layout.LevelBound, c *member) string {
+// domainName returns the name of the node, zone or region that contains c at level l.
+func (m *reportBuilder) domainName(l *layout.LevelBound, c *nodeChange) string {
 	switch l.Name {
 	case "zone":
-		return string(c.is.Zone)
+		return string(c.newRole.Zone)
 	case "region":
-		return c.is.Zone.Region()
+		return c.newRole.Zone.Region()
 	}
-	return m.in.name(c.id)
+	return m.in.nodeName(c.id)
 }
 
-// limitText returns the limit, and the first remedies, in one sentence.
-func (m *maker) limitText() string {
+// limitText returns one sentence that names the limiting domains and the best remedies.
+func (m *reportBuilder) limitText() string {
 	verb := "limits"
 	if len(m.Limit.Limiting) > 1 {
 		verb = "limit"
@@ -79,44 +79,44 @@ func (m *maker) limitText() string {
 	return text + ": " + strings.Join(answers, "; ")
 }
 
-// whatIf tries more capacity in limiting nodes, and other numbers of zones and regions. The most useful node
-// comes first.
-func (m *maker) whatIf() {
-	step := m.step()
-	var limiting []*member
+// fillWhatIf evaluates adding capacity to the limiting nodes, best node first, and changing the minimum
+// number of zones and regions.
+func (m *reportBuilder) fillWhatIf() {
+	step := m.capacityStep()
+	var limiting []*nodeChange
 	type nodeSize struct {
 		zone     layout.ZoneName
 		capacity uint64
 	}
 	seen := map[nodeSize]bool{}
-	byName := make([]*member, 0, len(m.nodeTable.members))
+	byName := make([]*nodeChange, 0, len(m.nodeTable.members))
 	for i := range m.nodeTable.members {
 		byName = append(byName, &m.nodeTable.members[i])
 	}
-	slices.SortFunc(byName, func(a, b *member) int { return cmp.Compare(m.in.name(a.id), m.in.name(b.id)) })
+	slices.SortFunc(byName, func(a, b *nodeChange) int { return cmp.Compare(m.in.nodeName(a.id), m.in.nodeName(b.id)) })
 	for _, c := range byName {
-		kind := nodeSize{c.is.Zone, c.is.Capacity}
-		if c.is.Stores() && m.bound.Loss(c.id) > 0 && !seen[kind] {
+		kind := nodeSize{c.newRole.Zone, c.newRole.Capacity}
+		if c.newRole.Stores() && m.bound.Loss(c.id) > 0 && !seen[kind] {
 			seen[kind] = true
 			limiting = append(limiting, c)
 		}
 	}
 	for _, c := range limiting[:min(len(limiting), variantsMax)] {
-		if m.in.interrupted() != nil {
+		if m.in.checkInterrupt() != nil {
 			return
 		}
-		m.WhatIf = append(m.WhatIf, m.grow(step, c))
+		m.WhatIf = append(m.WhatIf, m.growNodes(step, c))
 	}
 	slices.SortStableFunc(m.WhatIf, func(a, b WhatIf) int { return cmp.Compare(b.Gain, a.Gain) })
 	if len(m.WhatIf) > 0 && m.WhatIf[0].Gain <= 0 {
 		m.WhatIf = slices.Insert(m.WhatIf, 0, m.growTogether(step))
 	}
-	m.spreads()
+	m.addSpreadVariants()
 }
 
-// spreads tries other numbers of zones, and of regions if MinRegions > 1. It tries no number with which the
-// loss of a zone could leave less than a write quorum.
-func (m *maker) spreads() {
+// addSpreadVariants evaluates other values of MinZones, and of MinRegions if it exceeds 1. It skips values
+// with which the loss of a zone could break a write quorum.
+func (m *reportBuilder) addSpreadVariants() {
 	s, zones := m.Settings, 0
 	for _, z := range m.Zones {
 		if z.Nodes > 0 {
@@ -126,7 +126,7 @@ func (m *maker) spreads() {
 	try := func(text string, change func(*WhatIf, *layout.Params)) {
 		w, params := WhatIf{Text: text}, m.in.Params
 		change(&w, &params)
-		m.WhatIf = append(m.WhatIf, m.answer(w, m.in.Roles, params))
+		m.WhatIf = append(m.WhatIf, m.evaluateVariant(w, m.in.Roles, params))
 	}
 	setZones := func(n int) {
 		try(plural(n, "zone"), func(w *WhatIf, p *layout.Params) { w.MinZones, p.MinZones = n, n })
@@ -144,8 +144,8 @@ func (m *maker) spreads() {
 	}
 }
 
-// step returns the amount of capacity to try.
-func (m *maker) step() uint64 {
+// capacityStep returns the capacity that the what-if analysis adds to a node.
+func (m *reportBuilder) capacityStep() uint64 {
 	if m.in.Step > 0 {
 		return m.in.Step
 	}
@@ -162,19 +162,19 @@ func (m *maker) step() uint64 {
 	return step
 }
 
-// answer evaluates a changed cluster.
-func (m *maker) answer(w WhatIf, roles []layout.Role, params layout.Params) WhatIf {
-	w.Usable = optimum(roles, params)
-	w.Gain = difference(w.Usable, m.Usable.Optimum)
+// evaluateVariant completes w with the usable capacity of the modified cluster.
+func (m *reportBuilder) evaluateVariant(w WhatIf, roles []layout.Role, params layout.Params) WhatIf {
+	w.Usable = optimalUsable(roles, params)
+	w.Gain = saturatingDiff(w.Usable, m.Usable.Optimum)
 	return w
 }
 
-// grow returns the effect of more capacity in some nodes.
-func (m *maker) grow(step uint64, nodes ...*member) WhatIf {
+// growNodes evaluates adding step bytes to each of the given nodes.
+func (m *reportBuilder) growNodes(step uint64, nodes ...*nodeChange) WhatIf {
 	roles := slices.Clone(m.in.Roles)
 	w := WhatIf{Added: step}
 	for _, c := range nodes {
-		w.Nodes = append(w.Nodes, m.in.name(c.id))
+		w.Nodes = append(w.Nodes, m.in.nodeName(c.id))
 		i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == c.id })
 		roles[i].Capacity = min(roles[i].Capacity+step, layout.CapacityMax)
 	}
@@ -183,15 +183,15 @@ func (m *maker) grow(step uint64, nodes ...*member) WhatIf {
 		each = "each of "
 	}
 	w.Text = fmt.Sprintf("+%s on %s%s", formatBytes(step), each, formatNames(w.Nodes))
-	if until := m.bound.Until(nodes[0].id); len(nodes) == 1 && until != nil {
-		w.Until = floor(until)
+	if until := m.bound.Headroom(nodes[0].id); len(nodes) == 1 && until != nil {
+		w.Until = floorUint64(until)
 		w.Then = m.priceAfter(nodes[0].id, w.Until+1)
 	}
-	return m.answer(w, roles, m.in.Params)
+	return m.evaluateVariant(w, roles, m.in.Params)
 }
 
-// priceAfter returns the price of a node after it has grown.
-func (m *maker) priceAfter(node rt.NodeID, added uint64) float64 {
+// priceAfter returns a node's marginal price after the given number of bytes is added to it.
+func (m *reportBuilder) priceAfter(node rt.NodeID, added uint64) float64 {
 	roles := slices.Clone(m.in.Roles)
 	i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == node })
 	if roles[i].Capacity > layout.CapacityMax-min(added, layout.CapacityMax) {
@@ -206,22 +206,22 @@ func (m *maker) priceAfter(node rt.NodeID, added uint64) float64 {
 	return price
 }
 
-// growTogether returns the effect of more capacity in every limiting domain, each in its largest node.
-func (m *maker) growTogether(step uint64) WhatIf {
-	level := m.tight()
-	largest := map[string]*member{}
+// growTogether evaluates adding capacity to the largest node of every limiting domain.
+func (m *reportBuilder) growTogether(step uint64) WhatIf {
+	level := m.limitingLevel()
+	largest := map[string]*nodeChange{}
 	for i := range m.nodeTable.members {
 		c := &m.nodeTable.members[i]
-		if !c.is.Stores() || m.bound.Full(level, c.id) {
+		if !c.newRole.Stores() || m.bound.HasSurplus(level, c.id) {
 			continue
 		}
-		if old := largest[m.domain(level, c)]; old == nil || old.is.Capacity < c.is.Capacity {
-			largest[m.domain(level, c)] = c
+		if old := largest[m.domainName(level, c)]; old == nil || old.newRole.Capacity < c.newRole.Capacity {
+			largest[m.domainName(level, c)] = c
 		}
 	}
-	var nodes []*member
+	var nodes []*nodeChange
 	for _, name := range sortedKeys(largest) {
 		nodes = append(nodes, largest[name])
 	}
-	return m.grow(step, nodes...)
+	return m.growNodes(step, nodes...)
 }

@@ -10,8 +10,8 @@ import (
 	"granary/core/rt"
 )
 
-// maker fills one report.
-type maker struct {
+// reportBuilder holds the state of a call to Make.
+type reportBuilder struct {
 	*Report
 	in        Input
 	bound     *layout.Bound
@@ -19,21 +19,22 @@ type maker struct {
 	moves     []move
 }
 
-// Make plans the layout that follows in.Previous. If no such layout is possible, the report has refusals.
+// Make analyzes the layout that follows in.Previous. If no such layout is possible, the report lists the
+// reasons in Refusals.
 //
-// Errors: input that does not fit together; that of in.Interrupt.
-// Cost: about six layouts: 70 ms for 100 nodes × 1024 partitions; 0.2 s for 1000 × 1024; 1.4 s for 1000 ×
-// 16384 (BenchmarkMake, two cores of a busy machine).
+// Errors: inconsistent input; the error from in.Interrupt.
+// Cost: about six layout computations: 70 ms for 100 nodes × 1024 partitions, 0.2 s for 1000 × 1024, and 1.4
+// s for 1000 × 16384 (BenchmarkMake, on two cores of a busy machine).
 func Make(in Input) (*Report, error) {
 	measured := len(in.PartitionBytes)
 	if measured > 0 && (in.Previous == nil || measured != in.Previous.Params.Partitions) {
 		return nil, fmt.Errorf("plan: sizes of %d partitions do not fit the live version", measured)
 	}
-	if err := in.interrupted(); err != nil {
+	if err := in.checkInterrupt(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
 	in.Roles = sortedRoles(in.Roles)
-	m := &maker{Report: newReport(), in: in}
+	m := &reportBuilder{Report: newReport(), in: in}
 	if in.Previous != nil {
 		m.Number = in.Previous.Number + 1
 	}
@@ -45,20 +46,21 @@ func Make(in Input) (*Report, error) {
 		m.in = in
 	}
 	m.nodeTable = newNodeTable(&m.in)
-	m.settings()
+	m.fillSettings()
 	if err != nil {
-		m.Refusals = refusals(in.Roles, in.Params, err)
-		m.describe()
+		m.Refusals = refusalsFor(in.Roles, in.Params, err)
+		m.fillNodesAndZones()
 		return m.Report, nil
 	}
 	m.Next, m.Number = next, next.Number
-	m.nodeTable.rows(&m.in, next)
+	m.nodeTable.loadRows(&m.in, next)
 	if m.bound, err = layout.NewBound(in.Roles, in.Params); err != nil {
 		rt.Break("plan: version %d was assigned, yet it has no bound: %v", next.Number, err)
 	}
-	for _, step := range []func(){m.usable, m.describe, m.whatIf, m.limit, m.migration, m.makespan,
-		m.frontier, m.dispersion, m.losses, m.warn, m.check} {
-		if err := in.interrupted(); err != nil { // the previous step may be incomplete
+	for _, step := range []func(){m.fillUsable, m.fillNodesAndZones, m.fillWhatIf, m.fillLimit, m.fillMigration,
+		m.fillDuration,
+		m.fillFrontier, m.fillDispersion, m.fillLosses, m.fillWarnings, m.fillCheck} {
+		if err := in.checkInterrupt(); err != nil { // the previous step may have been cut short
 			return nil, fmt.Errorf("plan: %w", err)
 		}
 		step()
@@ -69,14 +71,14 @@ func Make(in Input) (*Report, error) {
 	return m.Report, nil
 }
 
-// sortedRoles returns roles in the order of their nodes.
+// sortedRoles returns a copy of roles sorted by node ID.
 func sortedRoles(roles []layout.Role) []layout.Role {
 	return slices.SortedFunc(slices.Values(roles), func(a, b layout.Role) int {
 		return a.Node.Compare(b.Node)
 	})
 }
 
-// newReport returns a report of a first version, with empty lists instead of nil.
+// newReport returns an empty report for version 1, with empty slices instead of nil ones.
 func newReport() *Report {
 	return &Report{
 		Refusals: []Notice{}, Warnings: []Notice{}, Number: 1,
@@ -85,12 +87,12 @@ func newReport() *Report {
 	}
 }
 
-// settings fills Settings, and what is usable now.
-func (m *maker) settings() {
+// fillSettings sets Report.Settings and the current usable and stored bytes.
+func (m *reportBuilder) fillSettings() {
 	p := m.in.Params
 	m.Settings = Settings{
 		Replicas: p.Replicas, MinZones: minZones(m.in.Roles, p), MinRegions: max(1, p.MinRegions),
-		Partitions: p.Partitions, PartitionsAdvised: advised(m.in.Roles), Tolerance: p.Tolerance,
+		Partitions: p.Partitions, PartitionsAdvised: advisedPartitions(m.in.Roles), Tolerance: p.Tolerance,
 	}
 	if prev := m.in.Previous; prev != nil {
 		m.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)
@@ -103,7 +105,7 @@ func (m *maker) settings() {
 	}
 }
 
-// minZones returns the least number of zones of a partition, with zero resolved.
+// minZones returns the effective minimum number of zones per partition, resolving the default.
 func minZones(roles []layout.Role, p layout.Params) int {
 	if p.MinZones > 0 {
 		return max(p.MinZones, p.MinRegions)
@@ -117,9 +119,9 @@ func minZones(roles []layout.Role, p layout.Params) int {
 	return max(min(p.Replicas, len(zones)), p.MinRegions)
 }
 
-// advised returns the least number of partitions at which rounding costs little: a power of two, at least 12
-// for each storing node.
-func advised(roles []layout.Role) int {
+// advisedPartitions returns the smallest partition count that loses little capacity to rounding: a power of
+// two with at least 12 partitions per storage node.
+func advisedPartitions(roles []layout.Role) int {
 	storing, zones := 0, map[layout.ZoneName]bool{}
 	for _, r := range roles {
 		if r.Stores() {
@@ -134,28 +136,28 @@ func advised(roles []layout.Role) int {
 	return partitions
 }
 
-// optimum returns the most that a table of these roles holds; 0 if there is none.
-func optimum(roles []layout.Role, p layout.Params) uint64 {
+// optimalUsable returns the largest usable capacity of any table for these roles, or 0 if no table exists.
+func optimalUsable(roles []layout.Role, p layout.Params) uint64 {
 	size, err := layout.Optimum(roles, p)
 	if err != nil {
 		return 0
 	}
-	return product(size, uint64(p.Partitions))
+	return saturatingMul(size, uint64(p.Partitions))
 }
 
-func (m *maker) usable() {
+func (m *reportBuilder) fillUsable() {
 	u, p := &m.Usable, m.in.Params
 	u.After = m.Next.Usable()
 	u.PartitionSize = m.Next.Size
-	u.Optimum = optimum(m.in.Roles, p)
-	u.Bound = floor(m.bound.Usable)
+	u.Optimum = optimalUsable(m.in.Roles, p)
+	u.Bound = floorUint64(m.bound.Usable)
 	u.Rounding = 1 - ratio(float64(u.Optimum), float64(u.Bound))
 	p.Partitions = m.Settings.PartitionsAdvised
-	u.Advised = optimum(m.in.Roles, p)
+	u.Advised = optimalUsable(m.in.Roles, p)
 }
 
-// floor rounds down, and saturates.
-func floor(r *big.Rat) uint64 {
+// floorUint64 rounds r down, saturating at the maximum uint64.
+func floorUint64(r *big.Rat) uint64 {
 	n := new(big.Int).Quo(r.Num(), r.Denom())
 	if !n.IsUint64() {
 		return math.MaxUint64

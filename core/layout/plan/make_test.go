@@ -58,8 +58,8 @@ func codes(notices []Notice) string {
 	return strings.Join(out, " ")
 }
 
-// TestTalk checks the numbers known for the well-known cluster.
-func TestTalk(t *testing.T) {
+// TestReferenceCluster checks the known figures of the reference cluster.
+func TestReferenceCluster(t *testing.T) {
 	r := make1(t, Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
 	if r.Usable.Bound != 15*terabyte || r.Usable.After/1e9 != 14883 || r.Usable.Optimum != r.Usable.After {
 		t.Errorf("usable %+v; want 14.884 of 15 TB", r.Usable)
@@ -84,7 +84,8 @@ func TestTalk(t *testing.T) {
 	}
 }
 
-// TestRegions: a small region limits where each partition must be in both; less of that is an answer too.
+// TestRegions checks that a small region limits capacity when each partition must span both regions, and that
+// the report offers fewer regions as an alternative.
 func TestRegions(t *testing.T) {
 	roles := []layout.Role{
 		role(1, "eu/a", 10*terabyte), role(2, "eu/b", 10*terabyte), role(3, "eu/c", 10*terabyte),
@@ -107,7 +108,8 @@ func TestRegions(t *testing.T) {
 	}
 }
 
-// TestDoubled: partitions that are doubled move nothing, and the report says what a finer table would give.
+// TestDoubled checks that doubling the partitions moves no data, and that the report shows the gain from
+// reoptimizing.
 func TestDoubled(t *testing.T) {
 	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
 	params := layout.DefaultParams()

@@ -11,8 +11,8 @@ import (
 	"granary/core/rt"
 )
 
-// TestMakespan compares the time with its slow twin: for each set of links, what must pass through one of
-// them takes at least so long. Where zones have no limits, that is exact.
+// TestMakespan compares the estimated duration with a brute-force bound: for each set of links, the time
+// needed for the data that must cross one of them. The bound is exact if zones have no bandwidth limits.
 func TestMakespan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := rapid.IntRange(2, 6).Draw(t, "members")
@@ -29,16 +29,16 @@ func TestMakespan(t *testing.T) {
 			mv := move{to: to, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
 				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources")}
 			moves = append(moves, mv)
-			tr.groups = append(tr.groups, group{sources: mv.sources, bytes: float64(mv.bytes)})
-			tr.in[to].busy += float64(mv.bytes)
+			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, bytes: float64(mv.bytes)})
+			tr.in[to].load += float64(mv.bytes)
 			tr.bytes += float64(mv.bytes)
 		}
 		want := leastTime(tr, moves)
-		tr.greedy(moves)
+		tr.assignGreedily(moves)
 		if tr.seconds < want*(1-1e-9) {
 			t.Fatalf("greed needs %g s, the least is %g", tr.seconds, want)
 		}
-		tr.improve()
+		tr.optimizeSources()
 		if tr.method != byProgram || math.Abs(tr.seconds-want) > 1e-9*want {
 			t.Fatalf("%s needs %g s, the least is %g", tr.method, tr.seconds, want)
 		}
@@ -49,7 +49,7 @@ func TestMakespan(t *testing.T) {
 func leastTime(t *traffic, moves []move) float64 {
 	least := 0.0
 	for _, l := range t.in {
-		least = max(least, l.busy/l.speed)
+		least = max(least, l.load/l.speed)
 	}
 	for set := 1; set < 1<<len(t.out); set++ {
 		speed, bytes := 0.0, 0.0
@@ -74,8 +74,8 @@ func leastTime(t *traffic, moves []move) float64 {
 	return least
 }
 
-// TestTime: what a report says of the time, and when it says nothing.
-func TestTime(t *testing.T) {
+// TestMigrationTime checks the reported migration time and the cases in which it is unknown.
+func TestMigrationTime(t *testing.T) {
 	p := layout.DefaultParams()
 	first := make1(t, Input{Roles: talk(), Params: p}).Next
 	pluto := append(talk(), role(8, "pluto", 10*terabyte))

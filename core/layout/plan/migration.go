@@ -9,12 +9,12 @@ import (
 // move is one replica to copy. Nodes are indices into nodeTable.members.
 type move struct {
 	to      int
-	sources []int // the holders that are not down
+	sources []int // previous holders that are online
 	bytes   uint64
 }
 
-// migration fills Migration: the replicas to copy.
-func (m *maker) migration() {
+// fillMigration sets Report.Migration from the replicas to copy.
+func (m *reportBuilder) fillMigration() {
 	g := &m.Migration
 	g.TransfersMax = m.in.transfersMax()
 	if m.in.Previous == nil {
@@ -36,8 +36,8 @@ func (m *maker) migration() {
 	m.scheduleRounds()
 }
 
-// listMoves returns the replicas that are new to their nodes, by partition.
-func (m *maker) listMoves() []move {
+// listMoves returns the replicas that must be copied to new nodes, in partition order.
+func (m *reportBuilder) listMoves() []move {
 	var moves []move
 	for p, after := range m.nodeTable.after {
 		before := m.nodeTable.before[p]
@@ -50,7 +50,7 @@ func (m *maker) listMoves() []move {
 				mv.bytes = m.in.bytesOf(layout.Partition(p), m.Next.Params.Partitions)
 			}
 			for _, n := range before {
-				if !m.in.down(m.nodeTable.members[n].id) {
+				if !m.in.isDown(m.nodeTable.members[n].id) {
 					mv.sources = append(mv.sources, n)
 				}
 			}
@@ -60,9 +60,9 @@ func (m *maker) listMoves() []move {
 	return moves
 }
 
-// scheduleRounds orders the moves into transfer rounds. If there are too many, it only computes how many
-// rounds the busiest receiver needs.
-func (m *maker) scheduleRounds() {
+// scheduleRounds orders the moves into transfer rounds. If there are too many moves, it only computes the
+// number of rounds that the busiest receiver needs.
+func (m *reportBuilder) scheduleRounds() {
 	if len(m.moves) <= layout.ScheduledMax {
 		m.Rounds = layout.TransferRounds(m.in.Previous, m.Next, m.Migration.TransfersMax, m.in.Down)
 		m.Migration.Rounds = len(m.Rounds)
@@ -70,7 +70,7 @@ func (m *maker) scheduleRounds() {
 	}
 	most := 0
 	for _, c := range m.nodeTable.members {
-		most = max(most, c.has-c.kept)
+		most = max(most, c.newLoad-c.kept)
 	}
 	m.Migration.Rounds = (most + m.Migration.TransfersMax - 1) / m.Migration.TransfersMax
 }

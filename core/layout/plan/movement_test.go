@@ -36,7 +36,7 @@ func groupsOf(v *layout.Version, group bool) []ownerGroup {
 // so that the fewest are on new nodes, at the size of next. It is a flow, so an integer solution is optimal.
 func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 	t.Helper()
-	p := &program{}
+	p := &linearProgram{}
 	replicas, zones := float64(next.Params.Replicas), minZones(next.Roles, next.Params)
 	holds := make([][]term, len(next.Roles))
 	total := float64(next.Params.Partitions)
@@ -52,7 +52,7 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 			if slices.Contains(s.owners, r.Node) {
 				cost = 0
 			}
-			x := term{p.column(cost), 1}
+			x := term{p.addColumn(cost), 1}
 			holds[i] = append(holds[i], x)
 			all = append(all, x)
 			inZone[r.Zone] = append(inZone[r.Zone], x)
@@ -60,17 +60,17 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 				p.atMost(part, x)
 			}
 		}
-		p.exactly(replicas*part, all...)
-		var spread sum
+		p.equalTo(replicas*part, all...)
+		var spread linearExpr
 		for _, zone := range sortedKeys(inZone) {
 			if zones == next.Params.Replicas {
 				p.atMost(part, inZone[zone]...)
 				continue
 			}
-			counts := p.column(0)
+			counts := p.addColumn(0)
 			p.atMost(part, term{counts, 1})
-			p.atLeast(0, sum{terms: append(slices.Clip(inZone[zone]), term{counts, -1})})
-			spread.add(sum{terms: []term{{counts, 1}}})
+			p.atLeast(0, linearExpr{terms: append(slices.Clip(inZone[zone]), term{counts, -1})})
+			spread.add(linearExpr{terms: []term{{counts, 1}}})
 		}
 		if zones < next.Params.Replicas {
 			p.atLeast(float64(zones)*part, spread)
@@ -82,16 +82,16 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 			p.atMost(float64(slots)/total, terms...)
 		}
 	}
-	value, _, err := p.simplex()
+	value, _, err := p.runSimplex()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return value * total
 }
 
-// TestLeastMovesTalk: the events of the well-known cluster move as little as the linear program over groups
-// of partitions says.
-func TestLeastMovesTalk(t *testing.T) {
+// TestMinimalMovesOfReferenceCluster checks that changes to the reference cluster move as few replicas as a
+// linear program over groups of partitions.
+func TestMinimalMovesOfReferenceCluster(t *testing.T) {
 	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Next
 	moves := map[string]int{"neptune-grows": 64, "io-doubled": 0, "fourth-zone": 113, "io-leaves": 256}
 	for _, e := range events() {
@@ -106,8 +106,9 @@ func TestLeastMovesTalk(t *testing.T) {
 	}
 }
 
-// TestLeastMoves compares movement with the full linear program, one variable for each partition and node.
-func TestLeastMoves(t *testing.T) {
+// TestMovesAreMinimal compares the number of moves with the full linear program, which has one variable per
+// partition and node.
+func TestMovesAreMinimal(t *testing.T) {
 	cases, largest := 300, 4
 	if testing.Short() {
 		cases = 40

@@ -9,33 +9,34 @@ import (
 	"granary/core/rt"
 )
 
-// member is a node of the new layout, of the previous one, or of both.
-type member struct {
-	id       rt.NodeID
-	was, is  layout.Role // zero if it has none
-	had, has int         // partitions of the new layout
-	kept     int
-	stored   uint64 // bytes of its partitions before
-	will     uint64 // bytes of its partitions after
-	arriving uint64 // bytes of its new partitions
+// nodeChange describes a node before and after the layout change. The node may be in either layout or both.
+type nodeChange struct {
+	id               rt.NodeID
+	oldRole, newRole layout.Role // zero if the node has no role
+	oldLoad, newLoad int         // counted in partitions of the new layout
+	kept             int
+	bytesBefore      uint64 // size of its partitions before the change
+	bytesAfter       uint64 // size of its partitions after the change
+	bytesIncoming    uint64 // size of the partitions it gains
 }
 
-// role returns the node's role, or its previous one if it leaves.
-func (n *member) role() layout.Role {
-	if n.is.Node.IsZero() {
-		return n.was
+// effectiveRole returns the node's new role, or its old role if it is being removed.
+func (n *nodeChange) effectiveRole() layout.Role {
+	if n.newRole.Node.IsZero() {
+		return n.oldRole
 	}
-	return n.is
+	return n.newRole
 }
 
-// nodeTable has the nodes of both layouts, ascending, and the rows of both tables as indices into members.
+// nodeTable holds the nodes of both layouts, sorted by ID, and the rows of both tables as indices into
+// members.
 type nodeTable struct {
-	members []member
-	before  [][]int // by partition of the new layout; nil without a live version
+	members []nodeChange
+	before  [][]int // indexed by partition of the new layout; nil for a first layout
 	after   [][]int
 }
 
-// newNodeTable returns the nodes of a change, without rows.
+// newNodeTable collects the nodes of a layout change. loadRows fills in the rows.
 func newNodeTable(in *Input) *nodeTable {
 	c := &nodeTable{}
 	var old []layout.Role
@@ -43,36 +44,37 @@ func newNodeTable(in *Input) *nodeTable {
 		old = in.Previous.Roles
 	}
 	for _, r := range old {
-		c.members = append(c.members, member{id: r.Node, was: r})
+		c.members = append(c.members, nodeChange{id: r.Node, oldRole: r})
 	}
 	for _, r := range in.Roles {
-		if i, ok := c.find(r.Node, len(old)); ok {
-			c.members[i].is = r
+		if i, ok := c.indexOf(r.Node, len(old)); ok {
+			c.members[i].newRole = r
 		} else {
-			c.members = append(c.members, member{id: r.Node, is: r})
+			c.members = append(c.members, nodeChange{id: r.Node, newRole: r})
 		}
 	}
-	slices.SortFunc(c.members, func(a, b member) int { return a.id.Compare(b.id) })
+	slices.SortFunc(c.members, func(a, b nodeChange) int { return a.id.Compare(b.id) })
 	return c
 }
 
-func (c *nodeTable) find(node rt.NodeID, among int) (int, bool) {
-	return slices.BinarySearchFunc(c.members[:among], node, func(m member, id rt.NodeID) int {
+func (c *nodeTable) indexOf(node rt.NodeID, among int) (int, bool) {
+	return slices.BinarySearchFunc(c.members[:among], node, func(m nodeChange, id rt.NodeID) int {
 		return m.id.Compare(id)
 	})
 }
 
-// numbers returns the index of each role's node.
-func (c *nodeTable) numbers(roles []layout.Role) []int {
+// indicesOf returns the index in members of each role's node.
+func (c *nodeTable) indicesOf(roles []layout.Role) []int {
 	out := make([]int, len(roles))
 	for i, r := range roles {
-		out[i], _ = c.find(r.Node, len(c.members))
+		out[i], _ = c.indexOf(r.Node, len(c.members))
 	}
 	return out
 }
 
-// rows translates both tables, and counts each node's partitions before and after.
-func (c *nodeTable) rows(in *Input, next *layout.Version) {
+// loadRows converts both tables to member indices and counts each node's partitions before and after the
+// change.
+func (c *nodeTable) loadRows(in *Input, next *layout.Version) {
 	translate := func(v *layout.Version, partition layout.Partition, number []int) []int {
 		row := v.Row(partition)
 		out := make([]int, len(row))
@@ -82,18 +84,18 @@ func (c *nodeTable) rows(in *Input, next *layout.Version) {
 		return out
 	}
 	prev := in.Previous
-	number := c.numbers(next.Roles)
+	number := c.indicesOf(next.Roles)
 	var old []int
 	if prev != nil {
-		old = c.numbers(prev.Roles)
+		old = c.indicesOf(prev.Roles)
 	}
 	for p := range layout.Partition(next.Params.Partitions) {
 		after := translate(next, p, number)
 		c.after = append(c.after, after)
 		bytes := in.bytesOf(p, next.Params.Partitions)
 		for _, n := range after {
-			c.members[n].has++
-			c.members[n].will += bytes
+			c.members[n].newLoad++
+			c.members[n].bytesAfter += bytes
 		}
 		if prev == nil {
 			continue
@@ -103,12 +105,12 @@ func (c *nodeTable) rows(in *Input, next *layout.Version) {
 		c.before = append(c.before, before)
 		for _, n := range after {
 			if !slices.Contains(before, n) {
-				c.members[n].arriving += bytes
+				c.members[n].bytesIncoming += bytes
 			}
 		}
 		for _, n := range before {
-			c.members[n].had++
-			c.members[n].stored += bytes
+			c.members[n].oldLoad++
+			c.members[n].bytesBefore += bytes
 			if slices.Contains(after, n) {
 				c.members[n].kept++
 			}
@@ -116,7 +118,8 @@ func (c *nodeTable) rows(in *Input, next *layout.Version) {
 	}
 }
 
-// bytesOf returns the present size of a replica, if there are so many partitions; 0 if it was not measured.
+// bytesOf returns the current size of one replica of p, given the new partition count, or 0 if sizes were not
+// measured.
 func (in *Input) bytesOf(p layout.Partition, partitions int) uint64 {
 	if len(in.PartitionBytes) == 0 {
 		return 0
@@ -134,19 +137,19 @@ func (in *Input) bytesOf(p layout.Partition, partitions int) uint64 {
 	return sum
 }
 
-// describe fills Nodes and Zones.
-func (m *maker) describe() {
+// fillNodesAndZones sets Report.Nodes and Report.Zones.
+func (m *reportBuilder) fillNodesAndZones() {
 	m.Nodes = make([]Node, 0, len(m.nodeTable.members))
 	zones := map[string]*Zone{}
 	for i := range m.nodeTable.members {
-		n := m.node(&m.nodeTable.members[i])
+		n := m.describeNode(&m.nodeTable.members[i])
 		m.Nodes = append(m.Nodes, n)
 		z := zones[n.Zone]
 		if z == nil {
 			z = &Zone{Name: n.Zone}
 			zones[n.Zone] = z
 		}
-		m.addToZone(z, n, m.nodeTable.members[i].is)
+		m.addToZone(z, n, m.nodeTable.members[i].newRole)
 	}
 	slices.SortFunc(m.Nodes, func(a, b Node) int {
 		return cmp.Or(boolOrder(a.Removed, b.Removed), cmp.Compare(a.Zone, b.Zone),
@@ -155,7 +158,7 @@ func (m *maker) describe() {
 	m.Zones = []Zone{}
 	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		z := zones[name]
-		z.Used = m.used(z.After, z.Capacity)
+		z.Used = m.utilization(z.After, z.Capacity)
 		m.Zones = append(m.Zones, *z)
 	}
 }
@@ -170,33 +173,34 @@ func boolOrder(a, b bool) int {
 	return 1
 }
 
-// used returns the share of a capacity that so many full partitions take.
-func (m *maker) used(partitions int, capacity uint64) float64 {
+// utilization returns the share of capacity that the given number of full partitions occupies.
+func (m *reportBuilder) utilization(partitions int, capacity uint64) float64 {
 	if m.Next == nil {
 		return 0
 	}
 	return ratio(float64(partitions)*float64(m.Next.Size), float64(capacity))
 }
 
-func (m *maker) node(c *member) Node {
-	r := c.role()
+func (m *reportBuilder) describeNode(c *nodeChange) Node {
+	r := c.effectiveRole()
 	n := Node{
-		ID: c.id.String(), Name: m.in.name(c.id), Zone: string(r.Zone), Capacity: c.is.Capacity,
-		Was: c.was.Capacity, Before: c.had, After: c.has, Gained: c.has - c.kept, Lost: c.had - c.kept,
-		Stored: c.stored, Will: c.will, Added: m.in.Previous != nil && c.was.Node.IsZero(),
-		Removed: c.is.Node.IsZero(), Down: m.in.down(c.id),
+		ID: c.id.String(), Name: m.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
+		CapacityBefore: c.oldRole.Capacity, Before: c.oldLoad, After: c.newLoad, Gained: c.newLoad - c.kept,
+		Lost:   c.oldLoad - c.kept,
+		Stored: c.bytesBefore, WillStore: c.bytesAfter, Added: m.in.Previous != nil && c.oldRole.Node.IsZero(),
+		Removed: c.newRole.Node.IsZero(), Down: m.in.isDown(c.id),
 	}
-	if m.Next == nil || !c.is.Stores() {
+	if m.Next == nil || !c.newRole.Stores() {
 		return n
 	}
-	n.Used = m.used(c.has, n.Capacity)
+	n.Used = m.utilization(c.newLoad, n.Capacity)
 	n.BelowSize = n.Capacity < m.Next.Size
 	n.Limits = m.bound.Loss(c.id) > 0
 	n.Price, _ = m.bound.Gain(c.id).Rat().Float64()
 	return n
 }
 
-func (m *maker) addToZone(z *Zone, n Node, is layout.Role) {
+func (m *reportBuilder) addToZone(z *Zone, n Node, is layout.Role) {
 	z.Capacity += n.Capacity
 	z.Before += n.Before
 	z.After += n.After
@@ -205,9 +209,9 @@ func (m *maker) addToZone(z *Zone, n Node, is layout.Role) {
 	z.Limits = z.Limits || n.Limits
 	if is.Stores() {
 		z.Nodes++
-		z.Full = m.Next != nil && m.bound.Full(&m.bound.Levels[zoneLevel], is.Node)
+		z.Full = m.Next != nil && m.bound.HasSurplus(&m.bound.Levels[zoneLevel], is.Node)
 	}
 }
 
-// zoneLevel is the index of the zones in Bound.Levels.
+// zoneLevel is the index of the zone level in layout.Bound.Levels.
 const zoneLevel = 1

@@ -15,19 +15,19 @@ import (
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// advise adds a warning without confirmation.
-func (m *maker) advise(code Code, remedy, format string, args ...any) {
+// addWarning adds a warning that needs no confirmation.
+func (m *reportBuilder) addWarning(code Code, remedy, format string, args ...any) {
 	m.Warnings = append(m.Warnings, Notice{Code: code, Text: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
-// ask adds a warning that the operator must confirm.
-func (m *maker) ask(code Code, remedy, format string, args ...any) {
-	m.advise(code, remedy, format, args...)
+// requireConfirmation adds a warning that the operator must confirm.
+func (m *reportBuilder) requireConfirmation(code Code, remedy, format string, args ...any) {
+	m.addWarning(code, remedy, format, args...)
 	m.Warnings[len(m.Warnings)-1].Confirm = true
 }
 
-// refusals turns an error of layout.Assign into refusals.
-func refusals(roles []layout.Role, p layout.Params, err error) []Notice {
+// refusalsFor converts an error from layout.Assign into refusal notices.
+func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 	storing, zones, regions := 0, map[string]bool{}, map[string]bool{}
 	for _, r := range roles {
 		if r.Stores() {
@@ -67,87 +67,93 @@ func refusals(roles []layout.Role, p layout.Params, err error) []Notice {
 	return nil
 }
 
-// survives says what may fail. It asks if that is more than now, and reports it.
-func (m *maker) survives() (lessSafe bool) {
-	after := outage.Of(m.Next).Survey()
-	m.Survives = after.Text(m.in.name)
+// fillSurvives records the fault tolerance of the new and the live layout. If the new layout is less fault
+// tolerant, it requires confirmation and returns true.
+func (m *reportBuilder) fillSurvives() (lessSafe bool) {
+	after := outage.ForLayout(m.Next).Survey()
+	m.Survives = after.Text(m.in.nodeName)
 	if m.in.Previous == nil {
 		return false
 	}
-	before := outage.Of(m.in.Previous).Survey()
-	m.SurvivesBefore = before.Text(m.in.name)
-	if !after.Worse(before) {
+	before := outage.ForLayout(m.in.Previous).Survey()
+	m.SurvivesBefore = before.Text(m.in.nodeName)
+	if !after.WorseThan(before) {
 		return false
 	}
-	m.ask(LessSafe, "keep as many copies, in as many sites",
+	m.requireConfirmation(LessSafe, "keep as many copies, in as many sites",
 		"the cluster will survive the loss of %s. Now it survives the loss of %s", m.Survives,
 		m.SurvivesBefore)
 	return true
 }
 
-// warn fills Warnings.
-func (m *maker) warn() {
-	lessSafe := m.survives()
+// fillWarnings sets Report.Warnings.
+func (m *reportBuilder) fillWarnings() {
+	lessSafe := m.fillSurvives()
 	if m.in.Previous != nil {
-		m.warnFalls(lessSafe)
-		m.warnPlain()
+		m.warnRegressions(lessSafe)
+		m.warnUnencrypted()
 	}
 	m.warnIdle()
 	m.warnSizes()
-	m.warnRoom()
+	m.warnFreeSpace()
 	m.warnDown()
 }
 
-// warnFalls compares the layout with the live version. If it is less safe, that says enough of fewer zones.
-func (m *maker) warnFalls(lessSafe bool) {
+// warnRegressions warns about reduced capacity, spread or replication compared with the live version. The
+// warning about fewer zones is omitted if lessSafe is set, because the LessSafe warning covers it.
+func (m *reportBuilder) warnRegressions(lessSafe bool) {
 	u, s := m.Usable, m.Settings
 	if rounding := uint64(m.Next.Params.Partitions); m.Next.Split == 0 && u.After < u.Before ||
-		u.After+rounding < u.Before { // halves of an odd number of bytes
-		m.ask(UsableFalls, "add capacity to what limits, or keep what is removed",
+		u.After+rounding < u.Before { // splitting an odd partition size loses a byte
+		m.requireConfirmation(UsableFalls, "add capacity to what limits, or keep what is removed",
 			"usable capacity falls from %s to %s", formatBytes(u.Before), formatBytes(u.After))
 	}
 	if s.MinZones < s.MinZonesBefore && !lessSafe {
-		m.ask(SpreadFalls, "keep storing nodes in as many zones",
+		m.requireConfirmation(SpreadFalls, "keep storing nodes in as many zones",
 			"each partition will be in %s, now it is in %d", plural(s.MinZones, "zone"), s.MinZonesBefore)
 	}
 	if s.MinRegions < s.MinRegionsBefore {
-		m.ask(SpreadFalls, "leave the regions as they are",
+		m.requireConfirmation(SpreadFalls, "leave the regions as they are",
 			"each partition will be in %s, now it is in %d", plural(s.MinRegions, "region"),
 			s.MinRegionsBefore)
 	}
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
-		m.ask(ReplicasFall, "", "each partition will have %s, now it has %d", plural(s.Replicas, "replica"),
+		m.requireConfirmation(ReplicasFall, "", "each partition will have %s, now it has %d",
+			plural(s.Replicas, "replica"),
 			before)
 	}
 }
 
-// warnPlain finds data that leaves a cluster's encryption. Clients may have been promised it.
-func (m *maker) warnPlain() {
+// warnUnencrypted warns if a fully encrypted cluster would store data on a node without encryption at rest,
+// which clients may rely on.
+func (m *reportBuilder) warnUnencrypted() {
 	plain := func(id rt.NodeID) bool { return !slices.Contains(m.in.Encrypted, id) }
 	before, after := m.in.Previous.StorageNodes(), m.Next.StorageNodes()
 	if i := slices.IndexFunc(after, plain); i >= 0 && !slices.ContainsFunc(before, plain) {
-		m.ask(EncryptionEnds, "give every storage node a key first", "all data is encrypted now, but node "+
-			"%s will store it without encryption, and clients that ask for encryption will be refused",
-			m.in.name(after[i]))
+		m.requireConfirmation(EncryptionEnds, "give every storage node a key first",
+			"all data is encrypted now, but node "+
+				"%s will store it without encryption, and clients that ask for encryption will be refused",
+			m.in.nodeName(after[i]))
 	}
 }
 
-// warnIdle finds added capacity that is of no use.
-func (m *maker) warnIdle() {
+// warnIdle warns about added capacity that does not increase the usable capacity.
+func (m *reportBuilder) warnIdle() {
 	for _, n := range m.Nodes {
 		switch {
 		case n.Added && n.Capacity > 0 && n.After == 0 && m.in.Previous != nil:
-			m.ask(IdleNode, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
+			m.requireConfirmation(IdleNode, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
 				"%s brings %s to %s and gets no partition", n.Name, formatBytes(n.Capacity), n.Zone)
-		case !n.Added && n.Capacity > n.Was && !n.Limits && m.Usable.After <= m.Usable.Before:
-			m.advise(IdleCapacity, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
-				"%s grows by %s, and nothing becomes usable by that", n.Name, formatBytes(n.Capacity-n.Was))
+		case !n.Added && n.Capacity > n.CapacityBefore && !n.Limits && m.Usable.After <= m.Usable.Before:
+			m.addWarning(IdleCapacity, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
+				"%s grows by %s, and nothing becomes usable by that", n.Name, formatBytes(n.Capacity-n.CapacityBefore))
 		}
 	}
 }
 
-// warnSizes finds nodes that are too small for a partition, and too few partitions.
-func (m *maker) warnSizes() {
+// warnSizes warns about nodes that are smaller than one partition, and about a partition count that is too
+// low.
+func (m *reportBuilder) warnSizes() {
 	var small []string
 	for _, n := range m.Nodes {
 		if n.BelowSize {
@@ -156,49 +162,50 @@ func (m *maker) warnSizes() {
 	}
 	s, u := m.Settings, m.Usable
 	if len(small) > 0 {
-		m.advise(BelowSize, "enlarge them, make them gateways, or use more partitions",
+		m.addWarning(BelowSize, "enlarge them, make them gateways, or use more partitions",
 			"smaller than one partition of %s, and so without any: %s", formatBytes(u.PartitionSize),
 			formatNames(small))
 	}
 	if s.Partitions < s.PartitionsAdvised && u.Advised > u.Optimum {
 		remedy := fmt.Sprintf("set the partitions to %d: no data moves by that alone", s.PartitionsAdvised)
-		m.advise(FewPartitions, remedy, "%d partitions lose %s to rounding; with %d, %s would be usable",
+		m.addWarning(FewPartitions, remedy, "%d partitions lose %s to rounding; with %d, %s would be usable",
 			s.Partitions, formatPercent(u.Rounding), s.PartitionsAdvised, formatBytes(u.Advised))
 	}
 	if m.Next.Split > 0 && u.Optimum > u.After {
-		m.advise(OnlyDoubled, "the next change makes use of them, or a rebalance",
+		m.addWarning(OnlyDoubled, "the next change makes use of them, or a rebalance",
 			"partitions are doubled where they are; a table made for %d of them would make %s more usable",
 			s.Partitions, formatBytes(u.Optimum-u.After))
 	}
 }
 
-// warnRoom compares the present data of each node's partitions with its capacity.
-func (m *maker) warnRoom() {
+// warnFreeSpace compares the data currently in each node's partitions with the node's capacity.
+func (m *reportBuilder) warnFreeSpace() {
 	for i := range m.nodeTable.members {
 		c := &m.nodeTable.members[i]
-		name, capacity := m.in.name(c.id), formatBytes(c.is.Capacity)
+		name, capacity := m.in.nodeName(c.id), formatBytes(c.newRole.Capacity)
 		switch {
-		case c.will > c.is.Capacity && (c.will > c.stored || c.is.Capacity < c.was.Capacity):
+		case c.bytesAfter > c.newRole.Capacity && (c.bytesAfter > c.bytesBefore ||
+			c.newRole.Capacity < c.oldRole.Capacity):
 			m.Refusals = append(m.Refusals, Notice{Code: NoRoom, Remedy: "add capacity, or delete data first",
 				Text: fmt.Sprintf("%s would hold %s as partitions are filled now, %s more than its %s", name,
-					formatBytes(c.will), formatBytes(c.will-c.is.Capacity), capacity)})
-		case c.arriving > 0 && c.stored+c.arriving > c.is.Capacity:
-			m.ask(TightRoom, "let it drop partitions before it gets others",
-				"%s holds %s and gets %s, together %s more than its %s", name, formatBytes(c.stored),
-				formatBytes(c.arriving), formatBytes(c.stored+c.arriving-c.is.Capacity), capacity)
+					formatBytes(c.bytesAfter), formatBytes(c.bytesAfter-c.newRole.Capacity), capacity)})
+		case c.bytesIncoming > 0 && c.bytesBefore+c.bytesIncoming > c.newRole.Capacity:
+			m.requireConfirmation(TightRoom, "let it drop partitions before it gets others",
+				"%s holds %s and gets %s, together %s more than its %s", name, formatBytes(c.bytesBefore),
+				formatBytes(c.bytesIncoming), formatBytes(c.bytesBefore+c.bytesIncoming-c.newRole.Capacity), capacity)
 		}
 	}
-	if g := m.Migration; g.PartitionMax > unevenFrom*g.PartitionMean {
-		m.advise(UnevenPartitions, "", "the largest partition holds %s, the mean is %s: nodes fill unevenly",
+	if g := m.Migration; g.PartitionMax > unevenThreshold*g.PartitionMean {
+		m.addWarning(UnevenPartitions, "", "the largest partition holds %s, the mean is %s: nodes fill unevenly",
 			formatBytes(g.PartitionMax), formatBytes(g.PartitionMean))
 	}
 }
 
-// unevenFrom is how many times the mean a partition must hold to be mentioned.
-const unevenFrom = 4
+// unevenThreshold is the ratio of the largest to the mean partition size above which the report warns.
+const unevenThreshold = 4
 
-// warnDown finds moves to nodes that are down, and moves without a source.
-func (m *maker) warnDown() {
+// warnDown warns about moves to offline nodes and moves that have no online source.
+func (m *reportBuilder) warnDown() {
 	var gaining []string
 	for _, n := range m.Nodes {
 		if n.Down && n.Gained > 0 {
@@ -206,7 +213,7 @@ func (m *maker) warnDown() {
 		}
 	}
 	if len(gaining) > 0 {
-		m.ask(DownGains, "wait until they are back, or remove them",
+		m.requireConfirmation(DownGains, "wait until they are back, or remove them",
 			"partitions are given to nodes that are down: %s", formatNames(gaining))
 	}
 	lost := 0
@@ -216,7 +223,7 @@ func (m *maker) warnDown() {
 		}
 	}
 	if lost > 0 {
-		m.ask(NoSource, "bring one of the nodes back that have them",
+		m.requireConfirmation(NoSource, "bring one of the nodes back that have them",
 			"%s cannot be copied, since every node that has them is down", plural(lost, "replica"))
 	}
 }

@@ -17,7 +17,7 @@ func equal(n int, capacity uint64) []layout.Role {
 	return roles
 }
 
-// TestWarnings: each warning appears exactly if its reason holds.
+// TestWarnings checks that each warning appears exactly when its condition holds.
 func TestWarnings(t *testing.T) {
 	p := layout.DefaultParams()
 	three := equal(3, 10*terabyte)
@@ -88,7 +88,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestHeadline: what a layout survives is told first, with the nodes that must return for it.
+// TestHeadline checks that the report begins with the failures that the layout survives and the nodes that
+// must return first.
 func TestHeadline(t *testing.T) {
 	in := Input{Roles: equal(3, terabyte), Params: layout.DefaultParams(), Names: map[rt.NodeID]string{
 		node(2): "beta"}}
@@ -103,8 +104,8 @@ func TestHeadline(t *testing.T) {
 	}
 }
 
-// TestNoUnsafeAdvice: fewer zones for each partition are proposed only if the loss of any zone would still
-// stop nothing, however much more would be usable.
+// TestNoUnsafeAdvice checks that fewer zones per partition are suggested only if the cluster would still
+// survive the loss of any zone, regardless of the capacity gained.
 func TestNoUnsafeAdvice(t *testing.T) {
 	roles := append(equal(4, 10*terabyte), role(9, "ze", terabyte))
 	for replicas, want := range map[int][]int{3: nil, 5: {4}} {
@@ -121,7 +122,7 @@ func TestNoUnsafeAdvice(t *testing.T) {
 	}
 }
 
-// TestTightRoom: two full nodes exchange a partition, and neither has room for the other's.
+// TestTightRoom covers two full nodes that exchange a partition while neither has space for the incoming one.
 func TestTightRoom(t *testing.T) {
 	roles := append(equal(3, 4000), role(9, "za", 4000))
 	p := layout.Params{Replicas: 3, Partitions: 4}
@@ -143,7 +144,7 @@ func TestTightRoom(t *testing.T) {
 	}
 }
 
-// TestRefusals: an impossible layout gives a report with the reason.
+// TestRefusals checks that an impossible layout yields a report with the reason.
 func TestRefusals(t *testing.T) {
 	p := layout.DefaultParams()
 	zones := p
@@ -184,8 +185,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestBytes: measured partitions are split and joined as the partitions are.
-func TestBytes(t *testing.T) {
+// TestMeasuredPartitionSizes checks that measured sizes are split and merged along with the partitions.
+func TestMeasuredPartitionSizes(t *testing.T) {
 	p := layout.Params{Replicas: 3, Partitions: 4}
 	first := make1(t, Input{Roles: equal(3, 1<<20), Params: p}).Next
 	for _, partitions := range []int{2, 4, 16} {
@@ -194,7 +195,7 @@ func TestBytes(t *testing.T) {
 		in.PartitionBytes = []uint64{40, 80, 120, 160}
 		r := make1(t, in)
 		for _, n := range r.Nodes {
-			if n.Stored != 400 || n.Will != 400 || n.Before != partitions || n.Gained != 0 {
+			if n.Stored != 400 || n.WillStore != 400 || n.Before != partitions || n.Gained != 0 {
 				t.Errorf("%d partitions: %+v", partitions, n)
 			}
 		}

@@ -9,28 +9,30 @@ import (
 	"gonum.org/v1/gonum/optimize/convex/lp"
 )
 
-// RowsMax is the most rows of a linear program, about a tenth of a second. It is checked first, since a call
-// cannot be stopped.
+// RowsMax is the maximum number of rows in a linear program, which then takes about a tenth of a second to
+// solve. The limit is checked in advance because the solver cannot be interrupted.
 const RowsMax = 120
 
-// ErrTooLarge means that a linear program would have more than RowsMax rows.
+// ErrTooLarge indicates that a linear program would have more than RowsMax rows.
 var ErrTooLarge = errors.New("too large for a linear program")
 
 const (
-	// simplexTolerance is the reduced cost that counts as zero. The programs are scaled to about one.
+	// simplexTolerance is the reduced cost below which the solver treats it as zero. Programs are scaled to
+	// values near one.
 	simplexTolerance = 1e-11
-	// rowTolerance is the error of a solution that is allowed in a row, relative to the row's greatest term.
+	// rowTolerance is the amount by which a solution may violate a constraint, relative to the constraint's
+	// largest term.
 	rowTolerance = 1e-8
 )
 
-// program is a linear program: minimise cost·x with x ≥ 0, under its rows.
-type program struct {
+// linearProgram minimizes cost·x subject to x ≥ 0 and the constraints in rows.
+type linearProgram struct {
 	cost []float64
-	rows []row
+	rows []constraintRow
 }
 
-// row is a constraint: the sum of its terms is at most right, or equal to it.
-type row struct {
+// constraintRow requires the sum of its terms to be at most right, or exactly right if equal is set.
+type constraintRow struct {
 	terms []term
 	equal bool
 	right float64
@@ -41,22 +43,22 @@ type term struct {
 	factor float64
 }
 
-// column adds a variable.
-func (p *program) column(cost float64) int {
+// addColumn adds a variable with the given cost and returns its index.
+func (p *linearProgram) addColumn(cost float64) int {
 	p.cost = append(p.cost, cost)
 	return len(p.cost) - 1
 }
 
-func (p *program) atMost(right float64, terms ...term) {
-	p.rows = append(p.rows, row{terms: terms, right: right})
+func (p *linearProgram) atMost(right float64, terms ...term) {
+	p.rows = append(p.rows, constraintRow{terms: terms, right: right})
 }
 
-func (p *program) exactly(right float64, terms ...term) {
-	p.rows = append(p.rows, row{terms: terms, equal: true, right: right})
+func (p *linearProgram) equalTo(right float64, terms ...term) {
+	p.rows = append(p.rows, constraintRow{terms: terms, equal: true, right: right})
 }
 
-// slacks returns how many columns the standard form adds.
-func (p *program) slacks() int {
+// slackCount returns the number of slack variables that the standard form needs.
+func (p *linearProgram) slackCount() int {
 	n := 0
 	for _, r := range p.rows {
 		if !r.equal {
@@ -66,28 +68,29 @@ func (p *program) slacks() int {
 	return n
 }
 
-// solve returns the least cost and a solution with that cost, checked against the rows.
+// solve returns the minimum cost and a solution that attains it, verified against the constraints.
 //
-// Errors: ErrTooLarge, before any work; those of lp.Simplex; a solution that breaks a row.
-func (p *program) solve() (float64, []float64, error) {
+// Errors: ErrTooLarge, before any work is done; errors from lp.Simplex; a solution that violates a
+// constraint.
+func (p *linearProgram) solve() (float64, []float64, error) {
 	if len(p.rows) > RowsMax {
 		return 0, nil, fmt.Errorf("plan: %d rows, at most %d: %w", len(p.rows), RowsMax, ErrTooLarge)
 	}
-	return p.simplex()
+	return p.runSimplex()
 }
 
-// simplex does the work of solve for programs of any size.
-func (p *program) simplex() (float64, []float64, error) {
-	columns := len(p.cost) + p.slacks()
+// runSimplex implements solve without the size limit.
+func (p *linearProgram) runSimplex() (float64, []float64, error) {
+	columns := len(p.cost) + p.slackCount()
 	a := mat.NewDense(len(p.rows), columns, nil)
 	right := make([]float64, len(p.rows))
 	cost := make([]float64, columns)
 	copy(cost, p.cost)
-	var basis []int // the slacks, if all may be the start
+	var basis []int // initial basis: the slack variables, if every row has a usable one
 	slack := len(p.cost)
 	for i, r := range p.rows {
 		sign := 1.0
-		if r.right < 0 { // the method wants no negative right sides
+		if r.right < 0 { // the solver requires non-negative right-hand sides
 			sign = -1
 		}
 		for _, t := range r.terms {
@@ -106,18 +109,18 @@ func (p *program) simplex() (float64, []float64, error) {
 	if len(basis) < len(p.rows) {
 		basis = nil
 	}
-	value, x, err := call(cost, a, right, basis)
+	value, x, err := safeSimplex(cost, a, right, basis)
 	if err != nil {
 		return 0, nil, fmt.Errorf("plan: linear program of %d rows and %d columns: %w", len(p.rows), columns,
 			err)
 	}
 	x = x[:len(p.cost)]
-	return value, x, p.verify(x)
+	return value, x, p.verifySolution(x)
 }
 
-// call turns a panic of the simplex method, a fault of its input or its arithmetic, into an error. A report
-// without this check is better than none.
-func call(cost []float64, a mat.Matrix, right []float64, basis []int) (
+// safeSimplex calls lp.Simplex and converts a panic, caused by bad input or numerical trouble, into an error.
+// A report without this result is better than no report.
+func safeSimplex(cost []float64, a mat.Matrix, right []float64, basis []int) (
 	value float64, x []float64, err error,
 ) {
 	defer func() {
@@ -128,7 +131,7 @@ func call(cost []float64, a mat.Matrix, right []float64, basis []int) (
 	return lp.Simplex(cost, a, right, simplexTolerance, basis)
 }
 
-func (p *program) verify(x []float64) error {
+func (p *linearProgram) verifySolution(x []float64) error {
 	for i, r := range p.rows {
 		sum, scale := 0.0, math.Max(1, math.Abs(r.right))
 		for _, t := range r.terms {

@@ -9,19 +9,19 @@ import (
 	"granary/core/layout"
 )
 
-// sum is a constant plus terms.
-type sum struct {
+// linearExpr is a constant plus a sum of terms.
+type linearExpr struct {
 	constant float64
 	terms    []term
 }
 
-func (s *sum) add(o sum) {
+func (s *linearExpr) add(o linearExpr) {
 	s.constant += o.constant
 	s.terms = append(s.terms, o.terms...)
 }
 
-// atLeast adds the constraint that a sum is at least right.
-func (p *program) atLeast(right float64, s sum) {
+// atLeast adds the constraint s ≥ right.
+func (p *linearProgram) atLeast(right float64, s linearExpr) {
 	terms := make([]term, len(s.terms))
 	for i, t := range s.terms {
 		terms[i] = term{t.column, -t.factor}
@@ -29,36 +29,38 @@ func (p *program) atLeast(right float64, s sum) {
 	p.atMost(s.constant-right, terms...)
 }
 
-// counts returns a domain's part of the spread: its capacity, but at most the target, which is 1.
-func (p *program) counts(has sum) sum {
-	column := p.column(0)
+// addCappedColumn adds a variable for a domain's contribution to the spread: its capacity, capped at the
+// target, which is scaled to 1.
+func (p *linearProgram) addCappedColumn(has linearExpr) linearExpr {
+	column := p.addColumn(0)
 	p.atMost(1, term{column, 1})
-	p.atLeast(0, sum{has.constant, append(slices.Clip(has.terms), term{column, -1})})
-	return sum{terms: []term{{column, 1}}}
+	p.atLeast(0, linearExpr{has.constant, append(slices.Clip(has.terms), term{column, -1})})
+	return linearExpr{terms: []term{{column, 1}}}
 }
 
-// none stands for the column of a zone that sells nothing.
+// none marks a zone that has no column because no capacity can be added to it.
 const none = -1
 
-// cheapest returns how much to buy in each zone so that the target is usable, and the cost. useful returns
-// the usable part of a capacity, in targets; a node counts with at most 1. The nodes of a zone have one
-// price, so together they are one variable. In the program, prices are relative to the highest.
-func (s *purchase) cheapest(useful func(capacity uint64) float64) ([]float64, float64, error) {
-	p := &program{}
+// solveCheapest returns the capacity to buy in each zone to reach the target, and the cost. useful converts a
+// capacity to its usable part as a fraction of the target; each node counts for at most 1. The nodes of a
+// zone share one price, so they form a single variable. In the program, prices are relative to the highest
+// price.
+func (s *purchaseSolver) solveCheapest(useful func(capacity uint64) float64) ([]float64, float64, error) {
+	p := &linearProgram{}
 	bought := make([]int, len(s.zones))
-	regions := map[string]sum{}
-	var all, spread sum
+	regions := map[string]linearExpr{}
+	var all, spread linearExpr
 	for z, zone := range s.zones {
-		has, room := s.stock(zone, useful)
+		has, room := s.zoneCapacity(zone, useful)
 		bought[z] = none
 		if room > 0 {
-			bought[z] = p.column(s.Prices[zone] / s.dearest)
-			// the tolerance allows for rounding errors if all of it is needed
+			bought[z] = p.addColumn(s.Prices[zone] / s.maxPrice)
+			// The tolerance absorbs rounding errors when all of the zone's headroom is needed.
 			p.atMost(room+checkTolerance, term{bought[z], 1})
 			has.terms = []term{{bought[z], 1}}
 		}
 		all.add(has)
-		spread.add(p.counts(has))
+		spread.add(p.addCappedColumn(has))
 		region := regions[zone.Region()]
 		region.add(has)
 		regions[zone.Region()] = region
@@ -66,9 +68,9 @@ func (s *purchase) cheapest(useful func(capacity uint64) float64) ([]float64, fl
 	p.atLeast(float64(s.Params.Replicas), all)
 	p.atLeast(float64(s.minZones), spread)
 	if s.Params.MinRegions > 1 {
-		var wide sum
+		var wide linearExpr
 		for _, name := range sortedKeys(regions) {
-			wide.add(p.counts(regions[name]))
+			wide.add(p.addCappedColumn(regions[name]))
 		}
 		p.atLeast(float64(s.Params.MinRegions), wide)
 	}
@@ -86,29 +88,30 @@ func (s *purchase) cheapest(useful func(capacity uint64) float64) ([]float64, fl
 			sold[z] = x[bought[z]]
 		}
 	}
-	// a new zone has storing nodes
-	if zones := minZones(s.with(s.split(sold)), s.Params); zones > s.minZones {
+	// If the purchase gives another zone storage nodes, the default MinZones grows, so solve again.
+	if zones := minZones(s.rolesAfter(s.allocateToNodes(sold)), s.Params); zones > s.minZones {
 		s.minZones = zones
-		return s.cheapest(useful)
+		return s.solveCheapest(useful)
 	}
-	return sold, cost * s.dearest * float64(s.Target) / terabytePriced, nil
+	return sold, cost * s.maxPrice * float64(s.Target) / bytesPerTerabyte, nil
 }
 
-// stock returns the usable capacity of a zone, and by how much it can grow.
-func (s *purchase) stock(zone layout.ZoneName, useful func(uint64) float64) (has sum, room float64) {
+// zoneCapacity returns a zone's current usable capacity and the amount by which it can grow.
+func (s *purchaseSolver) zoneCapacity(zone layout.ZoneName, useful func(uint64) float64) (has linearExpr,
+	room float64) {
 	for i, r := range s.roles {
 		if r.Zone == zone {
 			now := min(1, useful(r.Capacity))
 			has.constant += now
-			room += min(1, useful(s.most(i))) - now
+			room += min(1, useful(s.maxCapacity(i))) - now
 		}
 	}
 	return has, room
 }
 
-// split returns the capacity to add to each role, in whole units. It turns the purchase of each zone, in
-// targets, into whole partitions, and gives these to nodes.
-func (s *purchase) split(sold []float64) []uint64 {
+// allocateToNodes returns the capacity to add to each role, in whole units. It converts each zone's purchase
+// from a fraction of the target into whole partitions and distributes them over the zone's nodes.
+func (s *purchaseSolver) allocateToNodes(sold []float64) []uint64 {
 	partitions := uint64(s.Params.Partitions)
 	added := make([]uint64, len(s.roles))
 	for z, zone := range s.zones {
@@ -118,7 +121,7 @@ func (s *purchase) split(sold []float64) []uint64 {
 			if r.Zone != zone || slots == 0 {
 				continue
 			}
-			had, most := min(partitions, r.Capacity/s.size), s.most(i)
+			had, most := min(partitions, r.Capacity/s.size), s.maxCapacity(i)
 			if take := min(slots, min(partitions, most/s.size)-had); take > 0 {
 				units := ((had+take)*s.size - r.Capacity + s.Unit - 1) / s.Unit
 				added[i] = min(units*s.Unit, most-r.Capacity)
@@ -129,8 +132,8 @@ func (s *purchase) split(sold []float64) []uint64 {
 	return added
 }
 
-// with returns the roles after a purchase, without new nodes that get nothing.
-func (s *purchase) with(added []uint64) []layout.Role {
+// rolesAfter returns the roles after a purchase, omitting candidate nodes that receive no capacity.
+func (s *purchaseSolver) rolesAfter(added []uint64) []layout.Role {
 	var roles []layout.Role
 	for i, r := range s.roles {
 		r.Capacity += added[i]
@@ -141,17 +144,17 @@ func (s *purchase) with(added []uint64) []layout.Role {
 	return roles
 }
 
-// fill fills the order.
-func (s *purchase) fill(o *Order, sold []float64) {
-	added := s.split(sold)
-	o.Roles = s.with(added)
-	o.Usable = optimum(o.Roles, s.Params)
+// fillOrder completes o from the capacity bought in each zone.
+func (s *purchaseSolver) fillOrder(o *Order, sold []float64) {
+	added := s.allocateToNodes(sold)
+	o.Roles = s.rolesAfter(added)
+	o.Usable = optimalUsable(o.Roles, s.Params)
 	for i, r := range s.roles {
 		if added[i] == 0 {
 			continue
 		}
-		cost := float64(added[i]) / terabytePriced * s.Prices[r.Zone]
-		item := OrderItem{Node: s.name(i), Zone: string(r.Zone), New: s.isNew[i], Was: r.Capacity,
+		cost := float64(added[i]) / bytesPerTerabyte * s.Prices[r.Zone]
+		item := OrderItem{Node: s.nodeName(i), Zone: string(r.Zone), New: s.isNew[i], CapacityBefore: r.Capacity,
 			Added: added[i], Cost: cost}
 		o.Added += item.Added
 		o.Cost += item.Cost

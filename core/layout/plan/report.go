@@ -2,218 +2,225 @@ package plan
 
 import "granary/core/layout"
 
-// Report describes a layout before it is applied. Amounts are in bytes; usable capacity does not count
-// replicas. Nodes appear by name. Text renders a report for people.
+// Report describes a layout before it is applied. Amounts are in bytes, usable capacity does not count
+// replication, and nodes appear by display name. The Text method renders the report for operators.
 type Report struct {
-	// Refusals say why no such layout is possible; empty if it is. With refusals other than NoRoom, only
-	// Settings, Usable.Before, Zones and Nodes are filled, as far as possible.
+	// Refusals lists the reasons why the layout is impossible, and is empty if it is possible. With any
+	// refusal other than NoRoom, only Settings, Usable.Before, Zones and Nodes are set, as far as they can be
+	// computed.
 	Refusals []Notice `json:"refusals"`
 	Warnings []Notice `json:"warnings"`
 	// Confirm is true if a warning needs the operator's confirmation before the layout is applied.
 	Confirm bool `json:"confirm"`
-	// Number is the version that this layout would be.
+	// Number is the version number that the layout would get.
 	Number uint64 `json:"version"`
-	// Survives is what may fail once all nodes are up and have their data, as outage.Survey has it in words.
-	// SurvivesBefore is the same of the live version; empty if there is none.
+	// Survives summarizes the failures that the layout survives once all nodes are up and in sync, in the
+	// format of outage.Survey.Text. SurvivesBefore is the same for the live version, or empty if there is
+	// none.
 	Survives       string   `json:"survives,omitempty"`
 	SurvivesBefore string   `json:"survives_before,omitempty"`
 	Settings       Settings `json:"settings"`
 	Usable         Usable   `json:"usable"`
 	Limit          Limit    `json:"limit"`
-	// WhatIf has further single changes, and how much each would make usable.
+	// WhatIf lists possible further changes and the usable capacity that each would yield.
 	WhatIf    []WhatIf  `json:"what_if"`
-	Zones     []Zone    `json:"zones"` // by name
-	Nodes     []Node    `json:"nodes"` // by zone, then by name; those that leave are last
+	Zones     []Zone    `json:"zones"` // sorted by name
+	Nodes     []Node    `json:"nodes"` // sorted by zone and name; removed nodes last
 	Migration Migration `json:"migration"`
-	// Frontier has how much other tolerances would move and leave usable. It is empty for a first layout, or
-	// if it would take too long.
+	// Frontier shows the trade-off between data movement and usable capacity for other tolerances. It is
+	// empty for a first layout, or if it would take too long to compute.
 	Frontier []FrontierPoint `json:"frontier"`
-	// Dispersion says how evenly nodes share partitions. DispersionBefore is that of the live version, if
-	// there is one.
+	// Dispersion measures how evenly nodes share partitions. DispersionBefore is the same for the live
+	// version, if there is one.
 	Dispersion       *Dispersion `json:"dispersion,omitempty"`
 	DispersionBefore *Dispersion `json:"dispersion_before,omitempty"`
-	// Losses has how much would be usable after the loss of each single zone and node. It has only zones if
-	// there are too many nodes.
+	// Losses gives the usable capacity after the loss of each single zone and node. Nodes are omitted if
+	// there are too many.
 	Losses []Loss `json:"losses"`
-	// Check is the bound, computed again by another method.
+	// Check is an independent computation of the capacity bound.
 	Check Check `json:"check"`
 
-	// Next is the layout itself; nil if there is none.
+	// Next is the planned layout, or nil if none is possible.
 	Next *layout.Version `json:"-"`
-	// Rounds has the replicas to copy, in transfer rounds; empty if there are none, or too many to list.
+	// Rounds lists the replicas to copy, grouped into transfer rounds. It is empty if there are none, or too
+	// many to list.
 	Rounds [][]layout.Move `json:"-"`
 }
 
-// Notice is a reason against a layout.
+// Notice is a warning about a layout, or a reason for refusing it.
 type Notice struct {
-	// Code is stable, for programs.
+	// Code is a stable identifier for use by programs.
 	Code Code `json:"code"`
-	// Text is what is the matter, with names and numbers.
+	// Text describes the problem, with the names and numbers involved.
 	Text string `json:"text"`
-	// Remedy is what to do about it; empty if there is nothing to do.
+	// Remedy suggests a fix. It is empty if there is none.
 	Remedy string `json:"remedy,omitempty"`
-	// Confirm is true if the layout should not be applied unless the operator says so.
+	// Confirm is true if the layout should be applied only with the operator's confirmation.
 	Confirm bool `json:"confirm"`
 }
 
 // Code identifies a kind of notice.
 type Code string
 
-// The refusals.
+// Codes of refusals.
 const (
-	// TooFewNodes means that there are fewer storing nodes than replicas.
+	// TooFewNodes means that there are fewer storage nodes than replicas.
 	TooFewNodes Code = "too_few_nodes"
-	// TooFewZones means that fewer zones have storing nodes than each partition needs.
+	// TooFewZones means that fewer zones have storage nodes than each partition requires.
 	TooFewZones Code = "too_few_zones"
-	// TooFewRegions means that fewer regions have storing nodes than each partition needs.
+	// TooFewRegions means that fewer regions have storage nodes than each partition requires.
 	TooFewRegions Code = "too_few_regions"
-	// TooLittleCapacity means that the capacities do not hold one byte per partition.
+	// TooLittleCapacity means that the capacities cannot hold even one byte per partition.
 	TooLittleCapacity Code = "too_little_capacity"
-	// InvalidParameter means that a role or a parameter is out of its range.
+	// InvalidParameter means that a role or parameter is out of range.
 	InvalidParameter Code = "invalid_parameter"
-	// NoRoom means that the present data of a node's partitions would exceed its capacity.
+	// NoRoom means that the data currently in a node's partitions would exceed its capacity.
 	NoRoom Code = "no_room"
 )
 
-// The warnings.
+// Codes of warnings.
 const (
-	// UsableFalls means that less is usable than now. To be confirmed.
+	// UsableFalls means that the usable capacity decreases. It requires confirmation.
 	UsableFalls Code = "usable_falls"
-	// LessSafe means that the loss of a single site or node would stop requests that go on now. To be
-	// confirmed.
+	// LessSafe means that the loss of a single zone or node would fail requests that currently survive such a
+	// loss. It requires confirmation.
 	LessSafe Code = "less_safe"
-	// SpreadFalls means that partitions are in fewer zones, or regions, than now. To be confirmed.
+	// SpreadFalls means that partitions will span fewer zones or regions. It requires confirmation.
 	SpreadFalls Code = "spread_falls"
-	// ReplicasFall means that partitions have fewer replicas than now. To be confirmed.
+	// ReplicasFall means that partitions will have fewer replicas. It requires confirmation.
 	ReplicasFall Code = "replicas_fall"
-	// EncryptionEnds means that all data is encrypted at rest now, and some will not be. To be confirmed.
+	// EncryptionEnds means that all data is currently encrypted at rest, but some no longer will be. It
+	// requires confirmation.
 	EncryptionEnds Code = "encryption_ends"
-	// IdleNode means that a node is added and gets no partition. To be confirmed.
+	// IdleNode means that an added node receives no partitions. It requires confirmation.
 	IdleNode Code = "idle_node"
-	// IdleCapacity means that added capacity makes nothing usable.
+	// IdleCapacity means that added capacity does not increase the usable capacity.
 	IdleCapacity Code = "idle_capacity"
-	// BelowSize means that nodes are too small for a single partition.
+	// BelowSize means that some nodes are too small to hold a single partition.
 	BelowSize Code = "below_size"
-	// FewPartitions means that there are so few partitions that capacity is lost to rounding.
+	// FewPartitions means that the partition count is low enough to lose capacity to rounding.
 	FewPartitions Code = "few_partitions"
-	// OnlyDoubled means that partitions were doubled in place, without moves, and that a finer table would
-	// make more usable.
+	// OnlyDoubled means that partitions were split in place without moving data, and that reoptimizing the
+	// table would increase the usable capacity.
 	OnlyDoubled Code = "only_doubled"
-	// TightRoom means that a node cannot hold its old and its new partitions at the same time. To be
-	// confirmed.
+	// TightRoom means that a node lacks the space to hold its old and new partitions at the same time. It
+	// requires confirmation.
 	TightRoom Code = "tight_room"
-	// DownGains means that a node which is down gets partitions. To be confirmed.
+	// DownGains means that an offline node is assigned new partitions. It requires confirmation.
 	DownGains Code = "down_gains"
-	// NoSource means that all holders of a replica to copy are down. To be confirmed.
+	// NoSource means that every node holding a partition that must be copied is offline. It requires
+	// confirmation.
 	NoSource Code = "no_source"
-	// UnevenPartitions means that some partitions hold far more than the mean.
+	// UnevenPartitions means that some partitions are much larger than the mean.
 	UnevenPartitions Code = "uneven_partitions"
-	// Clumped means that nodes share partitions unevenly, so that the loss of one loads few others.
+	// Clumped means that nodes share partitions unevenly, so rebuilding a lost node would burden only a few
+	// peers.
 	Clumped Code = "clumped"
-	// CheckFails means that the bound differs from the result of the linear program. That is a bug; the
-	// layout is not affected.
+	// CheckFails means that the capacity bound disagrees with the linear program. This indicates a bug but
+	// does not affect the layout.
 	CheckFails Code = "check_fails"
 )
 
-// Settings are the parameters of the layout.
+// Settings are the effective parameters of the layout.
 type Settings struct {
 	Replicas         int `json:"replicas"`
-	MinZones         int `json:"min_zones"` // with zero resolved
+	MinZones         int `json:"min_zones"` // with the default resolved
 	MinZonesBefore   int `json:"min_zones_before,omitempty"`
-	MinRegions       int `json:"min_regions"` // 1: no minimum
+	MinRegions       int `json:"min_regions"` // 1 means unconstrained
 	MinRegionsBefore int `json:"min_regions_before,omitempty"`
 	Partitions       int `json:"partitions"`
 	PartitionsBefore int `json:"partitions_before,omitempty"`
-	// PartitionsAdvised is the least power of two that is at least 12 per storing node, or the greatest that
-	// the zones allow.
+	// PartitionsAdvised is the recommended partition count: the smallest power of two with at least 12
+	// partitions per storage node, or the largest that the number of zones allows.
 	PartitionsAdvised int `json:"partitions_advised"`
 	// Tolerance is in ten-thousandths of the usable capacity.
 	Tolerance int `json:"tolerance"`
 }
 
-// Usable is how much the cluster can hold.
+// Usable describes the cluster's usable capacity before and after the change.
 type Usable struct {
-	Before uint64 `json:"before_bytes"` // 0: there is no version yet
+	Before uint64 `json:"before_bytes"` // 0 for a first layout
 	After  uint64 `json:"after_bytes"`
-	// Optimum is the most that a table with this number of partitions holds. After is less by what the
-	// tolerance gives up, or by what partitions that were only doubled do not use yet.
+	// Optimum is the largest usable capacity of any table with this number of partitions. After is lower if
+	// the tolerance sacrifices capacity, or if partitions were split in place and not yet reoptimized.
 	Optimum uint64 `json:"optimum_bytes"`
-	// Bound is the limit for tables of ever more partitions, rounded down.
+	// Bound is the upper bound that tables approach as the number of partitions grows, rounded down.
 	Bound uint64 `json:"bound_bytes"`
-	// Rounding is the share of Bound that is lost to whole partitions: 1 − Optimum/Bound.
+	// Rounding is the share of Bound lost by rounding to whole partitions: 1 − Optimum/Bound.
 	Rounding float64 `json:"rounding"`
-	// Advised is the most that a table of PartitionsAdvised partitions holds.
+	// Advised is the optimal usable capacity with PartitionsAdvised partitions.
 	Advised uint64 `json:"advised_bytes"`
-	// Stored is what the partitions hold now; 0 if it was not measured.
+	// Stored is the amount of data currently in the partitions, or 0 if it was not measured.
 	Stored uint64 `json:"stored_bytes"`
-	// PartitionSize is the greatest size of a partition at which every node can hold its partitions.
+	// PartitionSize is the largest partition size at which every node can hold its partitions.
 	PartitionSize uint64 `json:"partition_size_bytes"`
 }
 
-// Limit says what limits the bound. Each partition is in at least Spread domains of the level. The Full
-// domains hold every partition; the Limiting ones hold all that they can.
+// Limit identifies the failure domains that limit usable capacity. Each partition spans at least Spread
+// domains at Level. The Full domains hold every partition and have capacity to spare; the Limiting domains
+// are fully used.
 type Limit struct {
 	Level    string   `json:"level"` // "node", "zone", "region"
 	Spread   int      `json:"spread"`
 	Full     []string `json:"full"`
 	Limiting []string `json:"limiting"`
-	// Text is a sentence with the first answers of WhatIf.
+	// Text is a one-sentence summary that includes the best entries of Report.WhatIf.
 	Text string `json:"text"`
 }
 
-// WhatIf is one further change, and its exact effect.
+// WhatIf is a possible further change and its exact effect on usable capacity.
 type WhatIf struct {
-	Text string `json:"text"` // "+1 TB on courgette"
-	// Nodes each grow by Added; or it is empty, and MinZones or MinRegions changes.
+	Text string `json:"text"` // for example "+1 TB on courgette"
+	// Nodes lists the nodes that each grow by Added. If it is empty, the change is to MinZones or MinRegions.
 	Nodes      []string `json:"nodes,omitempty"`
 	Added      uint64   `json:"added_bytes,omitempty"`
 	MinZones   int      `json:"min_zones,omitempty"`
 	MinRegions int      `json:"min_regions,omitempty"`
-	// Usable is the most that a table holds then, and Gain how much more that is than Usable.Optimum.
+	// Usable is the optimal usable capacity after the change, and Gain its difference from Usable.Optimum.
 	Usable uint64 `json:"usable_bytes"`
 	Gain   int64  `json:"gain_bytes"`
-	// Until is how much capacity a single node can gain at its present price, and Then the price after that.
-	// Until is zero if several nodes grow, or if the price never falls.
+	// Until is the capacity that can be added to a single node at its current marginal price, and Then is the
+	// price beyond that. Until is zero if several nodes grow or if the price never falls.
 	Until uint64  `json:"until_bytes,omitempty"`
 	Then  float64 `json:"then,omitempty"`
 }
 
-// Zone is the sum of its nodes.
+// Zone summarizes the nodes of one zone.
 type Zone struct {
 	Name     string `json:"name"`
-	Nodes    int    `json:"nodes"` // that store
+	Nodes    int    `json:"nodes"` // number of storage nodes
 	Capacity uint64 `json:"capacity_bytes"`
-	// Used is the share of Capacity that is in use when the cluster holds Usable.After.
+	// Used is the share of Capacity in use when the cluster holds Usable.After.
 	Used   float64 `json:"used"`
-	Before int     `json:"partitions_before"` // replicas of partitions
+	Before int     `json:"partitions_before"` // number of partition replicas
 	After  int     `json:"partitions_after"`
-	Gained int     `json:"gained"` // by its nodes, from any zone
+	Gained int     `json:"gained"` // replicas that its nodes receive, from any zone
 	Lost   int     `json:"lost"`
-	// Full is true if the zone can hold every partition, with room to spare.
+	// Full is true if the zone can hold every partition with capacity to spare.
 	Full bool `json:"full"`
-	// Limits is true if usable capacity would fall with that of the zone.
+	// Limits is true if reducing the zone's capacity would reduce the usable capacity.
 	Limits bool `json:"limits"`
 }
 
-// Node is one node of the new layout, or of the previous one.
+// Node describes a node of the new or the previous layout.
 type Node struct {
-	ID       string  `json:"id"`
-	Name     string  `json:"name"`
-	Zone     string  `json:"zone"`
-	Capacity uint64  `json:"capacity_bytes"` // 0: a gateway, or a node that leaves
-	Was      uint64  `json:"capacity_before_bytes"`
-	Used     float64 `json:"used"` // as in Zone
-	Before   int     `json:"partitions_before"`
-	After    int     `json:"partitions_after"`
-	Gained   int     `json:"gained"`
-	Lost     int     `json:"lost"`
-	// Stored and Will are the present bytes of the node's partitions, before and after the change; 0 if not
-	// measured.
-	Stored uint64 `json:"stored_bytes"`
-	Will   uint64 `json:"will_store_bytes"`
-	// Price is how many bytes one byte more here adds to the bound.
+	ID             string  `json:"id"`
+	Name           string  `json:"name"`
+	Zone           string  `json:"zone"`
+	Capacity       uint64  `json:"capacity_bytes"` // 0 for a gateway or a removed node
+	CapacityBefore uint64  `json:"capacity_before_bytes"`
+	Used           float64 `json:"used"` // see Zone.Used
+	Before         int     `json:"partitions_before"`
+	After          int     `json:"partitions_after"`
+	Gained         int     `json:"gained"`
+	Lost           int     `json:"lost"`
+	// Stored and WillStore are the current sizes of the node's partitions before and after the change, or 0
+	// if not measured.
+	Stored    uint64 `json:"stored_bytes"`
+	WillStore uint64 `json:"will_store_bytes"`
+	// Price is the increase of the capacity bound per byte added to this node.
 	Price float64 `json:"price"`
-	// Limits is true if usable capacity would fall with that of the node.
+	// Limits is true if reducing the node's capacity would reduce the usable capacity.
 	Limits bool `json:"limits"`
 	// BelowSize is true if the node is too small for one partition.
 	BelowSize bool `json:"below_size"`
@@ -222,70 +229,72 @@ type Node struct {
 	Down      bool `json:"down"`
 }
 
-// Migration is the data to copy.
+// Migration describes the data that the layout change copies.
 type Migration struct {
 	Replicas int `json:"replicas"`
-	// Share is Replicas as a share of all replicas.
+	// Share is the fraction of all replicas that must be copied.
 	Share float64 `json:"share"`
-	// Bytes is the amount to copy: measured, or else the greatest possible, in a full cluster.
+	// Bytes is the amount of data to copy if Measured is true, and otherwise the upper bound for a full
+	// cluster.
 	Bytes    uint64 `json:"bytes"`
 	Measured bool   `json:"measured"`
-	// Rounds is the number of transfer rounds. In each, a node sends and receives at most TransfersMax
-	// replicas, and no partition changes more replicas than its writes can do without. Nodes copy in that
-	// order, and do not wait for each other.
+	// Rounds is the number of transfer rounds. In each round a node sends and receives at most TransfersMax
+	// replicas, and no partition changes more replicas than its write quorum can spare. Nodes copy in this
+	// order but do not wait for each other.
 	Rounds       int `json:"waves"`
 	TransfersMax int `json:"transfers_max"`
-	// Seconds is the least time that the links allow; nil if their bandwidth is not known.
+	// Seconds is the minimum duration that the network links allow, or nil if their bandwidth is unknown.
 	Seconds *float64 `json:"seconds"`
-	// Method is how Seconds was found: "linear program", or "greedy", which may exceed the least; empty if it
-	// was not.
+	// Method is how Seconds was computed: "linear program", or "greedy", which may overestimate. It is empty
+	// if Seconds is nil.
 	Method string `json:"method,omitempty"`
-	// Bottleneck is the node or zone whose link is busy all the time.
+	// Bottleneck is the node or zone whose link is saturated throughout the migration.
 	Bottleneck string `json:"bottleneck,omitempty"`
-	// PartitionMax and PartitionMean are the sizes of the measured partitions; 0 if not measured.
+	// PartitionMax and PartitionMean are the largest and the mean partition size, or 0 if not measured.
 	PartitionMax  uint64 `json:"partition_max_bytes"`
 	PartitionMean uint64 `json:"partition_mean_bytes"`
 }
 
-// FrontierPoint is the effect of another tolerance.
+// FrontierPoint is the data movement and usable capacity that result from one tolerance.
 type FrontierPoint struct {
-	Tolerance int    `json:"tolerance"` // ten-thousandths
-	Replicas  int    `json:"replicas"`  // moved
-	Bytes     uint64 `json:"bytes"`     // copied, as in Migration
+	Tolerance int    `json:"tolerance"` // in ten-thousandths
+	Replicas  int    `json:"replicas"`  // number of replicas moved
+	Bytes     uint64 `json:"bytes"`     // see Migration.Bytes
 	Usable    uint64 `json:"usable_bytes"`
-	Chosen    bool   `json:"chosen"` // this is the layout's own
+	Chosen    bool   `json:"chosen"` // whether the planned layout uses this tolerance
 }
 
-// Dispersion says how evenly the nodes share partitions. The more evenly, the more nodes help to rebuild a
-// lost one.
+// Dispersion measures how evenly nodes share partitions. The more even the sharing, the more nodes contribute
+// to rebuilding a lost node.
 type Dispersion struct {
-	// MaxPair is the most partitions that two nodes share. Excess is the greatest ratio of that number to the
-	// expected one, over all pairs.
+	// MaxPair is the largest number of partitions that two nodes share. Excess is the largest ratio of shared
+	// to expected partitions over all pairs of nodes.
 	MaxPair int     `json:"max_pair"`
 	Excess  float64 `json:"excess"`
-	// WorstPartner is the greatest share of a node's partitions that are also on one other node.
+	// WorstPartner is the largest fraction of a node's partitions that it shares with a single peer.
 	WorstPartner float64 `json:"worst_partner"`
-	// Partners is the least share of its possible partners that a node has.
+	// Partners is the minimum, over all nodes, of the fraction of its possible peers with which a node shares
+	// partitions.
 	Partners float64 `json:"partners"`
-	// Rebuild is the most that one node must send when another is lost, as a share of the lost node's data.
+	// Rebuild is the largest fraction of a lost node's data that a single peer must send.
 	Rebuild float64 `json:"rebuild"`
 }
 
-// Loss is the cluster without a zone or a node.
+// Loss describes the layout that remains possible after a zone or node is lost.
 type Loss struct {
 	Zone string `json:"zone"`
-	Node string `json:"node,omitempty"` // empty: the whole zone
-	// MinZones is the number of zones of each partition then, if as many as possible are wanted.
+	Node string `json:"node,omitempty"` // empty for the whole zone
+	// MinZones is the number of zones that each partition would span, with the default resolved.
 	MinZones int    `json:"min_zones"`
 	Usable   uint64 `json:"usable_bytes"`
-	// Refused says why the rest has no layout; empty if it has one.
+	// Refused is the reason why no layout exists for the remaining nodes, or empty if one does.
 	Refused string `json:"refused,omitempty"`
 }
 
-// Check is the bound as a linear program finds it. It has no effect on the layout.
+// Check is the capacity bound as computed by a linear program. It does not affect the layout.
 type Check struct {
-	// Program is "classes", with one variable for nodes of equal capacity in a zone, or "cuts", if there are
-	// too many classes.
+	// Program names the formulation: "classes", with one variable per group of equally sized nodes in a zone,
+	// or "cuts" if there are too many such groups.
 	Program string `json:"program"`
 	Rows    int    `json:"rows"`
 	Columns int    `json:"columns"`

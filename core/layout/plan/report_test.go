@@ -11,7 +11,8 @@ import (
 	"granary/core/rt"
 )
 
-// TestReport drives random changes through Make and checks that a report agrees with itself and with layout.
+// TestReport runs random changes through Make and checks that each report is consistent with itself and with
+// package layout.
 func TestReport(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "before")
@@ -121,7 +122,7 @@ func checkWhatIf(t *rapid.T, in Input, r *Report, w WhatIf) {
 	}
 }
 
-// TestReportRebalance: a version that Assign did not make is described as it is.
+// TestReportRebalance checks that a version supplied in Input.Next is described unchanged.
 func TestReportRebalance(t *testing.T) {
 	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Next
 	grown := make1(t, Input{Previous: first, Roles: append(talk(), role(8, "atuin", 20*terabyte)),

@@ -7,32 +7,33 @@ import (
 	"text/tabwriter"
 )
 
-// Text returns the report for people to read.
+// Text renders the report for operators.
 func (r *Report) Text() string {
 	var b strings.Builder
-	w := &writer{out: &b}
+	w := &textWriter{out: &b}
 	if r.Survives != "" {
-		w.line("%s", r.Headline())
+		w.writeLine("%s", r.Headline())
 	}
-	w.line("layout version %d", r.Number)
-	w.line("")
+	w.writeLine("layout version %d", r.Number)
+	w.writeLine("")
 	if len(r.Refusals) > 0 {
-		w.notices("refused", r.Refusals)
+		w.writeNotices("refused", r.Refusals)
 		return b.String()
 	}
-	w.facts(r)
-	w.places(r)
-	w.whatIf(r)
-	w.frontier(r)
-	w.losses(r)
+	w.writeSummary(r)
+	w.writeZones(r)
+	w.writeWhatIf(r)
+	w.writeFrontier(r)
+	w.writeLosses(r)
 	if len(r.Warnings) > 0 {
-		w.line("")
-		w.notices("warning", r.Warnings)
+		w.writeLine("")
+		w.writeNotices("warning", r.Warnings)
 	}
 	return b.String()
 }
 
-// Headline says in a line what may fail. It names the nodes that are down now, and must return for that.
+// Headline returns one line stating the failures that the layout survives. It also names any offline nodes
+// that must return before the statement holds.
 func (r *Report) Headline() string {
 	text, down := "survives the loss of: "+r.Survives, []string(nil)
 	for _, n := range r.Nodes {
@@ -46,13 +47,13 @@ func (r *Report) Headline() string {
 	return text
 }
 
-// writer writes to memory, which does not fail.
-type writer struct{ out io.Writer }
+// textWriter formats a report. It writes to memory, so write errors are ignored.
+type textWriter struct{ out io.Writer }
 
-func (w *writer) line(format string, args ...any) { fmt.Fprintf(w.out, format+"\n", args...) }
+func (w *textWriter) writeLine(format string, args ...any) { fmt.Fprintf(w.out, format+"\n", args...) }
 
-// table writes rows whose cells are separated by tabs, in columns.
-func (w *writer) table(rows []string) {
+// writeTable writes rows of tab-separated cells as aligned columns.
+func (w *textWriter) writeTable(rows []string) {
 	var b strings.Builder
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -60,25 +61,25 @@ func (w *writer) table(rows []string) {
 	}
 	t.Flush()
 	for line := range strings.Lines(b.String()) {
-		w.line("%s", strings.TrimRight(line, " \n"))
+		w.writeLine("%s", strings.TrimRight(line, " \n"))
 	}
 }
 
-func (w *writer) notices(kind string, notices []Notice) {
+func (w *textWriter) writeNotices(kind string, notices []Notice) {
 	for _, n := range notices {
 		ask := ""
 		if n.Confirm {
 			ask = ", to be confirmed"
 		}
-		w.line("%s (%s%s): %s", kind, n.Code, ask, n.Text)
+		w.writeLine("%s (%s%s): %s", kind, n.Code, ask, n.Text)
 		if n.Remedy != "" {
-			w.line("    %s", n.Remedy)
+			w.writeLine("    %s", n.Remedy)
 		}
 	}
 }
 
-// facts writes what concerns the cluster as a whole.
-func (w *writer) facts(r *Report) {
+// writeSummary writes the cluster-wide figures.
+func (w *textWriter) writeSummary(r *Report) {
 	s, u, g := r.Settings, r.Usable, r.Migration
 	now, regions := "", ""
 	if s.MinRegions > 1 {
@@ -105,11 +106,11 @@ func (w *writer) facts(r *Report) {
 	if d := r.Dispersion; d != nil {
 		rows = append(rows, "sharing\t"+d.text())
 	}
-	w.table(rows)
+	w.writeTable(rows)
 }
 
 func formatTolerance(tenThousandths int) string {
-	return significant(float64(tenThousandths)/100) + " %"
+	return formatNumber(float64(tenThousandths)/100) + " %"
 }
 
 func (g *Migration) text() string {
@@ -141,27 +142,27 @@ func (g *Migration) timeText() string {
 
 func (d *Dispersion) text() string {
 	return fmt.Sprintf("two nodes share at most %s, %s times what chance gives;"+
-		" a rebuild takes at most %s from one node", plural(d.MaxPair, "partition"), significant(d.Excess),
+		" a rebuild takes at most %s from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess),
 		formatPercent(d.Rebuild))
 }
 
-// places writes the zones, each with its nodes.
-func (w *writer) places(r *Report) {
-	w.line("")
+// writeZones writes the table of zones and their nodes.
+func (w *textWriter) writeZones(r *Report) {
+	w.writeLine("")
 	rows := []string{"zone\tnode\tcapacity\tused\tpartitions\tgained\tlost\t+1 TB gives\t"}
 	for _, z := range r.Zones {
 		rows = append(rows, fmt.Sprintf("%s\t\t%s\t%s\t%d\t%d\t%d\t\t%s", z.Name, formatBytes(z.Capacity),
-			formatPercent(z.Used), z.After, z.Gained, z.Lost, z.mark()))
+			formatPercent(z.Used), z.After, z.Gained, z.Lost, z.annotation()))
 		for _, n := range r.Nodes {
 			if n.Zone == z.Name {
-				rows = append(rows, n.row())
+				rows = append(rows, n.tableRow())
 			}
 		}
 	}
-	w.table(rows)
+	w.writeTable(rows)
 }
 
-func (z *Zone) mark() string {
+func (z *Zone) annotation() string {
 	switch {
 	case z.Limits:
 		return "limits"
@@ -171,8 +172,8 @@ func (z *Zone) mark() string {
 	return ""
 }
 
-func (n *Node) row() string {
-	capacity, price := formatBytes(n.Capacity), significant(n.Price)+" TB"
+func (n *Node) tableRow() string {
+	capacity, price := formatBytes(n.Capacity), formatNumber(n.Price)+" TB"
 	switch {
 	case n.Removed:
 		capacity, price = "leaves", ""
@@ -192,18 +193,18 @@ func (n *Node) row() string {
 		n.Gained, n.Lost, price, strings.Join(marks, ", "))
 }
 
-// whatIf writes the answers to changes.
-func (w *writer) whatIf(r *Report) {
+// writeWhatIf writes the table of possible further changes.
+func (w *textWriter) writeWhatIf(r *Report) {
 	if len(r.WhatIf) == 0 {
 		return
 	}
-	w.line("")
+	w.writeLine("")
 	rows := []string{"what if\tusable\tchange\t"}
 	for _, v := range r.WhatIf {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s", v.Text, formatBytes(v.Usable), formatChange(v.Gain),
 			v.untilText()))
 	}
-	w.table(rows)
+	w.writeTable(rows)
 }
 
 func (v *WhatIf) untilText() string {
@@ -213,15 +214,15 @@ func (v *WhatIf) untilText() string {
 	case v.Then == 0:
 		return "until +" + formatBytes(v.Until) + ", then nothing more"
 	}
-	return fmt.Sprintf("until +%s, then %s TB for each", formatBytes(v.Until), significant(v.Then))
+	return fmt.Sprintf("until +%s, then %s TB for each", formatBytes(v.Until), formatNumber(v.Then))
 }
 
-// frontier writes what other tolerances would do.
-func (w *writer) frontier(r *Report) {
+// writeFrontier writes the table of results for other tolerances.
+func (w *textWriter) writeFrontier(r *Report) {
 	if len(r.Frontier) == 0 || r.Migration.Replicas == 0 {
 		return
 	}
-	w.line("")
+	w.writeLine("")
 	rows := []string{"tolerance\tmoves\tusable\t"}
 	for _, f := range r.Frontier {
 		chosen := ""
@@ -231,15 +232,15 @@ func (w *writer) frontier(r *Report) {
 		rows = append(rows, fmt.Sprintf("%s\t%d\t%s\t%s", formatTolerance(f.Tolerance), f.Replicas,
 			formatBytes(f.Usable), chosen))
 	}
-	w.table(rows)
+	w.writeTable(rows)
 }
 
-// losses writes what single failures would leave.
-func (w *writer) losses(r *Report) {
+// writeLosses writes the table of usable capacity after each single failure.
+func (w *textWriter) writeLosses(r *Report) {
 	if len(r.Losses) == 0 {
 		return
 	}
-	w.line("")
+	w.writeLine("")
 	rows := []string{"without\tusable\t"}
 	for _, l := range r.Losses {
 		name, usable := l.Node, formatBytes(l.Usable)
@@ -255,26 +256,26 @@ func (w *writer) losses(r *Report) {
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", name, usable, zones))
 	}
-	w.table(rows)
+	w.writeTable(rows)
 }
 
-// Text returns the order for people to read.
+// Text renders the order for operators.
 func (o *Order) Text() string {
 	var b strings.Builder
-	w := &writer{out: &b}
+	w := &textWriter{out: &b}
 	if len(o.Items) == 0 {
-		w.line("nothing to buy: %s are usable already", formatBytes(o.Before))
+		w.writeLine("nothing to buy: %s are usable already", formatBytes(o.Before))
 		return b.String()
 	}
-	w.line("%s usable, now %s, by %s more of capacity for %s; no less than %s is possible",
-		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), significant(o.Cost),
-		significant(o.Bound))
-	w.line("")
+	w.writeLine("%s usable, now %s, by %s more of capacity for %s; no less than %s is possible",
+		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost),
+		formatNumber(o.Bound))
+	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
 	for _, i := range o.Items {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", i.Zone, i.Node, formatBytes(i.Added),
-			formatBytes(i.Was+i.Added), significant(i.Cost)))
+			formatBytes(i.CapacityBefore+i.Added), formatNumber(i.Cost)))
 	}
-	w.table(rows)
+	w.writeTable(rows)
 	return b.String()
 }

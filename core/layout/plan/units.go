@@ -11,18 +11,18 @@ import (
 
 var byteUnits = []string{"B", "kB", "MB", "GB", "TB", "PB", "EB"}
 
-// formatBytes returns an amount in decimal units with three significant digits: "14.9 TB".
+// formatBytes formats n in decimal units with three significant digits, such as "14.9 TB".
 func formatBytes(n uint64) string {
 	value, unit := float64(n), 0
 	for value >= 999.5 && unit < len(byteUnits)-1 {
 		value /= 1000
 		unit++
 	}
-	return significant(value) + " " + byteUnits[unit]
+	return formatNumber(value) + " " + byteUnits[unit]
 }
 
-// significant writes a number from 0 to about 1000 with three significant digits, without trailing zeros.
-func significant(value float64) string {
+// formatNumber formats a value between 0 and about 1000 with three significant digits and no trailing zeros.
+func formatNumber(value float64) string {
 	digits := 0
 	switch {
 	case value < 9.995:
@@ -37,7 +37,7 @@ func significant(value float64) string {
 	return text
 }
 
-// formatChange returns an amount with its sign.
+// formatChange formats a signed number of bytes.
 func formatChange(n int64) string {
 	switch {
 	case n > 0:
@@ -48,10 +48,10 @@ func formatChange(n int64) string {
 	return "nothing"
 }
 
-// formatPercent returns a share as "8.33 %".
-func formatPercent(share float64) string { return significant(share*100) + " %" }
+// formatPercent formats a fraction as a percentage, such as "8.33 %".
+func formatPercent(share float64) string { return formatNumber(share*100) + " %" }
 
-// formatSeconds returns a time in the two greatest units: "3 h 20 min".
+// formatSeconds formats a duration in its two largest units, such as "3 h 20 min".
 func formatSeconds(seconds float64) string {
 	if seconds >= float64(math.MaxInt64/time.Second) {
 		return "centuries"
@@ -70,7 +70,7 @@ func formatSeconds(seconds float64) string {
 	return fmt.Sprintf("%d s", rest)
 }
 
-// formatNames joins names with commas and "and", and counts those beyond the first few.
+// formatNames joins names with commas and "and", abbreviating a long list with a count.
 func formatNames(names []string) string {
 	const most = 5
 	switch n := len(names); {
@@ -85,7 +85,7 @@ func formatNames(names []string) string {
 	}
 }
 
-// plural returns "1 node" or "3 nodes".
+// plural formats a count with its noun, such as "1 node" or "3 nodes".
 func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -93,8 +93,8 @@ func plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// product multiplies, and saturates.
-func product(a, b uint64) uint64 {
+// saturatingMul returns a·b, or the maximum uint64 on overflow.
+func saturatingMul(a, b uint64) uint64 {
 	hi, lo := bits.Mul64(a, b)
 	if hi > 0 {
 		return math.MaxUint64
@@ -102,8 +102,8 @@ func product(a, b uint64) uint64 {
 	return lo
 }
 
-// difference returns a−b, and saturates.
-func difference(a, b uint64) int64 {
+// saturatingDiff returns a−b, clamped to the range of int64.
+func saturatingDiff(a, b uint64) int64 {
 	if a >= b {
 		return int64(min(a-b, math.MaxInt64))
 	}

@@ -8,15 +8,15 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Limits of one encoded value.
+// Limits on a single encoded value.
 const (
-	// SizeMax is the longest encoding, in bytes, seal included.
+	// SizeMax is the maximum size of an encoding in bytes, including the header and checksum added by Seal.
 	SizeMax = 16 << 20
-	// DepthMax is the greatest depth of nested arrays and maps.
+	// DepthMax is the maximum nesting depth of arrays and maps.
 	DepthMax = 16
-	// ArrayMax is the most elements of one array.
+	// ArrayMax is the maximum number of elements in an array.
 	ArrayMax = 1 << 17
-	// MapMax is the most pairs of one map, and the most fields of one struct.
+	// MapMax is the maximum number of pairs in a map, and of fields in a struct.
 	MapMax = 1 << 17
 )
 
@@ -43,7 +43,7 @@ var (
 	}.DecMode())
 )
 
-// must unwraps the options above, which are constant.
+// must panics on an error from building the CBOR modes, whose options are constant.
 func must[M any](m M, err error) M {
 	if err != nil {
 		panic(err)
@@ -51,11 +51,11 @@ func must[M any](m M, err error) M {
 	return m
 }
 
-// scratch keeps one buffer between calls, so that encoding allocates only the result. A concurrent caller
-// that finds it empty makes its own.
+// scratch caches one buffer between calls, so that encoding allocates only its result. A concurrent caller
+// that finds the cache empty allocates a new buffer.
 var scratch atomic.Pointer[bytes.Buffer]
 
-// scratchMax is the largest buffer worth keeping, in bytes.
+// scratchMax is the capacity in bytes above which a buffer is not cached.
 const scratchMax = 256 << 10
 
 func takeScratch() *bytes.Buffer {
@@ -66,19 +66,19 @@ func takeScratch() *bytes.Buffer {
 	return new(bytes.Buffer)
 }
 
-func giveScratch(b *bytes.Buffer) {
+func returnScratch(b *bytes.Buffer) {
 	if b.Cap() <= scratchMax {
 		scratch.Store(b)
 	}
 }
 
-// Marshal returns the encoding of v.
+// Marshal returns the deterministic CBOR encoding of v.
 //
-// Determinism: equal values have equal encodings; a nil slice differs from an empty one.
+// Determinism: equal values have equal encodings; a nil slice differs from an empty slice.
 // Errors: ErrText for a string that is not UTF-8, ErrLimit, ErrType for a Go type that has no encoding.
 func Marshal(v any) ([]byte, error) {
 	b := takeScratch()
-	defer giveScratch(b)
+	defer returnScratch(b)
 	if err := encode(b, v); err != nil {
 		return nil, err
 	}
@@ -90,28 +90,28 @@ func Marshal(v any) ([]byte, error) {
 // Errors: as Marshal.
 func Append(dst []byte, v any) ([]byte, error) {
 	b := takeScratch()
-	defer giveScratch(b)
+	defer returnScratch(b)
 	if err := encode(b, v); err != nil {
 		return dst, err
 	}
 	return append(dst, b.Bytes()...), nil
 }
 
-// encode appends v to b, and checks that decoding would accept it.
+// encode appends the encoding of v to b and verifies that Unmarshal would accept it.
 func encode(b *bytes.Buffer, v any) error {
 	start := b.Len()
 	if err := encMode.MarshalToBuffer(v, b); err != nil {
 		return &Error{Op: "encode", Subject: typeName(v), Kind: ErrType, Cause: err}
 	}
-	if err := readable(b.Bytes()[start:]); err != nil {
+	if err := checkDecodable(b.Bytes()[start:]); err != nil {
 		return &Error{Op: "encode", Subject: typeName(v), Kind: err.kind, Cause: err}
 	}
 	return nil
 }
 
-// Unmarshal decodes data into v, a non-nil pointer to a zero value. It keeps no reference to data.
+// Unmarshal decodes data into v, which must be a non-nil pointer to a zero value. It does not retain data.
 //
-// Errors: ErrMalformed, ErrLimit; *v may be partly filled then.
+// Errors: ErrMalformed, ErrLimit. After an error, *v may be partially filled.
 func Unmarshal(data []byte, v any) error {
 	if len(data) > SizeMax {
 		cause := fmt.Errorf("%d bytes, at most %d", len(data), SizeMax)

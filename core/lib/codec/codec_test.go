@@ -113,9 +113,9 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestCanonical compares with hand-written CBOR: shortest forms, sorted keys, arrays of bytes as byte
-// strings.
-func TestCanonical(t *testing.T) {
+// TestEncodingIsCanonical compares with hand-written CBOR: shortest forms, sorted keys, and byte arrays as
+// byte strings.
+func TestEncodingIsCanonical(t *testing.T) {
 	tests := []struct {
 		v    any
 		want string
@@ -152,7 +152,7 @@ func TestForwardCompatible(t *testing.T) {
 	}
 }
 
-func TestUnmarshalRefuses(t *testing.T) {
+func TestUnmarshalRejectsInvalidInput(t *testing.T) {
 	tests := []struct{ name, hex string }{
 		{"empty", ""},
 		{"truncated", "a102"},
@@ -185,8 +185,8 @@ func TestUnmarshalRefuses(t *testing.T) {
 	}
 }
 
-// TestMarshalRefuses: Marshal refuses values that Unmarshal would refuse.
-func TestMarshalRefuses(t *testing.T) {
+// TestMarshalRejectsUndecodableValues checks that Marshal rejects values that Unmarshal would reject.
+func TestMarshalRejectsUndecodableValues(t *testing.T) {
 	deep := any(uint64(0))
 	for range DepthMax {
 		deep = []any{deep}

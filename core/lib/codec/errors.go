@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// The kinds of errors of this package, for errors.Is.
+// Error kinds, for use with errors.Is.
 var (
-	// ErrCorrupt means that stored bytes differ from the written ones: checksum or length is wrong. The value
-	// is unreadable, not absent. It must be repaired from other replicas.
+	// ErrCorrupt means that the checksum or length of a stored value is wrong. The value must be treated as
+	// unreadable rather than absent, and be repaired from other replicas.
 	ErrCorrupt = errors.New("corrupt")
-	// ErrVersion means that a newer granary wrote the value.
+	// ErrVersion means that the value was written by a newer release of granary.
 	ErrVersion = errors.New("unknown version")
 	// ErrKind means that the bytes are a valid value of another kind.
 	ErrKind = errors.New("wrong kind")
@@ -24,13 +24,13 @@ var (
 	ErrType = errors.New("no encoding for this type")
 )
 
-// Error is the error of every function of this package.
+// Error is the type of the errors that this package returns.
 type Error struct {
 	Op      string // encode, decode or open
 	Subject string // the kind of value, or its Go type
-	Kind    error  // one of the kinds above; what errors.Is compares
+	Kind    error  // one of the error kinds; matched by errors.Is
 	Cause   error  // may be nil
-	Hint    string // what to do next; may be empty
+	Hint    string // suggested remedy; may be empty
 }
 
 func (e *Error) Error() string {
@@ -45,7 +45,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Unwrap returns kind and cause.
+// Unwrap returns the error's kind and, if present, its cause.
 func (e *Error) Unwrap() []error {
 	if e.Cause == nil {
 		return []error{e.Kind}

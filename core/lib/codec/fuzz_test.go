@@ -99,7 +99,7 @@ func FuzzReadable(f *testing.F) {
 		if err != nil && decMode.Wellformed(data) == nil && !isTextError(err) {
 			return // duplicate or unhashable keys, which an encoder cannot make
 		}
-		if got := readable(data); (got == nil) != (err == nil) {
+		if got := checkDecodable(data); (got == nil) != (err == nil) {
 			t.Fatalf("%x: readable says %v, the reader %v", data, got, err)
 		}
 	})

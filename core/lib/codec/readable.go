@@ -6,13 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// unreadable is the reason why a reader would refuse an encoding.
-type unreadable struct {
-	kind error
-	what string
+// decodabilityError describes why Unmarshal would reject an encoding.
+type decodabilityError struct {
+	kind   error
+	detail string
 }
 
-func (u *unreadable) Error() string { return u.what }
+func (u *decodabilityError) Error() string { return u.detail }
 
 // CBOR major types and the first additional-information value that announces length bytes (RFC 8949 §3).
 const (
@@ -23,56 +23,58 @@ const (
 	argInline  = 24
 )
 
-// readable checks that Unmarshal will accept data: text is UTF-8, and no limit is exceeded. data comes from
-// the encoder, so it is well-formed. readable reads only heads and text, and allocates nothing.
-func readable(data []byte) *unreadable {
+// checkDecodable verifies that Unmarshal will accept data: all text is UTF-8 and no limit is exceeded. data
+// comes from the encoder and is assumed to be well-formed. The check reads only item heads and text, and does
+// not allocate.
+func checkDecodable(data []byte) *decodabilityError {
 	if len(data)+SealSize > SizeMax {
-		return &unreadable{ErrLimit, fmt.Sprintf("%d bytes, at most %d", len(data), SizeMax-SealSize)}
+		return &decodabilityError{ErrLimit, fmt.Sprintf("%d bytes, at most %d", len(data), SizeMax-SealSize)}
 	}
-	var left [DepthMax + 1]uint64 // items still to come, per open array or map
+	var remaining [DepthMax + 1]uint64 // items remaining in each open array or map
 	for depth := 0; len(data) > 0; {
-		major, arg, size := head(data)
+		major, arg, size := parseItemHead(data)
 		data = data[size:]
-		opens := uint64(0)
+		children := uint64(0)
 		switch major {
 		case majorText:
 			if !utf8.Valid(data[:arg]) {
-				return &unreadable{ErrText, fmt.Sprintf("string %.80q", data[:arg])}
+				return &decodabilityError{ErrText, fmt.Sprintf("string %.80q", data[:arg])}
 			}
 			data = data[arg:]
 		case majorBytes:
 			data = data[arg:]
 		case majorArray:
 			if arg > ArrayMax {
-				return &unreadable{ErrLimit, fmt.Sprintf("array of %d elements, at most %d", arg, ArrayMax)}
+				return &decodabilityError{ErrLimit, fmt.Sprintf("array of %d elements, at most %d", arg, ArrayMax)}
 			}
-			opens = arg
+			children = arg
 		case majorMap:
 			if arg > MapMax {
-				return &unreadable{ErrLimit, fmt.Sprintf("map of %d pairs, at most %d", arg, MapMax)}
+				return &decodabilityError{ErrLimit, fmt.Sprintf("map of %d pairs, at most %d", arg, MapMax)}
 			}
-			opens = 2 * arg
+			children = 2 * arg
 		}
 		container := major == majorArray || major == majorMap
 		if container && depth == DepthMax {
-			return &unreadable{ErrLimit, fmt.Sprintf("nested deeper than %d", DepthMax)}
+			return &decodabilityError{ErrLimit, fmt.Sprintf("nested deeper than %d", DepthMax)}
 		}
 		if depth > 0 {
-			left[depth]--
+			remaining[depth]--
 		}
 		if container {
 			depth++
-			left[depth] = opens
+			remaining[depth] = children
 		}
-		for depth > 0 && left[depth] == 0 {
+		for depth > 0 && remaining[depth] == 0 {
 			depth--
 		}
 	}
 	return nil
 }
 
-// head reads the initial byte of an item and its argument; size is their length in bytes.
-func head(data []byte) (major byte, arg uint64, size int) {
+// parseItemHead reads the initial byte and the argument of a CBOR item. size is their combined length in
+// bytes.
+func parseItemHead(data []byte) (major byte, arg uint64, size int) {
 	major, info := data[0]>>5, data[0]&31
 	switch info {
 	case argInline:

@@ -8,19 +8,19 @@ import (
 	"granary/core/rt"
 )
 
-// Kind is the type of a stored value. Each package registers its own, in a range of sixteen: 0x01 cluster and
-// node, 0x10 layout, 0x20 table, 0x30 object, 0x40 block, 0x50 bucket, 0x60 register, 0x70 k2v, 0x80 job;
-// tests use 0xf0 to 0xff. Zero is no kind. A released code keeps its meaning.
+// Kind identifies the type of a stored value. Each package registers its kinds in a range of sixteen codes:
+// 0x01 cluster and node, 0x10 layout, 0x20 table, 0x30 object, 0x40 block, 0x50 bucket, 0x60 paxos, 0x70 k2v,
+// 0x80 job; tests use 0xf0 to 0xff. Zero is invalid. The meaning of a released code never changes.
 type Kind uint8
 
 const (
-	headSize = 2 // kind, version
-	sumSize  = crc32.Size
+	headerSize   = 2 // kind, version
+	checksumSize = crc32.Size
 	// SealSize is the number of bytes that Seal adds to a value.
-	SealSize = headSize + sumSize
+	SealSize = headerSize + checksumSize
 )
 
-// kinds is filled by package variables before any task runs. Afterwards it is only read.
+// kinds is the registry of kinds. It is written only during package initialization, before any task runs.
 var kinds [256]struct {
 	name   string
 	newest uint8
@@ -28,9 +28,9 @@ var kinds [256]struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Register names a kind and the newest version of it that this program reads, at least 1. It returns the
-// kind. Call it for package variables: `var kindRow = codec.Register(0x30, 1, "object row")`. It panics with
-// rt.Broken if the code is taken or zero.
+// Register records the name of a kind and the newest version (at least 1) that this program can read, and
+// returns the kind. Call it from a package-level variable declaration: `var kindRow = codec.Register(0x30, 1,
+// "object row")`. It panics with rt.Broken if the code is zero or already registered.
 func Register(code Kind, newest uint8, name string) Kind {
 	k := &kinds[code]
 	if code == 0 || newest == 0 || name == "" || k.name != "" {
@@ -48,11 +48,12 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %#x", uint8(k))
 }
 
-// Newest returns the newest version that this program reads, zero for a kind that is not registered.
+// Newest returns the newest version of the kind that this program can read, or zero if the kind is not
+// registered.
 func (k Kind) Newest() uint8 { return kinds[k].newest }
 
-// Seal returns v encoded for storage, as a version of kind. The package documentation has the format. Seal
-// panics with rt.Broken if this program could not read the version.
+// Seal encodes v for storage as the given version of kind, in the format shown in the package documentation.
+// It panics with rt.Broken if this program could not read that version.
 //
 // Errors: as Marshal.
 func Seal(kind Kind, version uint8, v any) ([]byte, error) {
@@ -65,7 +66,7 @@ func AppendSeal(dst []byte, kind Kind, version uint8, v any) ([]byte, error) {
 		rt.Break("codec: seal %v version %d, newest known is %d", kind, version, kind.Newest())
 	}
 	b := takeScratch()
-	defer giveScratch(b)
+	defer returnScratch(b)
 	b.WriteByte(byte(kind))
 	b.WriteByte(version)
 	if err := encode(b, v); err != nil {
@@ -73,45 +74,45 @@ func AppendSeal(dst []byte, kind Kind, version uint8, v any) ([]byte, error) {
 	}
 	sum := crc32.Checksum(b.Bytes(), castagnoli)
 	if dst == nil {
-		dst = make([]byte, 0, b.Len()+sumSize)
+		dst = make([]byte, 0, b.Len()+checksumSize)
 	}
 	dst = append(dst, b.Bytes()...)
 	return binary.BigEndian.AppendUint32(dst, sum), nil
 }
 
-// Open checks the output of Seal, and returns its version and payload. The payload is a slice of data.
+// Open verifies a value produced by Seal and returns its version and payload. The payload aliases data.
 //
-// Errors, in the order of the checks: ErrLimit, ErrCorrupt, ErrKind, ErrVersion.
+// Errors, in the order checked: ErrLimit, ErrCorrupt, ErrKind, ErrVersion.
 func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
-	fail := func(is error, format string, args ...any) (uint8, []byte, error) {
+	openError := func(is error, format string, args ...any) (uint8, []byte, error) {
 		cause := fmt.Errorf(format, args...)
 		return 0, nil, &Error{Op: "open", Subject: kind.String(), Kind: is, Cause: cause}
 	}
 	if len(data) > SizeMax {
-		return fail(ErrLimit, "%d bytes, at most %d", len(data), SizeMax)
+		return openError(ErrLimit, "%d bytes, at most %d", len(data), SizeMax)
 	}
 	if len(data) <= SealSize {
-		return fail(ErrCorrupt, "%d bytes, at least %d", len(data), SealSize+1)
+		return openError(ErrCorrupt, "%d bytes, at least %d", len(data), SealSize+1)
 	}
-	body, want := data[:len(data)-sumSize], binary.BigEndian.Uint32(data[len(data)-sumSize:])
+	body, want := data[:len(data)-checksumSize], binary.BigEndian.Uint32(data[len(data)-checksumSize:])
 	if have := crc32.Checksum(body, castagnoli); have != want {
-		return fail(ErrCorrupt, "%d bytes sum to %08x, stored sum is %08x", len(body), have, want)
+		return openError(ErrCorrupt, "%d bytes sum to %08x, stored sum is %08x", len(body), have, want)
 	}
 	if got := Kind(body[0]); got != kind {
-		return fail(ErrKind, "stored as %v", got)
+		return openError(ErrKind, "stored as %v", got)
 	}
 	version = body[1]
 	if version == 0 || version > kind.Newest() {
-		_, _, err := fail(ErrVersion, "stored as version %d, newest known is %d", version, kind.Newest())
+		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.Newest())
 		err.(*Error).Hint = "start a granary at least as new as the one that wrote it"
 		return version, nil, err
 	}
-	return version, body[headSize:], nil
+	return version, body[headerSize:], nil
 }
 
-// Load opens data and decodes its payload, for kinds all of whose versions decode into a T.
+// Load verifies a sealed value and decodes its payload. Use it for kinds whose versions all decode into T.
 //
-// Errors: those of Open, and ErrMalformed.
+// Errors: as Open, and ErrMalformed.
 func Load[T any](data []byte, kind Kind) (T, error) {
 	var v T
 	_, payload, err := Open(data, kind)

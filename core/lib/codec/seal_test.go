@@ -26,9 +26,9 @@ func resum(data []byte) []byte {
 	return data
 }
 
-// TestOpenEveryBit flips each bit of a sealed row, and cuts the row at each length. Open refuses all of
-// these.
-func TestOpenEveryBit(t *testing.T) {
+// TestOpenDetectsEveryBitFlip checks that Open rejects a sealed row with any single bit flipped, or truncated
+// to any length.
+func TestOpenDetectsEveryBitFlip(t *testing.T) {
 	sealed := mustSeal(t, kindRow, 1, fullRow())
 	for i := range len(sealed) * 8 {
 		sealed[i/8] ^= 1 << (i % 8)
@@ -47,7 +47,7 @@ func TestOpenEveryBit(t *testing.T) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidInput(t *testing.T) {
 	newer := mustSeal(t, kindRow, 1, fullRow())
 	newer[1] = 9
 	zero := mustSeal(t, kindRow, 1, fullRow())
@@ -73,7 +73,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-func TestBreaks(t *testing.T) {
+func TestMisusePanics(t *testing.T) {
 	for name, f := range map[string]func(){
 		"kind twice":           func() { Register(0xf0, 1, "again") },
 		"kind zero":            func() { Register(0, 1, "zero") },

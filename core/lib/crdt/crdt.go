@@ -9,18 +9,19 @@ import (
 	"granary/core/rt"
 )
 
-// Lattice is a type that replicas can join. The package documentation has its laws.
+// Lattice is a type whose values can be merged with Join. The package documentation lists the laws that Join
+// must obey.
 type Lattice[T any] interface {
-	// Join returns the least value that is at least the receiver and o.
+	// Join returns the least upper bound of the receiver and o.
 	Join(o T) T
 }
 
-// Ordered has the types that Max takes: their zero value is the least one.
+// Ordered constrains Max to ordered types whose zero value is their minimum.
 type Ordered interface {
 	~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~string
 }
 
-// Max is the greatest value seen.
+// Max is a lattice that keeps the greatest value joined into it.
 type Max[T Ordered] struct {
 	Value T `cbor:"1,keyasint,omitempty"`
 }
@@ -28,16 +29,17 @@ type Max[T Ordered] struct {
 // Join returns the greater of m and o.
 func (m Max[T]) Join(o Max[T]) Max[T] { return Max[T]{max(m.Value, o.Value)} }
 
-// LWW is a register in which the last writer wins: the write with the greater stamp. At equal stamps the
-// greater encoding of the value wins, so that replicas agree. Zero is a register that was never written.
-// Cost: Join encodes both values only when the stamps are equal.
+// LWW is a last-writer-wins register: the write with the greater timestamp wins. Ties go to the value with
+// the greater encoding, so that all replicas agree. The zero value is a register that was never written.
+//
+// Cost: Join encodes the values only when the timestamps are equal.
 type LWW[T any] struct {
 	Stamp hlc.Stamp `cbor:"1,keyasint,omitempty"`
 	Value T         `cbor:"2,keyasint,omitzero"`
 }
 
-// Join returns the later of r and o. It panics with rt.Broken if their stamps are equal, their values differ,
-// and one has no encoding.
+// Join returns the later of r and o. It panics with rt.Broken if it must break a tie between different values
+// and either cannot be encoded.
 func (r LWW[T]) Join(o LWW[T]) LWW[T] {
 	switch {
 	case r.Stamp > o.Stamp:
@@ -45,18 +47,19 @@ func (r LWW[T]) Join(o LWW[T]) LWW[T] {
 	case r.Stamp < o.Stamp:
 		return o
 	}
-	if reflect.DeepEqual(r, o) || bytes.Compare(encoded(r), encoded(o)) >= 0 {
+	if reflect.DeepEqual(r, o) || bytes.Compare(mustEncode(r), mustEncode(o)) >= 0 {
 		return r
 	}
 	return o
 }
 
-// Set returns r after a write at stamp. The write loses unless stamp exceeds r.Stamp.
+// Set returns r joined with a write of value at stamp. The write is certain to win only if stamp exceeds
+// r.Stamp.
 func (r LWW[T]) Set(stamp hlc.Stamp, value T) LWW[T] {
 	return r.Join(LWW[T]{Stamp: stamp, Value: value})
 }
 
-func encoded(v any) []byte {
+func mustEncode(v any) []byte {
 	b, err := codec.Marshal(v)
 	if err != nil {
 		rt.Break("crdt: a register's value cannot be encoded: %v", err)
@@ -64,18 +67,18 @@ func encoded(v any) []byte {
 	return b
 }
 
-// Deletable is a value that can be deleted for good: no later join restores it. Zero is not deleted, and has
-// a zero value.
+// Deletable wraps a lattice value so that it can be deleted permanently: no later join restores it. The zero
+// Deletable is not deleted and holds the zero T.
 type Deletable[T Lattice[T]] struct {
 	Deleted bool `cbor:"1,keyasint,omitempty"`
-	// Value is zero once Deleted.
+	// Value is the zero T if Deleted is set.
 	Value T `cbor:"2,keyasint,omitzero"`
 }
 
-// Deleted returns the deleted value.
+// Deleted returns the tombstone of a Deletable[T].
 func Deleted[T Lattice[T]]() Deletable[T] { return Deletable[T]{Deleted: true} }
 
-// Join returns the deleted value if either operand is deleted, else the join of the values.
+// Join returns the tombstone if either operand is deleted, and otherwise joins the values.
 func (d Deletable[T]) Join(o Deletable[T]) Deletable[T] {
 	if d.Deleted || o.Deleted {
 		return Deleted[T]()

@@ -54,7 +54,7 @@ func genItem() *rapid.Generator[item] {
 	})
 }
 
-func TestLaws(t *testing.T) {
+func TestLatticeLaws(t *testing.T) {
 	t.Run("Max", func(t *testing.T) { crdttest.Laws(t, genCounter()) })
 	t.Run("LWW", func(t *testing.T) { crdttest.Laws(t, genRegister()) })
 	t.Run("Map", func(t *testing.T) { crdttest.Laws(t, genMap(genRegister())) })
@@ -62,8 +62,8 @@ func TestLaws(t *testing.T) {
 	t.Run("Deletable", func(t *testing.T) { crdttest.Laws(t, genItem()) })
 }
 
-// TestMapTwin compares Map with a plain Go map.
-func TestMapTwin(t *testing.T) {
+// TestMapMatchesGoMap compares Map with a plain Go map.
+func TestMapMatchesGoMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := genMap(genCounter()).Draw(t, "a"), genMap(genCounter()).Draw(t, "b")
 		want := map[crdt.Text]uint64{}
@@ -111,8 +111,8 @@ func TestLWW(t *testing.T) {
 	crdt.LWW[func()]{Stamp: 1}.Join(crdt.LWW[func()]{Stamp: 1, Value: func() {}})
 }
 
-// TestMapCopies: With does not change the maps that share memory with its result.
-func TestMapCopies(t *testing.T) {
+// TestMapWithDoesNotMutate checks that With does not modify maps that share memory with its result.
+func TestMapWithDoesNotMutate(t *testing.T) {
 	old := crdt.Map[crdt.Text, counter]{}.With("a", counter{1}).With("c", counter{1})
 	_, _ = old.With("a", counter{9}), old.With("b", counter{9})
 	if a, _ := old.Get("a"); a.Value != 1 || old.Len() != 2 {
@@ -126,7 +126,7 @@ func TestMapCopies(t *testing.T) {
 	}
 }
 
-func TestDeletedStays(t *testing.T) {
+func TestDeletionIsPermanent(t *testing.T) {
 	live := item{Value: crdt.Map[crdt.Text, register]{}.With("k", register{9, "v"})}
 	gone := crdt.Deleted[crdt.Map[crdt.Text, register]]()
 	if got := gone.Join(live); !got.Deleted || !got.Value.IsZero() {
@@ -151,7 +151,7 @@ func TestGolden(t *testing.T) {
 	golden.Check(t, "testdata/encodings.txt", out.String())
 }
 
-func TestMapRefuses(t *testing.T) {
+func TestMapRejectsMalformedEncodings(t *testing.T) {
 	for name, pairs := range map[string]string{
 		"out of order": "82" + "826162a0" + "826161a0",
 		"twice":        "82" + "826161a0" + "826161a0",

@@ -6,52 +6,52 @@ import (
 	"slices"
 )
 
-// Dot names one write by its node and time. The times of a node's writes strictly increase.
+// Dot identifies a write by its node and time. The times of each node's writes strictly increase.
 type Dot struct {
 	_    struct{} `cbor:",toarray"`
 	Node uint64
 	Time uint64
 }
 
-// AllNodes stands for all nodes in a Context: its time counts for each of them.
+// AllNodes is the wildcard node of a Context: its time is a lower bound for the time of every node.
 const AllNodes uint64 = 0
 
-// Context is a version vector. For each node it says up to which time all its writes were seen. It is ordered
-// by node, without repetition. nil has seen nothing.
+// Context is a version vector: for each node, the time up to which all of that node's writes have been seen.
+// It is sorted by node and has no duplicates. The nil Context covers no writes.
 type Context []Dot
 
-func (c Context) find(node uint64) (int, bool) {
+func (c Context) searchNode(node uint64) (int, bool) {
 	return slices.BinarySearchFunc(c, node, func(d Dot, n uint64) int { return cmp.Compare(d.Node, n) })
 }
 
-// At returns the time up to which c has seen a node's writes; 0 if it has seen none.
+// At returns the time up to which c covers the writes of node, or 0 if it covers none.
 func (c Context) At(node uint64) (time uint64) {
 	if len(c) > 0 && c[0].Node == AllNodes {
 		time = c[0].Time
 	}
-	if i, ok := c.find(node); ok {
+	if i, ok := c.searchNode(node); ok {
 		time = max(time, c[i].Time)
 	}
 	return time
 }
 
-// Named returns c without AllNodes. Only these dots tell a reader about news: when the time of AllNodes
-// rises, no value changes.
-func (c Context) Named() Context {
+// WithoutAllNodes returns c without its AllNodes entry. Only the remaining dots indicate changes to a reader,
+// because raising the AllNodes time does not change any value.
+func (c Context) WithoutAllNodes() Context {
 	if len(c) > 0 && c[0].Node == AllNodes {
 		return c[1:]
 	}
 	return c
 }
 
-// Newer reports whether c has seen a write that o has not.
-func (c Context) Newer(o Context) bool {
+// NewerThan reports whether c covers a write that o does not.
+func (c Context) NewerThan(o Context) bool {
 	return slices.ContainsFunc(c, func(d Dot) bool { return d.Time > o.At(d.Node) })
 }
 
 // With returns c with d added.
 func (c Context) With(d Dot) Context {
-	i, ok := c.find(d.Node)
+	i, ok := c.searchNode(d.Node)
 	switch {
 	case d.Time <= c.At(d.Node):
 		return c
@@ -72,7 +72,7 @@ func (c Context) With(d Dot) Context {
 	return append(append(append(out, c[:i]...), d), c[i:]...)
 }
 
-// Join returns a context that has seen the writes of both.
+// Join returns the context that covers the writes of both c and o.
 func (c Context) Join(o Context) Context {
 	for _, d := range o {
 		c = c.With(d)
@@ -80,10 +80,10 @@ func (c Context) Join(o Context) Context {
 	return c
 }
 
-// WriteID names a write. Its retries have the same id. It is drawn at random.
+// WriteID is the random identifier of a write. Retries of the write use the same ID.
 type WriteID [16]byte
 
-// DVVSValue is one value of a DVVS.
+// DVVSValue is one of the concurrent values in a DVVS.
 type DVVSValue struct {
 	Time    uint64  `cbor:"1,keyasint"`
 	ID      WriteID `cbor:"2,keyasint"`
@@ -91,33 +91,35 @@ type DVVSValue struct {
 	Bytes   []byte  `cbor:"4,keyasint,omitempty"` // nil if Deleted or empty
 }
 
-// dvvsEntry has the writes of one node: the values with Time above Discard that no write superseded, by time.
+// dvvsEntry holds the writes of one node: the values with Time above Discard that have not been superseded,
+// sorted by time.
 type dvvsEntry struct {
 	Node    uint64      `cbor:"1,keyasint"`
-	Discard uint64      `cbor:"2,keyasint,omitempty"` // values up to it are superseded
-	Last    uint64      `cbor:"3,keyasint"`           // newest time seen of the node, at least Discard
+	Discard uint64      `cbor:"2,keyasint,omitempty"` // values up to this time are superseded
+	Last    uint64      `cbor:"3,keyasint"`           // the node's newest time seen; >= Discard
 	Values  []DVVSValue `cbor:"4,keyasint,omitempty"`
 }
 
-// supersededID is the id of a superseded value, and the newest time of a value with that id.
+// supersededID records the ID of a superseded write and the newest time of any value with that ID.
 type supersededID struct {
 	ID   WriteID `cbor:"1,keyasint"`
 	Time uint64  `cbor:"2,keyasint"`
 }
 
-// SupersededMax is how many ids of superseded values a DVVS remembers, the newest ones. Up to that number,
-// Join is a lattice. With more, an old copy of a superseded value may come back as one more concurrent value,
-// if a retry had written it. No value is lost by that.
+// SupersededMax is the number of superseded write IDs that a DVVS retains, newest first. Join obeys the
+// lattice laws as long as this limit is not exceeded. Beyond it, a retry's old copy of a superseded value may
+// reappear as an additional concurrent value, but no value is lost.
 const SupersededMax = 256
 
-// DVVS is a set of concurrent values: a dotted version vector set. A writer passes the context that it has
-// read. Its write replaces the values that this context covers, and stands beside the others. Zero has no
-// values.
+// DVVS is a dotted version vector set: a set of concurrent values. A writer passes the Context that it has
+// read; the write supersedes the values covered by that context and becomes a sibling of the others. The zero
+// DVVS is empty.
 //
-// Values with equal ids are one value, written again by a retry. When one of them is superseded, all are.
+// Values with equal IDs are copies of one write, stored again by a retry. Superseding any copy supersedes all
+// of them.
 //
-// An entry of AllNodes has no values. It gives a time up to which no unseen old value of any node can appear
-// any more. Entries of other nodes omit what they would say about such times. See Raise.
+// The AllNodes entry has no values. It records a floor: a time up to which no unseen value of any node can
+// still appear. The entries of other nodes omit their history up to that floor. See RaiseFloor.
 //
 // Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014;
 // core/store/k2v/DESIGN.md, "The item".
@@ -126,7 +128,7 @@ type DVVS struct {
 	Superseded []supersededID `cbor:"2,keyasint,omitempty"` // ordered by ID
 }
 
-// Context returns the writes that d has seen.
+// Context returns the version vector of the writes that d has seen.
 func (d DVVS) Context() Context {
 	var c Context
 	for _, e := range d.Entries {
@@ -135,8 +137,8 @@ func (d DVVS) Context() Context {
 	return c
 }
 
-// Newest returns the newest time anywhere in d.
-func (d DVVS) Newest() (time uint64) {
+// MaxTime returns the greatest time recorded anywhere in d.
+func (d DVVS) MaxTime() (time uint64) {
 	for _, e := range d.Entries {
 		time = max(time, e.Last, e.Discard)
 	}
@@ -149,7 +151,7 @@ func (d DVVS) Newest() (time uint64) {
 	return time
 }
 
-// Dots iterates over the stored values and the nodes that wrote them, in the order of node and time.
+// Dots iterates over the stored values and the nodes that wrote them, ordered by node and then by time.
 func (d DVVS) Dots(yield func(node uint64, v DVVSValue) bool) {
 	for _, e := range d.Entries {
 		for _, v := range e.Values {
@@ -160,8 +162,8 @@ func (d DVVS) Dots(yield func(node uint64, v DVVSValue) bool) {
 	}
 }
 
-// Values returns the concurrent values, in the order of node and time. Equal ids, equal bytes and deletions
-// appear once.
+// Values returns the concurrent values, ordered by node and then by time. Values with equal IDs or equal
+// bytes are reported once, as are multiple tombstones.
 func (d DVVS) Values() (values []DVVSValue) {
 	ids, contents := map[WriteID]bool{}, map[string]bool{}
 	for _, v := range d.Dots {
@@ -177,8 +179,8 @@ func (d DVVS) Values() (values []DVVSValue) {
 	return values
 }
 
-// Has reports whether d has seen the write with an id, superseded or not.
-func (d DVVS) Has(id WriteID) bool {
+// HasWrite reports whether d has seen the write with the given ID, even if it was since superseded.
+func (d DVVS) HasWrite(id WriteID) bool {
 	if _, superseded := findSuperseded(d.Superseded, id); superseded {
 		return true
 	}
@@ -206,11 +208,11 @@ func (d DVVS) Join(o DVVS) DVVS {
 		}
 	}
 	out = append(append(out, a...), b...)
-	return normal(out, joinSuperseded(d.Superseded, o.Superseded))
+	return normalizeDVVS(out, joinSuperseded(d.Superseded, o.Superseded))
 }
 
-// joinEntries joins two entries of one node. If one of them has seen a value but lacks it, the value was
-// superseded there: by its Discard, or by a superseded id, which normal applies.
+// joinEntries joins two entries of the same node by taking the union of their values. A value that either
+// side has superseded, through Discard or a superseded ID, is removed later by normalizeDVVS.
 func joinEntries(a, b dvvsEntry) dvvsEntry {
 	e := dvvsEntry{Node: a.Node, Discard: max(a.Discard, b.Discard), Last: max(a.Last, b.Last)}
 	x, y := a.Values, b.Values
@@ -227,8 +229,9 @@ func joinEntries(a, b dvvsEntry) dvvsEntry {
 	return e
 }
 
-// normal drops superseded values and keeps their ids. Equal states get equal forms.
-func normal(entries []dvvsEntry, superseded []supersededID) DVVS {
+// normalizeDVVS removes superseded values and records their IDs, so that equal states have equal
+// representations.
+func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 	var floor uint64
 	if len(entries) > 0 && entries[0].Node == AllNodes {
 		floor = entries[0].Discard
@@ -246,9 +249,9 @@ func normal(entries []dvvsEntry, superseded []supersededID) DVVS {
 		e := &entries[i]
 		var live []DVVSValue
 		for _, v := range e.Values {
-			_, again := findSuperseded(superseded, v.ID)
+			_, isSuperseded := findSuperseded(superseded, v.ID)
 			switch {
-			case again:
+			case isSuperseded:
 				superseded = joinSuperseded(superseded, []supersededID{{v.ID, v.Time}})
 			case v.Time > e.Discard:
 				live = append(live, v)
@@ -257,7 +260,7 @@ func normal(entries []dvvsEntry, superseded []supersededID) DVVS {
 		e.Values = live
 	}
 	if floor > 0 {
-		entries, superseded = above(entries, superseded, floor)
+		entries, superseded = pruneBelowFloor(entries, superseded, floor)
 	}
 	if len(entries) == 0 {
 		entries = nil
@@ -265,8 +268,9 @@ func normal(entries []dvvsEntry, superseded []supersededID) DVVS {
 	return DVVS{Entries: entries, Superseded: newestSuperseded(superseded)}
 }
 
-// above drops what entries and ids say about times up to floor, which the entry of AllNodes covers.
-func above(entries []dvvsEntry, superseded []supersededID, floor uint64) ([]dvvsEntry, []supersededID) {
+// pruneBelowFloor removes the entries and superseded IDs for times up to floor, which the AllNodes entry
+// covers.
+func pruneBelowFloor(entries []dvvsEntry, superseded []supersededID, floor uint64) ([]dvvsEntry, []supersededID) {
 	entries = slices.DeleteFunc(entries,
 		func(e dvvsEntry) bool { return e.Node != AllNodes && e.Last <= floor })
 	for i := range entries {
@@ -274,13 +278,13 @@ func above(entries []dvvsEntry, superseded []supersededID, floor uint64) ([]dvvs
 			e.Discard = 0
 		}
 	}
-	var left []supersededID
+	var kept []supersededID
 	for _, s := range superseded {
 		if s.Time > floor {
-			left = append(left, s)
+			kept = append(kept, s)
 		}
 	}
-	return entries, left
+	return entries, kept
 }
 
 func findSuperseded(superseded []supersededID, id WriteID) (int, bool) {
@@ -289,7 +293,7 @@ func findSuperseded(superseded []supersededID, id WriteID) (int, bool) {
 	})
 }
 
-// joinSuperseded changes neither operand.
+// joinSuperseded merges two sorted lists of superseded IDs without modifying either.
 func joinSuperseded(a, b []supersededID) []supersededID {
 	switch {
 	case len(b) == 0:
@@ -312,7 +316,7 @@ func joinSuperseded(a, b []supersededID) []supersededID {
 	return append(append(out, a...), b...)
 }
 
-// newestSuperseded keeps the newest SupersededMax ids.
+// newestSuperseded truncates the list to its newest SupersededMax IDs.
 func newestSuperseded(superseded []supersededID) []supersededID {
 	if len(superseded) <= SupersededMax {
 		return superseded
@@ -326,8 +330,8 @@ func newestSuperseded(superseded []supersededID) []supersededID {
 	return byTime
 }
 
-// Write returns d after a write of v at node. The write supersedes the values that seen covers. It returns
-// the time of v, which exceeds floor and all times that d has seen of node.
+// Write returns d after node has written v, superseding the values covered by seen. It also returns the time
+// assigned to v, which exceeds floor and every time of that node in d.
 func (d DVVS) Write(node, floor uint64, seen Context, v DVVSValue) (DVVS, uint64) {
 	cover := DVVS{}
 	for _, dot := range seen {
@@ -335,15 +339,15 @@ func (d DVVS) Write(node, floor uint64, seen Context, v DVVSValue) (DVVS, uint64
 	}
 	d = d.Join(cover)
 	v.Time = max(d.Context().At(node), floor) + 1
-	one := DVVS{Entries: []dvvsEntry{{Node: node, Last: v.Time, Values: []DVVSValue{v}}}}
-	return d.Join(one), v.Time
+	written := DVVS{Entries: []dvvsEntry{{Node: node, Last: v.Time, Values: []DVVSValue{v}}}}
+	return d.Join(written), v.Time
 }
 
-// Raise returns d without its memory of times up to floor: which values were superseded, and their ids. The
-// caller must be certain that no old state with an unseen value of such a time can appear any more. Live
-// values stay, and so does the memory that is newer than the oldest of them. A zero d remembers only that
-// everything up to floor was superseded.
-func (d DVVS) Raise(floor uint64) DVVS {
+// RaiseFloor returns d without its history of superseded values and IDs up to floor. The caller must
+// guarantee that no old state with an unseen value from that period can still arrive. Live values are kept,
+// as is all history newer than the oldest live value. Applied to the zero DVVS, it records only that every
+// write up to floor is superseded.
+func (d DVVS) RaiseFloor(floor uint64) DVVS {
 	for _, v := range d.Dots {
 		floor = min(floor, v.Time-1)
 	}
@@ -353,8 +357,9 @@ func (d DVVS) Raise(floor uint64) DVVS {
 	return d.Join(DVVS{Entries: []dvvsEntry{{Node: AllNodes, Discard: floor, Last: floor}}})
 }
 
-// Above returns d without the values up to a time. It does not mark them as superseded.
-func (d DVVS) Above(time uint64) DVVS {
+// ValuesAfter returns d with only the values newer than time. The removed values are not marked as
+// superseded.
+func (d DVVS) ValuesAfter(time uint64) DVVS {
 	out := DVVS{Entries: slices.Clone(d.Entries), Superseded: d.Superseded}
 	for i := range out.Entries {
 		e := &out.Entries[i]
@@ -363,8 +368,8 @@ func (d DVVS) Above(time uint64) DVVS {
 	return out
 }
 
-// Own returns the number of values in d that node wrote, and their total length in bytes.
-func (d DVVS) Own(node uint64) (values, length int) {
+// UsageByNode returns the number of values in d that were written by node, and their total length in bytes.
+func (d DVVS) UsageByNode(node uint64) (values, length int) {
 	for n, v := range d.Dots {
 		if n == node {
 			values, length = values+1, length+len(v.Bytes)

@@ -29,13 +29,13 @@ func (h *forgetful) note(n int) { h.past = append(h.past, moment{h.items[n], h.t
 
 // write writes with the context of an earlier read.
 func (h *forgetful) write(n int, read moment, v crdt.DVVSValue) {
-	if h.items[n].Has(v.ID) || h.twins[n].Has(v.ID) {
+	if h.items[n].HasWrite(v.ID) || h.twins[n].HasWrite(v.ID) {
 		return
 	}
 	node := uint64(n + 1)
 	clock := max(h.clocks[n], read.twin.Context().At(node)) // both get one time
 	h.items[n], h.clocks[n] = h.items[n].Write(node, clock, read.item.Context(), v)
-	h.items[n] = h.items[n].Raise(h.floors[n])
+	h.items[n] = h.items[n].RaiseFloor(h.floors[n])
 	h.twins[n], _ = h.twins[n].Write(node, clock, read.twin.Context(), v)
 	h.note(n)
 }
@@ -45,10 +45,10 @@ func (h *forgetful) merge(n int, m moment) {
 	h.twins[n] = h.twins[n].Join(m.twin)
 	in := m.item
 	if len(h.items[n].Entries) == 0 { // what is no newer than the floor is gone
-		if in = in.Above(h.floors[n]); len(in.Values()) == 0 {
+		if in = in.ValuesAfter(h.floors[n]); len(in.Values()) == 0 {
 			return
 		}
-		in = in.Raise(h.floors[n])
+		in = in.RaiseFloor(h.floors[n])
 	}
 	h.items[n] = h.items[n].Join(in)
 	h.note(n)
@@ -98,9 +98,9 @@ func live(d crdt.DVVS) (all []string) {
 	return all
 }
 
-// TestForgottenDeletions: replicas forget deletions below floors, and old copies and contexts come again. The
-// live values are still those of replicas that forget nothing.
-func TestForgottenDeletions(t *testing.T) {
+// TestRaiseFloorPreservesLiveValues lets replicas discard their history below a floor and then redelivers old
+// states and contexts. The live values must match those of replicas that keep their whole history.
+func TestRaiseFloorPreservesLiveValues(t *testing.T) {
 	forgotten := 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := &forgetful{past: []moment{{}}}

@@ -32,7 +32,7 @@ func drawHistory(t *rapid.T) *history {
 		v := crdt.DVVSValue{ID: crdt.WriteID{byte(step + 1)}, Bytes: []byte{byte(step)}}
 		if len(h.writes) > 0 && rapid.IntRange(0, 3).Draw(t, "retry") == 0 {
 			v = rapid.SampledFrom(h.writes).Draw(t, "again")
-			if h.replicas[n].Has(v.ID) {
+			if h.replicas[n].HasWrite(v.ID) {
 				continue
 			}
 		}
@@ -50,9 +50,9 @@ func TestDVVSLaws(t *testing.T) {
 	})
 }
 
-// TestDVVSKeeps compares DVVS with its definition: the join of all replicas has a write unless another write,
-// with a context that covers its dot, superseded it.
-func TestDVVSKeeps(t *testing.T) {
+// TestDVVSKeepsUnsupersededWrites compares DVVS with its definition: the join of all replicas contains a
+// write unless another write superseded it with a context covering its dot.
+func TestDVVSKeepsUnsupersededWrites(t *testing.T) {
 	type write struct {
 		dot  crdt.Dot
 		seen crdt.Context
@@ -93,9 +93,9 @@ func TestDVVSKeeps(t *testing.T) {
 	})
 }
 
-// TestRetryLeavesNoZombie: a retry stored a write at a second node too. When a later write supersedes one
-// copy, both go, although its context never covered the dot of the other.
-func TestRetryLeavesNoZombie(t *testing.T) {
+// TestRetriedWriteIsNotResurrected stores a retried write at a second node. When a later write supersedes one
+// copy, both copies must disappear, although its context did not cover the other copy's dot.
+func TestRetriedWriteIsNotResurrected(t *testing.T) {
 	w := crdt.DVVSValue{ID: crdt.WriteID{7}, Bytes: []byte("w")}
 	cutOff, _ := crdt.DVVS{}.Write(1, 10, nil, w)
 	retried, _ := crdt.DVVS{}.Write(2, 20, nil, w)
@@ -105,13 +105,13 @@ func TestRetryLeavesNoZombie(t *testing.T) {
 		if v := all.Values(); len(v) != 1 || string(v[0].Bytes) != "x" {
 			t.Errorf("values %+v, want x alone", v)
 		}
-		if !all.Has(w.ID) || all.Context().At(1) != 11 {
+		if !all.HasWrite(w.ID) || all.Context().At(1) != 11 {
 			t.Errorf("the copy is forgotten: %+v", all)
 		}
 	}
 }
 
-func TestSpentBounded(t *testing.T) {
+func TestSupersededIDsAreBounded(t *testing.T) {
 	var d crdt.DVVS
 	now := uint64(0)
 	for i := range 3 * crdt.SupersededMax {
@@ -122,7 +122,7 @@ func TestSpentBounded(t *testing.T) {
 		t.Errorf("%d ids, %d values", len(d.Superseded), len(d.Values()))
 	}
 	newest := 3*crdt.SupersededMax - 2
-	if !d.Has(crdt.WriteID{byte(newest), byte(newest >> 8), 1}) {
+	if !d.HasWrite(crdt.WriteID{byte(newest), byte(newest >> 8), 1}) {
 		t.Error("the newest id was dropped")
 	}
 }
@@ -143,20 +143,20 @@ func FuzzDVVS(f *testing.F) {
 	})
 }
 
-// TestNewest: a time from the future shows, wherever it is: in a value, in what its writer had seen, and
-// after another write replaced it.
-func TestNewest(t *testing.T) {
+// TestMaxTime checks that a time in the future is found in a value, in the context of its writer, and after
+// the value has been superseded.
+func TestMaxTime(t *testing.T) {
 	const far = 1 << 50
 	v := crdt.DVVSValue{ID: crdt.WriteID{1}}
 	value, _ := crdt.DVVS{}.Write(1, far-1, nil, v)
 	seen, _ := crdt.DVVS{}.Write(1, 5, crdt.Context{{Node: 2, Time: far}}, v)
 	replaced, _ := value.Write(2, 5, value.Context(), crdt.DVVSValue{ID: crdt.WriteID{2}})
 	for name, d := range map[string]crdt.DVVS{"value": value, "seen": seen, "replaced": replaced} {
-		if d.Newest() != far {
-			t.Errorf("%s: %d", name, d.Newest())
+		if d.MaxTime() != far {
+			t.Errorf("%s: %d", name, d.MaxTime())
 		}
 	}
-	if n := (crdt.DVVS{}).Newest(); n != 0 {
+	if n := (crdt.DVVS{}).MaxTime(); n != 0 {
 		t.Errorf("nothing: %d", n)
 	}
 }

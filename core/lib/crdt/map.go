@@ -9,29 +9,30 @@ import (
 	"granary/core/lib/codec"
 )
 
-// Key is the key type of a Map. It has a total order, as rt.NodeID has.
+// Key constrains the key type of a Map to totally ordered types, such as rt.NodeID.
 type Key[K any] interface {
 	Compare(o K) int
 }
 
-// Text is a string as a Key.
+// Text is a string that implements Key.
 type Text string
 
-// Compare orders by bytes.
+// Compare orders strings bytewise.
 func (t Text) Compare(o Text) int { return cmp.Compare(t, o) }
 
-// Uint is a number as a Key.
+// Uint is an unsigned integer that implements Key.
 type Uint uint64
 
-// Compare orders by value.
+// Compare orders numerically.
 func (u Uint) Compare(o Uint) int { return cmp.Compare(u, o) }
 
-// Map is a map of lattice values, joined key by key. Keys are never removed: for that, use a value type such
-// as Deletable. Zero is the empty map.
+// Map is an immutable map of lattice values that is joined key by key. Keys are never removed; to support
+// deletion, use a value type such as Deletable. The zero value is the empty map.
+//
 // Determinism: iteration and encoding are in key order.
-// Cost: Get O(log n); With O(n), since it copies; Join O(n + m).
+// Cost: Get O(log n); With O(n), because it copies; Join O(n + m).
 type Map[K Key[K], V Lattice[V]] struct {
-	entries []entry[K, V] // ascending keys, none twice
+	entries []entry[K, V] // sorted by key, without duplicates
 }
 
 type entry[K, V any] struct {
@@ -46,16 +47,16 @@ func (m Map[K, V]) Len() int { return len(m.entries) }
 // IsZero reports whether m has no keys.
 func (m Map[K, V]) IsZero() bool { return len(m.entries) == 0 }
 
-// Get returns the value of key; ok is false, and the value zero, if there is none.
+// Get returns the value for key. If the key is absent, it returns the zero value and false.
 func (m Map[K, V]) Get(key K) (value V, ok bool) {
-	i, ok := m.find(key)
+	i, ok := m.searchKey(key)
 	if !ok {
 		return value, false
 	}
 	return m.entries[i].Value, true
 }
 
-func (m Map[K, V]) find(key K) (int, bool) {
+func (m Map[K, V]) searchKey(key K) (int, bool) {
 	return slices.BinarySearchFunc(m.entries, key, func(e entry[K, V], k K) int { return e.Key.Compare(k) })
 }
 
@@ -72,7 +73,7 @@ func (m Map[K, V]) All() iter.Seq2[K, V] {
 
 // With returns a copy of m in which value is joined into the value of key.
 func (m Map[K, V]) With(key K, value V) Map[K, V] {
-	i, ok := m.find(key)
+	i, ok := m.searchKey(key)
 	if ok {
 		out := slices.Clone(m.entries)
 		out[i].Value = out[i].Value.Join(value)
@@ -84,7 +85,7 @@ func (m Map[K, V]) With(key K, value V) Map[K, V] {
 	return Map[K, V]{append(out, m.entries[i:]...)}
 }
 
-// Select returns the map of the keys for which f returns true, with the values that f returns. Cost: O(n).
+// Select returns a map of the keys for which f reports true, each with the value that f returned. Cost: O(n).
 func (m Map[K, V]) Select(f func(K, V) (V, bool)) Map[K, V] {
 	var out []entry[K, V]
 	for _, e := range m.entries {
@@ -95,7 +96,7 @@ func (m Map[K, V]) Select(f func(K, V) (V, bool)) Map[K, V] {
 	return Map[K, V]{out}
 }
 
-// Join returns the map with the keys of both, and joined values.
+// Join returns the union of both maps, joining the values of keys that occur in both.
 func (m Map[K, V]) Join(o Map[K, V]) Map[K, V] {
 	a, b := m.entries, o.entries
 	if len(b) == 0 {
@@ -128,7 +129,7 @@ func (m Map[K, V]) MarshalCBOR() ([]byte, error) {
 	return codec.Marshal(m.entries)
 }
 
-// UnmarshalCBOR reads the output of MarshalCBOR. It refuses keys that are out of order or repeated.
+// UnmarshalCBOR decodes the output of MarshalCBOR. It rejects keys that are out of order or duplicated.
 func (m *Map[K, V]) UnmarshalCBOR(data []byte) error {
 	var entries []entry[K, V]
 	if err := codec.Unmarshal(data, &entries); err != nil {

@@ -1,5 +1,5 @@
-// Package golden compares the output of a test with a golden file. The flag -update of the test rewrites
-// the file; review the difference before you commit it.
+// Package golden compares the output of a test with a golden file. Running the test with -update rewrites the
+// file; review the diff before committing it.
 package golden
 
 import (
@@ -17,7 +17,8 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // Updating reports whether golden files are being rewritten.
 func Updating() bool { return *update }
 
-// Check fails the test if text differs from that of a file, which it makes first with -update.
+// Check fails the test if got differs from the contents of the golden file at path. With -update it writes
+// the file first.
 func Check(t testing.TB, path, got string) {
 	t.Helper()
 	if *update {
@@ -37,23 +38,24 @@ func Check(t testing.TB, path, got string) {
 	}
 }
 
-// Replay runs the commands of a story, which are the lines that begin with "> ". It returns the story with
-// the output that they have now, for [Check]. Comments begin with #.
+// Replay runs a story file: a script in which lines starting with "> " are commands, lines starting with #
+// are comments, and other lines are expected output. It returns the story with the actual output of each
+// command, to be passed to [Check].
 func Replay(t testing.TB, path string, run func(command []string) string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var told strings.Builder
+	var transcript strings.Builder
 	for line := range strings.Lines(string(text)) {
 		command, ok := strings.CutPrefix(line, "> ")
 		if ok || line == "\n" || strings.HasPrefix(line, "#") {
-			told.WriteString(line)
+			transcript.WriteString(line)
 		}
 		if ok {
-			told.WriteString(run(strings.Fields(command)))
+			transcript.WriteString(run(strings.Fields(command)))
 		}
 	}
-	return told.String()
+	return transcript.String()
 }

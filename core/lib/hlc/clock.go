@@ -11,96 +11,103 @@ import (
 )
 
 const (
-	// SkewMax is how far ahead of the receiver's wall clock a coordinator's own stamp may be.
+	// SkewMax is the maximum by which a timestamp issued by a coordinator may be ahead of the receiver's wall
+	// clock.
 	SkewMax = 60 * time.Second
-	// StoredMax is how far ahead of Clock.Limit a stamp in a row may be. It is more than people set clocks
-	// wrong by, and little enough to wait for.
-	StoredMax = 32 * 24 * time.Hour
-	// CeilingStep is how far ahead of the wall clock a new durable ceiling is.
+	// StoredSkewMax is the maximum by which a timestamp in a stored row may be ahead of Clock.Limit. It
+	// exceeds the usual mistakes in setting a clock, yet is short enough to wait out.
+	StoredSkewMax = 32 * 24 * time.Hour
+	// CeilingStep is the distance by which a new durable ceiling is set ahead of the wall clock.
 	CeilingStep = 10 * time.Second
-	// leastStep is how far it is above the next stamp at least. A restart goes on at the ceiling, and all
-	// nodes follow. With a whole step above that, quick restarts would carry the clocks beyond SkewMax.
-	leastStep = 100 * time.Millisecond
-	// RenewEvery is how often a node should call Clock.Renew, so that Now need not wait for the store.
-	RenewEvery = CeilingStep / 4
+	// ceilingMarginMin is the minimum distance between the next timestamp and a new ceiling. A restarted node
+	// resumes at its ceiling and all other clocks follow, so with a margin of a whole CeilingStep, rapid
+	// restarts would push the clocks beyond SkewMax.
+	ceilingMarginMin = 100 * time.Millisecond
+	// RenewInterval is the interval at which a node should call Clock.Renew, so that Now does not have to
+	// wait for the store.
+	RenewInterval = CeilingStep / 4
 )
 
 var (
-	// ErrAhead means that a stamp is too far in the future.
+	// ErrAhead means that a timestamp is too far in the future.
 	ErrAhead = errors.New("stamp ahead of the clock")
-	// ErrExhausted means that a stamp near the end of the range was merged. The clock issues no stamps any
+	// ErrExhausted means that the clock has merged a timestamp near the end of the range and cannot issue any
 	// more.
 	ErrExhausted = errors.New("clock at the end of its range")
 )
 
-// Ceiling makes a ceiling durable: after it returns nil, a restart passes this ceiling, or a higher one, to
-// New. Calls do not overlap, and ceilings grow from call to call. It may wait.
+// Ceiling is a function that persists the clock's ceiling, an upper bound on the timestamps issued. After it
+// returns nil, a restart must pass this ceiling or a higher one to New. Calls never overlap, each passes a
+// higher ceiling than the last, and they may block.
 type Ceiling func(ctx context.Context, ceiling Stamp) error
 
-// Clock issues a node's stamps. Safe for concurrent use; make it with New.
+// Clock is a node's hybrid logical clock. Create it with New. It is safe for concurrent use.
 type Clock struct {
-	env     rt.Env
-	persist Ceiling
-	renew   *rt.Mutex // one persist at a time
+	env       rt.Env
+	persist   Ceiling
+	persistMu *rt.Mutex // serializes calls of persist
 
 	correction atomic.Int64 // added to the wall clock, in ns
 
 	lock    rt.Locker
-	last    Stamp // the highest stamp issued or merged
-	ceiling Stamp // durable; every stamp issued is <= ceiling
-	// reached is the highest stamp that this node's own wall clock or a majority of members has reached. No
-	// message moves it.
+	last    Stamp // the highest timestamp issued or merged
+	ceiling Stamp // durable; every issued timestamp is <= ceiling
+	// reached is the highest timestamp reached by this node's wall clock or by a majority of members.
+	// Timestamps of individual messages do not advance it.
 	reached Stamp
 }
 
-// New returns a clock that issues stamps above stored, the last durable ceiling; zero for a new node.
+// New returns a clock that issues timestamps above stored, which is the last durable ceiling, or zero for a
+// new node.
 func New(env rt.Env, stored Stamp, persist Ceiling) *Clock {
 	return &Clock{
-		env: env, persist: persist, renew: rt.NewMutex(env),
+		env: env, persist: persist, persistMu: rt.NewMutex(env),
 		lock: env.NewLock(), last: stored, ceiling: stored,
 	}
 }
 
-// Now issues a stamp above all that this clock issued or merged before, and not below the wall clock. It
-// waits for the store only if the ceiling is reached: in the first call after a start, after a jump of the
-// wall clock, or if Renew falls behind. While another node's clock is over a step ahead, it waits more often.
+// Now issues a timestamp that exceeds every timestamp previously issued or merged, and is not below the wall
+// clock. It waits for the store only when it reaches the ceiling: on the first call after a start, after a
+// jump of the wall clock, or if Renew falls behind. This happens more often while another node's clock is
+// more than CeilingStep ahead.
 //
-// Errors: those of the Ceiling and of ctx; ErrExhausted. No stamp is issued then.
+// Errors: the error of the Ceiling function or of ctx; ErrExhausted. No timestamp is issued on error.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
 	for {
-		next, ok, err := c.issue()
+		next, ok, err := c.tryIssue()
 		if ok || err != nil {
 			return next, err
 		}
-		if err := c.raise(ctx, next, next); err != nil {
+		if err := c.raiseCeiling(ctx, next, next); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// After is Now for a stamp that must also exceed head, which a replica has accepted. If head is too far ahead
-// for Hear, only this stamp exceeds it, and later ones go on as before, since they would be refused. Such a
-// stamp is not unique; rows order by (stamp, version id).
+// After is like Now, but the result also exceeds head, a timestamp that a replica has accepted. If head is
+// too far ahead for MergeBounded, only this result exceeds it; the clock does not advance, because replicas
+// would reject its later timestamps. Such a result is not unique, but rows are ordered by (timestamp, version
+// ID).
 //
-// Errors: those of Now; ErrExhausted if no stamp is above head.
+// Errors: as Now; ErrExhausted if no timestamp exceeds head.
 func (c *Clock) After(ctx context.Context, head Stamp) (Stamp, error) {
 	if head >= StampMax {
 		return 0, fmt.Errorf("hlc: next after %v: %w; a member sent a forged stamp", head, ErrExhausted)
 	}
-	c.Hear(head)
+	c.MergeBounded(head)
 	stamp, err := c.Now(ctx)
 	return max(stamp, head+1), err
 }
 
-// Correct adds d to the wall clock, for a node whose wall clock is wrong. Zero trusts the wall clock again.
-// Stamps never go back, whatever d is.
-func (c *Clock) Correct(d time.Duration) { c.correction.Store(int64(d)) }
+// SetCorrection sets an offset that is added to the wall clock, for a node whose wall clock is wrong. Zero
+// removes the correction. Timestamps never decrease, regardless of d.
+func (c *Clock) SetCorrection(d time.Duration) { c.correction.Store(int64(d)) }
 
-// Wall returns the first stamp of the present millisecond of the corrected wall clock.
+// Wall returns the corrected wall clock time as a timestamp with a zero counter.
 func (c *Clock) Wall() Stamp { return At(c.env.Wall().Add(time.Duration(c.correction.Load()))) }
 
-// issue returns the next stamp. ok is false if the stamp is above the ceiling, and so not issued.
-func (c *Clock) issue() (next Stamp, ok bool, err error) {
+// tryIssue returns the next timestamp. If that exceeds the ceiling, it is not issued and ok is false.
+func (c *Clock) tryIssue() (next Stamp, ok bool, err error) {
 	wall := c.Wall()
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -117,24 +124,24 @@ func (c *Clock) issue() (next Stamp, ok bool, err error) {
 	return next, true, nil
 }
 
-// Renew raises the ceiling if less than half a step is left. The node calls it every RenewEvery.
+// Renew raises the ceiling if less than half a CeilingStep remains. The node calls it every RenewInterval.
 //
-// Errors: those of the Ceiling and of ctx.
+// Errors: the error of the Ceiling function or of ctx.
 func (c *Clock) Renew(ctx context.Context) error {
 	next := max(c.Last()+1, c.Wall())
-	return c.raise(ctx, next, max(c.Wall().Add(CeilingStep/2), next.Add(leastStep/2)))
+	return c.raiseCeiling(ctx, next, max(c.Wall().AddVersion(CeilingStep/2), next.AddVersion(ceilingMarginMin/2)))
 }
 
-// raise makes a new ceiling above next durable, unless the ceiling is at least enough already.
-func (c *Clock) raise(ctx context.Context, next, enough Stamp) error {
-	if err := c.renew.Lock(ctx); err != nil {
+// raiseCeiling persists a new ceiling above next, unless the current ceiling is already at least required.
+func (c *Clock) raiseCeiling(ctx context.Context, next, required Stamp) error {
+	if err := c.persistMu.Lock(ctx); err != nil {
 		return err
 	}
-	defer c.renew.Unlock()
-	if c.Ceiling() >= min(enough, StampMax) {
+	defer c.persistMu.Unlock()
+	if c.Ceiling() >= min(required, StampMax) {
 		return nil
 	}
-	ceiling := min(max(c.Wall().Add(CeilingStep), next.Add(leastStep), enough), StampMax)
+	ceiling := min(max(c.Wall().AddVersion(CeilingStep), next.AddVersion(ceilingMarginMin), required), StampMax)
 	if err := c.persist(ctx, ceiling); err != nil {
 		return fmt.Errorf("hlc: store ceiling %v: %w", ceiling, err)
 	}
@@ -144,17 +151,17 @@ func (c *Clock) raise(ctx context.Context, next, enough Stamp) error {
 	return nil
 }
 
-// Merge makes every later stamp exceed s. It has no limit: it is for stamps that a majority of members has
-// reached. It never waits.
+// Merge advances the clock so that all later timestamps exceed s. It applies no skew limit, so use it only
+// for timestamps that a majority of members has reached. It never blocks.
 func (c *Clock) Merge(s Stamp) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.last, c.reached = max(c.last, s), max(c.reached, s)
 }
 
-// Hear is Merge for the stamp of a message, with a limit: it ignores a stamp above Limit. So one member moves
-// this clock by SkewMax at most, however many messages it sends. It never waits.
-func (c *Clock) Hear(s Stamp) {
+// MergeBounded merges the timestamp of a message, but ignores it if it exceeds Limit. A single member can
+// therefore advance this clock by at most SkewMax, however many messages it sends. It never blocks.
+func (c *Clock) MergeBounded(s Stamp) {
 	if s > c.Limit() {
 		return
 	}
@@ -163,8 +170,9 @@ func (c *Clock) Hear(s Stamp) {
 	c.last = max(c.last, s)
 }
 
-// Reached returns the highest stamp that this node's own wall clock or a majority of members has reached. It
-// is what a node tells others of its clock: what it heard from one of them must not count as two.
+// Reached returns the highest timestamp reached by this node's wall clock or by a majority of members. Nodes
+// report this value to each other instead of Last, so that one member's clock is not counted twice towards a
+// majority.
 func (c *Clock) Reached() Stamp {
 	wall := c.Wall()
 	c.lock.Lock()
@@ -172,22 +180,23 @@ func (c *Clock) Reached() Stamp {
 	return max(c.reached, wall)
 }
 
-// Limit returns the highest stamp that another member can have issued, as far as this node knows: SkewMax
-// after Reached.
-func (c *Clock) Limit() Stamp { return c.Reached().Add(SkewMax) }
+// Limit returns Reached plus SkewMax: the highest timestamp that another member can legitimately have issued,
+// from this node's point of view.
+func (c *Clock) Limit() Stamp { return c.Reached().AddVersion(SkewMax) }
 
-// Horizon returns the highest stamp that this node stores in a row, or believes of one. It moves on faster
-// than anybody writes. So a later write can exceed every stamp in a row, whoever made that.
-func (c *Clock) Horizon() Stamp { return max(c.Limit(), c.Last()).Add(StoredMax) }
+// Horizon returns the highest timestamp that this node accepts in a row. It advances faster than writes
+// consume timestamps, so a later write can always exceed the timestamp of any stored row, regardless of its
+// origin.
+func (c *Clock) Horizon() Stamp { return max(c.Limit(), c.Last()).AddVersion(StoredSkewMax) }
 
-// Last returns the highest stamp issued or merged.
+// Last returns the highest timestamp issued or merged.
 func (c *Clock) Last() Stamp {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	return c.last
 }
 
-// Ceiling returns the durable ceiling.
+// Ceiling returns the durable upper bound on issued timestamps.
 func (c *Clock) Ceiling() Stamp {
 	c.lock.Lock()
 	defer c.lock.Unlock()

@@ -70,9 +70,9 @@ func genSteps() *rapid.Generator[[]step] {
 	}), 1, 60)
 }
 
-// TestMonotone: stamps only grow, exceed all merged ones, and stay below a durable ceiling. That holds for
-// every wall clock, and despite restarts and errors of the store.
-func TestMonotone(t *testing.T) {
+// TestTimestampsAreMonotonic checks that timestamps increase, exceed all merged timestamps, and stay below a
+// durable ceiling, under arbitrary wall clocks, restarts and store errors.
+func TestTimestampsAreMonotonic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steps := genSteps().Draw(t, "steps")
 		inSim(t, 1, func(env *sched.Env) { checkMonotone(t, env, steps) })
@@ -99,7 +99,7 @@ func checkMonotone(t *rapid.T, env *sched.Env, steps []step) {
 				last = got
 			}
 		case "merge":
-			merged = max(merged, last.Add(step.by)|0xfffe) // so that the counter soon carries
+			merged = max(merged, last.AddVersion(step.by)|0xfffe) // so that the counter soon carries
 			clock.Merge(merged)
 		case "jump":
 			env.SetWallOffset(step.by)
@@ -117,9 +117,9 @@ func checkMonotone(t *rapid.T, env *sched.Env, steps []step) {
 	}
 }
 
-// TestConcurrent: tasks that reach the ceiling together, while the store is slow, get distinct stamps with
-// one write.
-func TestConcurrent(t *testing.T) {
+// TestConcurrentNowSharesOneCeilingWrite checks that tasks that reach the ceiling together on a slow store
+// get distinct timestamps from a single write.
+func TestConcurrentNowSharesOneCeilingWrite(t *testing.T) {
 	for seed := range uint64(20) {
 		inSim(t, seed, func(env *sched.Env) {
 			disk := &store{t: t}
@@ -170,7 +170,7 @@ func TestRenewKeepsNowFast(t *testing.T) {
 			return disk.persist(ctx, ceiling)
 		}
 		clock := hlc.New(env, 0, persist)
-		for passed := time.Duration(0); passed < time.Hour; passed += hlc.RenewEvery {
+		for passed := time.Duration(0); passed < time.Hour; passed += hlc.RenewInterval {
 			renewing = true
 			if err := clock.Renew(env.Background()); err != nil {
 				t.Error(err)
@@ -181,7 +181,7 @@ func TestRenewKeepsNowFast(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			_ = env.Sleep(env.Background(), hlc.RenewEvery)
+			_ = env.Sleep(env.Background(), hlc.RenewInterval)
 		}
 		if most := int(2 * time.Hour / hlc.CeilingStep); disk.writes > most {
 			t.Errorf("%d writes in an hour, want at most %d", disk.writes, most)
@@ -213,29 +213,29 @@ func TestErrors(t *testing.T) {
 	})
 }
 
-// TestHear: a stamp moves the clock if it is within SkewMax of the wall clock or of a majority's stamp.
-// Stamps that were heard before do not extend that.
-func TestHear(t *testing.T) {
+// TestMergeBoundedLimitsSkew checks that a timestamp advances the clock only if it is within SkewMax of the
+// wall clock or of a majority's timestamp. Earlier messages do not extend that limit.
+func TestMergeBoundedLimitsSkew(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		wall := hlc.At(env.Wall())
-		majority := wall.Add(time.Hour)
+		majority := wall.AddVersion(time.Hour)
 		for _, tt := range []struct{ stamp, want hlc.Stamp }{
-			{wall.Add(-time.Hour), wall.Add(-time.Hour)},
-			{wall.Add(hlc.SkewMax + time.Second), wall.Add(-time.Hour)},
-			{wall.Add(hlc.SkewMax), wall.Add(hlc.SkewMax)},
-			{wall, wall.Add(hlc.SkewMax)},
-			{wall.Add(hlc.SkewMax + time.Second), wall.Add(hlc.SkewMax)},
+			{wall.AddVersion(-time.Hour), wall.AddVersion(-time.Hour)},
+			{wall.AddVersion(hlc.SkewMax + time.Second), wall.AddVersion(-time.Hour)},
+			{wall.AddVersion(hlc.SkewMax), wall.AddVersion(hlc.SkewMax)},
+			{wall, wall.AddVersion(hlc.SkewMax)},
+			{wall.AddVersion(hlc.SkewMax + time.Second), wall.AddVersion(hlc.SkewMax)},
 			{majority, majority},
-			{majority.Add(hlc.SkewMax), majority.Add(hlc.SkewMax)},
-			{majority.Add(hlc.SkewMax + time.Second), majority.Add(hlc.SkewMax)},
-			{math.MaxUint64, majority.Add(hlc.SkewMax)},
+			{majority.AddVersion(hlc.SkewMax), majority.AddVersion(hlc.SkewMax)},
+			{majority.AddVersion(hlc.SkewMax + time.Second), majority.AddVersion(hlc.SkewMax)},
+			{math.MaxUint64, majority.AddVersion(hlc.SkewMax)},
 		} {
 			if tt.stamp == majority {
 				clock.Merge(majority)
 			}
-			if clock.Hear(tt.stamp); clock.Last() != tt.want {
+			if clock.MergeBounded(tt.stamp); clock.Last() != tt.want {
 				t.Errorf("after %v: %v, want %v", tt.stamp, clock.Last(), tt.want)
 			}
 		}
@@ -245,16 +245,16 @@ func TestHear(t *testing.T) {
 	})
 }
 
-// TestHorizon: what one member sends moves the horizon by SkewMax at most. Whoever uses the last stamp up to
-// it leaves room for others a millisecond later.
+// TestHorizon checks that one member can advance the horizon by at most SkewMax, and that a timestamp at the
+// horizon can be exceeded a millisecond later.
 func TestHorizon(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		before := clock.Horizon()
-		clock.Hear(before)
-		clock.Hear(clock.Limit())
-		clock.Hear(clock.Limit())
+		clock.MergeBounded(before)
+		clock.MergeBounded(clock.Limit())
+		clock.MergeBounded(clock.Limit())
 		if moved := clock.Horizon().Sub(before); moved > hlc.SkewMax {
 			t.Errorf("moved by %v", moved)
 		}
@@ -267,13 +267,13 @@ func TestHorizon(t *testing.T) {
 	})
 }
 
-// TestAfter: the stamp exceeds the head; only a head within SkewMax moves later stamps.
+// TestAfter checks that the result exceeds the head, and that only a head within SkewMax advances the clock.
 func TestAfter(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		for _, ahead := range []time.Duration{-time.Hour, 0, hlc.SkewMax / 2, 24 * time.Hour} {
-			head := hlc.At(env.Wall()).Add(ahead)
+			head := hlc.At(env.Wall()).AddVersion(ahead)
 			stamp, err := clock.After(env.Background(), head)
 			if err != nil || stamp <= head {
 				t.Errorf("after %v: %v, %v", head, stamp, err)
@@ -291,14 +291,14 @@ func TestAfter(t *testing.T) {
 	})
 }
 
-// TestCorrect: stamps follow the corrected wall clock, and never go back.
-func TestCorrect(t *testing.T) {
+// TestSetCorrection checks that timestamps follow the corrected wall clock and never decrease.
+func TestSetCorrection(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		last := hlc.Stamp(0)
 		for _, d := range []time.Duration{-time.Hour, 0, time.Hour, -time.Hour, 2 * time.Hour, 0} {
-			clock.Correct(d)
+			clock.SetCorrection(d)
 			if got, want := clock.Wall(), hlc.At(env.Wall().Add(d)); got != want {
 				t.Errorf("corrected by %v: %v, want %v", d, got, want)
 			}
@@ -311,9 +311,9 @@ func TestCorrect(t *testing.T) {
 	})
 }
 
-// TestRestartsDoNotAddUp: nodes that hear each other restart in turn, five a second. Their stamps stay within
-// about a step of the wall clock. Beyond SkewMax, replicas would refuse them.
-func TestRestartsDoNotAddUp(t *testing.T) {
+// TestRestartsDoNotAccumulateSkew restarts communicating nodes in turn, five per second. Their timestamps
+// must stay within about one CeilingStep of the wall clock; replicas would reject them beyond SkewMax.
+func TestRestartsDoNotAccumulateSkew(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		var disks [3]store
 		var clocks [3]*hlc.Clock
@@ -325,7 +325,7 @@ func TestRestartsDoNotAddUp(t *testing.T) {
 			clocks[i] = hlc.New(env, disks[i].ceiling, disks[i].persist)
 			stamp, err := clocks[i].Now(env.Background())
 			for _, c := range clocks {
-				c.Hear(stamp)
+				c.MergeBounded(stamp)
 				err = errors.Join(err, c.Renew(env.Background()))
 			}
 			if lead := stamp.Sub(hlc.At(env.Wall())); err != nil || lead > hlc.CeilingStep+time.Second {

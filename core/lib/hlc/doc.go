@@ -1,27 +1,28 @@
-// Package hlc has the stamps that order writes: hybrid logical clocks. They follow the wall clock while it
-// behaves, and count on when it does not.
+// Package hlc implements hybrid logical clocks, whose timestamps order writes. A clock follows the wall clock
+// while that advances normally, and falls back on a counter when it does not.
 //
-// A stamp is one 64-bit number: 48 bits of milliseconds since 1970 and 16 bits of counter. Counter overflow
-// carries into the milliseconds, so a stamp advances by adding one. Stamps of different nodes may be equal;
-// rows order by (stamp, version id).
+// A timestamp ([Stamp]) is a 64-bit number: 48 bits of milliseconds since 1970 and a 16-bit counter. Counter
+// overflow carries into the milliseconds, so adding one always yields the next timestamp. Different nodes may
+// issue equal timestamps, so rows are ordered by (timestamp, version ID).
 //
-// The rules (numbers in brackets are items of the protocol page of the design):
+// The rules (numbers in parentheses refer to items on the protocol page of the design):
 //
-//  1. A Clock never issues a stamp twice, nor one below an earlier one, whatever the wall clock does. That
-//     holds across restarts too, since stamps stay below a durable ceiling (18). The ceiling is set
-//     CeilingStep ahead of the wall clock, so this costs one small write in five seconds. A restart puts
-//     stamps ahead by up to that step. Several restarts do not add up.
-//  2. Stamps merge from every message, and the next stamp is above them all (2). A message's stamp is ignored
-//     if it is more than SkewMax ahead of what this node's wall clock, or a majority, has reached. So a lying
-//     member moves no clock by more than SkewMax, step by step neither: see Clock.Hear.
-//  3. A receiver refuses a coordinator's own stamp if it is more than SkewMax ahead of the receiver's wall
-//     clock. So one bad clock cannot make keys unwritable for long. A retry with a higher timestamp carries
-//     the head that it exceeds, and may be as far ahead as that (17).
-//  4. A node stores no row with a stamp beyond Clock.Horizon, whoever brings it. So a write can exceed every
-//     stamp that is stored, and no lying member makes a key unwritable for good. The limit of rule 2 would be
-//     too strict for that: a clock that was wrong for a moment leaves rows ahead of it at its own node. They
-//     must come to the other replicas at once, not when their time has come: else they would replace all that
-//     was written meanwhile.
+//  1. A Clock issues strictly increasing timestamps, regardless of the wall clock. This also holds across
+//     restarts, because timestamps stay below a durable ceiling (18). The ceiling is set CeilingStep ahead of
+//     the wall clock, which costs one small write every five seconds. A restart advances the clock by up to
+//     that step, but repeated restarts do not accumulate.
+//  2. The timestamp of every message is merged, and the next timestamp exceeds all of them (2). A message's
+//     timestamp is ignored if it is more than SkewMax ahead of the time reached by this node's wall clock or
+//     by a majority. A faulty member therefore cannot advance any clock by more than SkewMax, even in small
+//     steps; see Clock.MergeBounded.
+//  3. A receiver rejects a timestamp issued by a coordinator if it is more than SkewMax ahead of the
+//     receiver's wall clock, so one bad clock cannot make keys unwritable for long. A retry with a higher
+//     timestamp carries the head timestamp that it must exceed, and may be as far ahead as that head (17).
+//  4. A node never stores a row with a timestamp beyond Clock.Horizon, regardless of the sender. A write can
+//     therefore exceed every stored timestamp, and a faulty member cannot make a key permanently unwritable.
+//     The limit of rule 2 would be too strict here: a clock that was briefly wrong leaves rows with future
+//     timestamps on its own node. These rows must reach the other replicas immediately. If they were accepted
+//     only once their time had come, they would overwrite every write made in between.
 //
 // Source: Kulkarni et al., "Logical Physical Clocks" (2014).
 package hlc

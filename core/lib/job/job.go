@@ -1,10 +1,10 @@
-// Package job runs background work, and has its progress: how much of how much is done, how fast, and the
-// last error. It also lets an operator pause a job and limit its speed.
+// Package job runs background work and tracks its progress: units done out of a total, rate, and last error.
+// Operators can pause a job and limit its throughput.
 //
-// [Job.Start] has the loop of every worker. A pass of a job begins with [Job.Begin] and counts up to its
-// total. A job that never ends begins another pass. Inside of long steps a job calls [Job.Wait], which waits
-// while the job is paused; or [Job.Pace], which also keeps the job below its speed. A restart of the node
-// forgets pause and speed.
+// [Job.Start] runs the worker loop that all jobs share. Work is divided into passes: each starts with
+// [Job.BeginPass] and counts up to its total, and a continuous job then starts another. During long steps, a
+// job calls [Job.Wait], which blocks while the job is paused, or [Job.Pace], which also enforces the speed
+// limit. Pauses and speed limits do not survive a restart of the node.
 package job
 
 import (
@@ -16,26 +16,27 @@ import (
 	"granary/core/rt"
 )
 
-// Registry has the jobs of a node. Safe for concurrent use.
+// Registry holds the background jobs of a node. It is safe for concurrent use.
 type Registry struct {
 	env  rt.Env
 	lock rt.Locker
 	jobs []*Job
 }
 
-// NewRegistry returns a registry without jobs.
+// NewRegistry returns an empty registry.
 func NewRegistry(env rt.Env) *Registry { return &Registry{env: env, lock: env.NewLock()} }
 
-// New adds a job. People type its name, which is unique. unit is a plural: the things that the job counts.
+// New registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
+// that the job counts.
 func (r *Registry) New(name, unit string) *Job {
-	j := &Job{env: r.env, lock: r.env.NewLock(), bell: r.env.NewWaiter(), name: name, unit: unit}
+	j := &Job{env: r.env, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), name: name, unit: unit}
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.jobs = append(r.jobs, j)
 	return j
 }
 
-// All returns the states of the jobs, ordered by name.
+// All returns the state of every job, sorted by name.
 func (r *Registry) All() []State {
 	r.lock.Lock()
 	jobs := slices.Clone(r.jobs)
@@ -48,7 +49,7 @@ func (r *Registry) All() []State {
 	return states
 }
 
-// Find returns the job with a name, nil if there is none.
+// Find returns the job with the given name, or nil if there is none.
 func (r *Registry) Find(name string) *Job {
 	r.lock.Lock()
 	defer r.lock.Unlock()
@@ -60,67 +61,68 @@ func (r *Registry) Find(name string) *Job {
 	return nil
 }
 
-// Job is one kind of background work. Safe for concurrent use.
+// Job tracks and controls one kind of background work. It is safe for concurrent use.
 type Job struct {
-	env  rt.Env
-	name string
-	unit string
-	bell rt.Waiter // of the worker
+	env    rt.Env
+	name   string
+	unit   string
+	wakeup rt.Waiter // wakes the idle worker
 
-	lock   rt.Locker
-	passes int64
-	done   int64
-	total  int64
-	bytes  int64 // moved in this pass
-	cause  string
-	speed  int64                // bytes per second; 0: no limit
-	free   time.Duration        // when the job may move more bytes at its speed
-	began  time.Duration        // when the pass began, plus the length of its pauses
-	ended  time.Duration        // when done reached the total
-	paused *rt.Future[struct{}] // set by Resume; nil while the job may run
-	since  time.Duration        // beginning of the pause
+	lock           rt.Locker
+	passes         int64
+	done           int64
+	total          int64
+	bytes          int64 // transferred in this pass
+	lastError      string
+	bytesPerSecond int64                // speed limit; 0 means unlimited
+	throttledUntil time.Duration        // when the speed limit allows more bytes
+	passStart      time.Duration        // start of the pass, shifted by time paused
+	passEnd        time.Duration        // when done reached total
+	paused         *rt.Future[struct{}] // set by Resume; nil unless paused
+	pausedAt       time.Duration        // start of the current pause
 }
 
-// State describes a job at a moment.
+// State is a snapshot of a job's progress.
 type State struct {
 	Name string
 	Unit string
 	// Passes is the number of finished passes.
 	Passes int64
-	// Done of Total units are done in this pass. Neither decreases before the next pass.
+	// Done is the number of units completed in this pass, out of Total. Neither decreases during a pass.
 	Done, Total int64
-	// Rate is units per second in this pass, without pauses; 0 while unknown.
+	// Rate is the number of units per second in this pass, excluding pauses, or 0 if unknown.
 	Rate float64
-	// ETA is the time to the end of the pass at that rate; 0 if the pass is done or the rate unknown.
+	// ETA is the estimated time to finish the pass at Rate, or 0 if the pass is complete or the rate is
+	// unknown.
 	ETA time.Duration
-	// Bytes is the number of bytes moved in this pass, and BytesRate the number per second. Both are 0 for a
-	// job that does not count them.
+	// Bytes is the number of bytes transferred in this pass, and BytesRate the number per second. Both are 0
+	// for a job that does not count bytes.
 	Bytes     int64
 	BytesRate float64
-	// Speed is the limit of bytes per second; 0: none.
+	// Speed is the speed limit in bytes per second; 0 means unlimited.
 	Speed int64
-	// Error is the text of the error that blocks the job; empty if there is none.
+	// Error is the message of the error that is blocking the job, or empty.
 	Error  string
 	Paused bool
 }
 
-// Begin starts a pass over total units. The pass before, complete or not, counts as finished.
-func (j *Job) Begin(total int64) {
+// BeginPass starts a pass over total units. The previous pass counts as finished, even if it was incomplete.
+func (j *Job) BeginPass(total int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.total > 0 {
 		j.passes++
 	}
-	j.done, j.total, j.bytes, j.began = 0, total, 0, j.env.Now()
+	j.done, j.total, j.bytes, j.passStart = 0, total, 0, j.env.Now()
 	if j.paused != nil {
-		j.since = j.began
+		j.pausedAt = j.passStart
 	}
-	j.publish()
+	j.publishMetrics()
 }
 
-// publish updates the metrics. Call it under the lock.
-func (j *Job) publish() {
-	is := func(r bool) float64 {
+// publishMetrics updates the job's gauges. The caller must hold j.lock.
+func (j *Job) publishMetrics() {
+	boolGauge := func(r bool) float64 {
 		if r {
 			return 1
 		}
@@ -128,67 +130,66 @@ func (j *Job) publish() {
 	}
 	j.env.Gauge("job_done", float64(j.done), "job", j.name)
 	j.env.Gauge("job_total", float64(j.total), "job", j.name)
-	j.env.Gauge("job_paused", is(j.paused != nil), "job", j.name)
-	j.env.Gauge("job_blocked", is(j.cause != ""), "job", j.name)
-	j.env.Gauge("job_speed_bytes", float64(j.speed), "job", j.name)
+	j.env.Gauge("job_paused", boolGauge(j.paused != nil), "job", j.name)
+	j.env.Gauge("job_blocked", boolGauge(j.lastError != ""), "job", j.name)
+	j.env.Gauge("job_speed_bytes", float64(j.bytesPerSecond), "job", j.name)
 }
 
-// Add counts units as done. If that exceeds the total, the total grows.
+// Add counts units as done, raising the total if necessary.
 func (j *Job) Add(units int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.add(units)
+	j.addLocked(units)
 }
 
-// add counts units as done. Call it under the lock.
-func (j *Job) add(units int64) {
+// addLocked implements Add. The caller must hold j.lock.
+func (j *Job) addLocked(units int64) {
 	j.done += units
 	if j.total = max(j.total, j.done); j.done == j.total {
-		j.ended = j.env.Now()
+		j.passEnd = j.env.Now()
 	}
-	j.publish()
+	j.publishMetrics()
 }
 
-// End finishes the pass: the rest of its total needed no work.
-func (j *Job) End() {
+// EndPass completes the current pass, counting its remaining units as done.
+func (j *Job) EndPass() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.add(j.total - j.done)
+	j.addLocked(j.total - j.done)
 }
 
-// Expect adds units to the total of this pass, for work that was found meanwhile.
-func (j *Job) Expect(units int64) {
+// AddToTotal adds newly discovered work to the total of the current pass.
+func (j *Job) AddToTotal(units int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	if j.complete() {
-		j.began += j.env.Now() - j.ended
+	if j.isPassComplete() {
+		j.passStart += j.env.Now() - j.passEnd
 	}
 	j.total += units
-	j.publish()
+	j.publishMetrics()
 }
 
-// SetSpeed limits the bytes per second that Pace allows; 0: no limit.
+// SetSpeed sets the limit in bytes per second that Pace enforces; 0 means unlimited.
 func (j *Job) SetSpeed(bytesPerSecond int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.speed, j.free = max(0, bytesPerSecond), j.env.Now()
-	j.publish()
+	j.bytesPerSecond, j.throttledUntil = max(0, bytesPerSecond), j.env.Now()
+	j.publishMetrics()
 }
 
-// Pace counts bytes as moved, and waits until the job may move more: while it is paused, and as long as its
-// speed requires. Several tasks may call it at once; they share the speed. If ctx ends first, Pace returns
-// ctx's error.
+// Pace records bytes as transferred, then blocks while the job is paused and for as long as its speed limit
+// requires. Concurrent callers share the limit. If ctx is done first, Pace returns its error.
 func (j *Job) Pace(ctx context.Context, bytes int64) error {
 	j.lock.Lock()
 	now := j.env.Now()
 	j.bytes += bytes
 	j.env.Count("job_bytes_total", float64(bytes), "job", j.name)
 	var wait time.Duration
-	if j.speed > 0 {
-		seconds, rest := bytes/j.speed, bytes%j.speed
-		j.free = max(j.free, now) + time.Duration(seconds)*time.Second +
-			time.Duration(rest*int64(time.Second/time.Microsecond)/j.speed)*time.Microsecond
-		wait = j.free - now
+	if j.bytesPerSecond > 0 {
+		seconds, rest := bytes/j.bytesPerSecond, bytes%j.bytesPerSecond
+		j.throttledUntil = max(j.throttledUntil, now) + time.Duration(seconds)*time.Second +
+			time.Duration(rest*int64(time.Second/time.Microsecond)/j.bytesPerSecond)*time.Microsecond
+		wait = j.throttledUntil - now
 	}
 	j.lock.Unlock()
 	if wait > 0 {
@@ -199,27 +200,27 @@ func (j *Job) Pace(ctx context.Context, bytes int64) error {
 	return j.Wait(ctx)
 }
 
-// SetError records the error that blocks the job; nil: none.
+// SetError records the error that is blocking the job; nil clears it.
 func (j *Job) SetError(cause error) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.cause = ""
+	j.lastError = ""
 	if cause != nil {
-		j.cause = cause.Error()
+		j.lastError = cause.Error()
 	}
-	j.publish()
+	j.publishMetrics()
 }
 
-// complete reports whether the whole pass is done. Call it under the lock.
-func (j *Job) complete() bool { return j.done > 0 && j.done == j.total }
+// isPassComplete reports whether all units of the current pass are done. The caller must hold j.lock.
+func (j *Job) isPassComplete() bool { return j.done > 0 && j.done == j.total }
 
 // Pause makes the job stop at its next Wait or Pace.
 func (j *Job) Pause() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.paused == nil {
-		j.paused, j.since = rt.NewFuture[struct{}](j.env), j.env.Now()
-		j.publish()
+		j.paused, j.pausedAt = rt.NewFuture[struct{}](j.env), j.env.Now()
+		j.publishMetrics()
 	}
 }
 
@@ -230,14 +231,14 @@ func (j *Job) Resume() {
 	if j.paused == nil {
 		return
 	}
-	j.began += j.env.Now() - j.since
-	j.ended += j.env.Now() - j.since
+	j.passStart += j.env.Now() - j.pausedAt
+	j.passEnd += j.env.Now() - j.pausedAt
 	j.paused.Set(struct{}{}, nil)
 	j.paused = nil
-	j.publish()
+	j.publishMetrics()
 }
 
-// Wait waits while the job is paused. If ctx ends first, it returns ctx's error.
+// Wait blocks while the job is paused. If ctx is done first, it returns the context's error.
 func (j *Job) Wait(ctx context.Context) error {
 	for {
 		j.lock.Lock()
@@ -252,25 +253,25 @@ func (j *Job) Wait(ctx context.Context) error {
 	}
 }
 
-// State describes the job now.
+// State returns a snapshot of the job's progress.
 func (j *Job) State() State {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	s := State{Name: j.name, Unit: j.unit, Passes: j.passes, Done: j.done, Total: j.total, Error: j.cause,
-		Bytes: j.bytes, Speed: j.speed, Paused: j.paused != nil}
+	s := State{Name: j.name, Unit: j.unit, Passes: j.passes, Done: j.done, Total: j.total, Error: j.lastError,
+		Bytes: j.bytes, Speed: j.bytesPerSecond, Paused: j.paused != nil}
 	now := j.env.Now()
 	switch {
-	case j.complete():
-		now = j.ended
+	case j.isPassComplete():
+		now = j.passEnd
 	case s.Paused:
-		now = j.since
+		now = j.pausedAt
 	}
-	took := now - j.began
-	if took > 0 {
-		s.BytesRate = float64(j.bytes) / took.Seconds()
+	elapsed := now - j.passStart
+	if elapsed > 0 {
+		s.BytesRate = float64(j.bytes) / elapsed.Seconds()
 	}
-	if took > 0 && j.done > 0 {
-		s.Rate = float64(j.done) / took.Seconds()
+	if elapsed > 0 && j.done > 0 {
+		s.Rate = float64(j.done) / elapsed.Seconds()
 		if left := j.total - j.done; left > 0 && !s.Paused {
 			s.ETA = time.Duration(float64(left) / s.Rate * float64(time.Second)).Round(time.Second)
 		}

@@ -23,7 +23,7 @@ func run(t *testing.T, f func(env rt.Env)) {
 	}
 }
 
-// A pass has a rate and an ETA, neither of which counts pauses. No number decreases before the next pass.
+// The rate and ETA of a pass exclude pauses, and no counter decreases during a pass.
 func TestProgress(t *testing.T) {
 	run(t, func(env rt.Env) {
 		book := job.NewRegistry(env)
@@ -39,7 +39,7 @@ func TestProgress(t *testing.T) {
 		}
 		want(job.State{})
 		sleep(time.Second)
-		j.Begin(100)
+		j.BeginPass(100)
 		want(job.State{Total: 100})
 		sleep(10 * time.Second)
 		j.Add(20)
@@ -55,11 +55,11 @@ func TestProgress(t *testing.T) {
 		want(job.State{Total: 200, Done: 200, Rate: 20})
 		sleep(time.Hour) // in which there is nothing to do
 		want(job.State{Total: 200, Done: 200, Rate: 20})
-		j.Expect(100)
+		j.AddToTotal(100)
 		want(job.State{Total: 300, Done: 200, Rate: 20, ETA: 5 * time.Second})
-		j.End()
+		j.EndPass()
 		want(job.State{Total: 300, Done: 300, Rate: 30})
-		j.Begin(5)
+		j.BeginPass(5)
 		want(job.State{Total: 5, Passes: 1})
 		if book.Find("scrub") != j || book.Find("scrubs") != nil {
 			t.Error("found the wrong job")
@@ -67,8 +67,8 @@ func TestProgress(t *testing.T) {
 	})
 }
 
-// A paused job waits until it is resumed, or its context ends.
-func TestWait(t *testing.T) {
+// Wait on a paused job blocks until the job is resumed or the context is done.
+func TestWaitBlocksWhilePaused(t *testing.T) {
 	run(t, func(env rt.Env) {
 		j := job.NewRegistry(env).New("scrub", "blocks")
 		if err := j.Wait(env.Background()); err != nil {
@@ -97,12 +97,12 @@ func TestWait(t *testing.T) {
 	})
 }
 
-// Concurrent tasks share the job's speed. A new speed applies from the next call on.
+// Concurrent tasks share the job's speed limit. A new limit applies from the next call.
 func TestPace(t *testing.T) {
 	run(t, func(env rt.Env) {
 		j := job.NewRegistry(env).New("scrub", "blocks")
 		j.SetSpeed(1000)
-		j.Begin(8)
+		j.BeginPass(8)
 		took := func(tasks int, bytes int64) time.Duration {
 			began := env.Now()
 			g := rt.NewGroup(env, env.Background())
@@ -127,7 +127,7 @@ func TestPace(t *testing.T) {
 		if s := j.State(); s.Bytes != 4<<40+4004 || s.BytesRate == 0 || s.Speed != 3 {
 			t.Errorf("%+v", s)
 		}
-		j.Expect(2)
+		j.AddToTotal(2)
 		if s := j.State(); s.Total != 10 {
 			t.Errorf("%+v", s)
 		}

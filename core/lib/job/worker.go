@@ -8,7 +8,7 @@ import (
 	"granary/core/rt"
 )
 
-// Idle is the rest of a worker that has nothing to do before the next [Job.Wake].
+// Idle is returned by a step function to suspend its worker until the next [Job.Wake].
 const Idle = time.Duration(math.MaxInt64)
 
 // errorBackoff is the delay after consecutive failed steps.
@@ -20,40 +20,40 @@ var errorBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 //
 // A step's error or panic is reported as the job's error until the next step ends. If a failed step returns
 // 0, the worker backs off exponentially, and Wake does not shorten that delay.
-func (j *Job) Start(g *rt.Group, step func(context.Context) (rest time.Duration, err error)) {
+func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration, err error)) {
 	g.Go(j.name, func(ctx context.Context) error {
-		for retry := errorBackoff.Min; ctx.Err() == nil && j.Wait(ctx) == nil; {
-			var rest time.Duration
-			err := rt.Guard(j.env, j.name, func() (err error) { rest, err = step(ctx); return err })
+		for backoff := errorBackoff.Min; ctx.Err() == nil && j.Wait(ctx) == nil; {
+			var idle time.Duration
+			err := rt.Guard(j.env, j.name, func() (err error) { idle, err = step(ctx); return err })
 			if ctx.Err() != nil {
 				break
 			}
-			if j.SetError(err); err != nil && rest == 0 {
-				_ = j.env.Sleep(ctx, retry)
-				retry = errorBackoff.Next(retry)
+			if j.SetError(err); err != nil && idle == 0 {
+				_ = j.env.Sleep(ctx, backoff)
+				backoff = errorBackoff.Next(backoff)
 				continue
 			}
-			if retry = errorBackoff.Min; rest == Idle {
-				_ = j.bell.Park(ctx)
-			} else if rest > 0 {
-				_ = j.bell.ParkFor(ctx, rest)
+			if backoff = errorBackoff.Min; idle == Idle {
+				_ = j.wakeup.Park(ctx)
+			} else if idle > 0 {
+				_ = j.wakeup.ParkFor(ctx, idle)
 			}
 		}
 		return nil
 	})
 }
 
-// StartEvery is Start for a worker that makes one pass after another, with a pause before each.
-func (j *Job) StartEvery(g *rt.Group, pause func() time.Duration, pass func(context.Context) error) {
+// StartEvery starts a worker that runs pass periodically, idling for interval() before each run.
+func (j *Job) StartEvery(g *rt.Group, interval func() time.Duration, pass func(context.Context) error) {
 	began := false
 	j.Start(g, func(ctx context.Context) (_ time.Duration, err error) {
 		if began {
 			err = pass(ctx)
 		}
 		began = true
-		return pause(), err
+		return interval(), err
 	})
 }
 
-// Wake tells the worker that there may be work.
-func (j *Job) Wake() { j.bell.Unpark() }
+// Wake signals an idle worker that there may be new work.
+func (j *Job) Wake() { j.wakeup.Unpark() }

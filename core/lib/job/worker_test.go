@@ -21,8 +21,8 @@ func steps(env rt.Env, j *job.Job, do ...func() (time.Duration, error)) (at *[]i
 	return at
 }
 
-// A worker rests as long as its step says, and pauses longer after each error in a row.
-func TestWorker(t *testing.T) {
+// A worker idles for the time that its step returns, and backs off further after each consecutive error.
+func TestWorkerIdlesAndBacksOff(t *testing.T) {
 	full := errors.New("disk full")
 	rest := func(d time.Duration) func() (time.Duration, error) {
 		return func() (time.Duration, error) { return d, nil }
@@ -46,7 +46,7 @@ func TestWorker(t *testing.T) {
 	})
 }
 
-// Wake ends a rest, but neither the pause after an error nor that of the job.
+// Wake ends the idle time, but neither an error backoff nor an operator's pause.
 func TestWake(t *testing.T) {
 	run(t, func(env rt.Env) {
 		j := job.NewRegistry(env).New("scrub", "blocks")
@@ -73,7 +73,7 @@ func TestWake(t *testing.T) {
 	})
 }
 
-// A worker of passes pauses before each, also before the first.
+// A periodic worker waits one interval before each pass, including the first.
 func TestStartEvery(t *testing.T) {
 	run(t, func(env rt.Env) {
 		j := job.NewRegistry(env).New("scrub", "blocks")

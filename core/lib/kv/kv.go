@@ -1,14 +1,16 @@
-// Package kv is the ordered transactional store of a node's metadata. It defines the interface that all
-// engines implement. Package memkv is an engine in memory that can crash like a real one. Package kvtest is
-// the suite that every engine passes. Package group is the group commit that engines share, and overlay has
-// the writes of an uncommitted transaction. Package keysum detects damaged keys.
+// Package kv defines the interface of the ordered, transactional key-value store that holds a node's
+// metadata.
 //
-// Keys and values are byte strings, ordered by the bytes of the key. One key space holds all metadata of a
-// node. Callers divide it by prefixes.
+// Subpackage memkv is an in-memory engine that can simulate crashes, and kvtest is the conformance suite for
+// engines. The engines share group (group commit), overlay (the writes of an uncommitted transaction) and
+// keysum (detection of corrupted keys).
 //
-// Functions given to View and Update obey two rules. They do not wait, not even for a lock that another task
-// holds while it waits. And they open no other transaction, not even a View inside a View. Else the store of
-// production would deadlock. Under the simulator the engine in memory detects both faults.
+// Keys and values are byte strings, and keys are ordered bytewise. All metadata of a node shares one key
+// space, which callers partition by prefix.
+//
+// Functions passed to View and Update must obey two rules, or the production store would deadlock. They must
+// not block, not even on a lock that another task holds while blocking. And they must not open another
+// transaction, not even a View inside a View. In the simulator, memkv detects both violations.
 package kv
 
 import (
@@ -18,52 +20,55 @@ import (
 	"math"
 )
 
-// Kinds of errors of every engine, for errors.Is.
+// Error kinds returned by every engine, for use with errors.Is.
 var (
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("store closed")
-	// ErrFailed means that a commit could not be made durable, or that the stored data is damaged. The store
-	// refuses all further calls, since a repeated sync may report a success that is none. The node must stop.
+	// ErrFailed means that a commit could not be made durable or that the stored data is corrupted. The store
+	// rejects all further calls, because a retried fsync may falsely report success. The node must stop.
 	ErrFailed = errors.New("store failed")
 )
 
-// Limits of every engine.
+// Size limits that apply to every engine.
 const (
-	// KeyMax is the longest key, in bytes.
+	// KeyMax is the maximum length of a key, in bytes.
 	KeyMax = 4096
-	// ValueMax is the longest value, in bytes.
+	// ValueMax is the maximum length of a value, in bytes.
 	ValueMax = 16 << 20
 )
 
-// Store is one node's local store. Safe for concurrent use.
+// Store is a node's local metadata store. It is safe for concurrent use.
 type Store interface {
-	// View runs f on a snapshot of the committed state, which is durable. f must be short and must not wait.
-	// Slices from the Reader are valid until f returns. View returns f's error. A panic in f passes through.
+	// View runs f on a snapshot of the committed, durable state and returns f's error. f must be short and
+	// must not block. Slices from the Reader are valid until f returns. A panic in f is propagated.
+	//
 	// Errors: ErrClosed, ErrFailed.
 	View(f func(Reader) error) error
 
-	// Update runs f in the next commit and returns when that commit is durable. f sees the effects of all
-	// updates before it. If f returns an error or panics, none of its writes is applied, and Update returns
-	// the error. Other updates of the same commit are not affected.
+	// Update runs f as part of the next commit and returns when that commit is durable. f sees the effects of
+	// all earlier updates. If f returns an error or panics, its writes are discarded and Update returns the
+	// error; other updates in the same commit are unaffected.
 	//
-	// f must be short and must not wait. It runs at most once, on a task of the store. If ctx ends before f
-	// has begun, Update returns ctx's error and f never runs. Once f has begun, Update waits for the commit
-	// regardless of ctx, so f may write to the caller's variables. A caller that must meet a deadline while
-	// the disk is slow calls Update through rt.Await.
+	// f must be short and must not block. It runs at most once, on a task of the store. If ctx is done before
+	// f starts, Update returns ctx's error and f never runs. Once f has started, Update waits for the commit
+	// regardless of ctx, so f may write to the caller's variables. To meet a deadline even on a slow disk,
+	// call Update through rt.Await.
 	//
-	// Errors: ErrClosed, ErrFailed, ctx's, f's, and rt.PanicError.
+	// Errors: ErrClosed, ErrFailed, rt.PanicError, and the errors of ctx and f.
 	Update(ctx context.Context, f func(Writer) error) error
 
-	// Stats describes the store at this moment.
+	// Stats returns the store's current size and commit counters.
 	Stats() Stats
 
 	// Close waits for running transactions and releases the store. Later calls return ErrClosed.
 	Close() error
 }
 
-// Reader reads a snapshot. Callers must not change the returned slices, nor keep them after the transaction.
+// Reader reads from a snapshot. Callers must not modify the returned slices or retain them after the
+// transaction.
 type Reader interface {
-	// Get returns the value of key, nil if there is none. A present empty value is non-nil.
+	// Get returns the value of key, or nil if the key is absent. An empty value is returned as a non-nil
+	// slice.
 	Get(key []byte) []byte
 	// Ascend calls f for every key in [start, end) in ascending order until f returns false. A nil end means
 	// no upper bound. f must not write.
@@ -72,16 +77,17 @@ type Reader interface {
 	Descend(start, end []byte, f func(key, value []byte) bool)
 }
 
-// Writer reads and changes the store inside an Update. It keeps no reference to its arguments.
+// Writer reads and modifies the store inside an Update. It does not retain its arguments.
 type Writer interface {
 	Reader
 	// Put sets key to value. It panics if either exceeds its limit, or if key is empty.
 	Put(key, value []byte)
-	// Delete removes key; an absent key is no error.
+	// Delete removes key. Deleting an absent key is a no-op.
 	Delete(key []byte)
 }
 
-// Keys returns the keys in [start, end), in order. The caller may write while it iterates over them.
+// Keys returns copies of the keys in [start, end) in ascending order, so the caller may write while iterating
+// over them.
 func Keys(r Reader, start, end []byte) (keys [][]byte) {
 	r.Ascend(start, end, func(k, _ []byte) bool {
 		keys = append(keys, bytes.Clone(k))
@@ -90,7 +96,8 @@ func Keys(r Reader, start, end []byte) (keys [][]byte) {
 	return keys
 }
 
-// PrefixEnd returns the first key after every key that begins with prefix, nil if there is none.
+// PrefixEnd returns the exclusive upper bound of the keys that start with prefix, or nil if there is no such
+// bound.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] < math.MaxUint8 {
@@ -109,11 +116,11 @@ func DeleteRange(w Writer, start, end []byte) {
 	}
 }
 
-// Stats describes a store.
+// Stats reports the size and commit counters of a store.
 type Stats struct {
-	SizeBytes int64 // of the file or image, free pages included
-	FreeBytes int64 // inside SizeBytes, reusable
-	Commits   int64 // since open
-	Updates   int64 // since open; Updates/Commits is the mean group size
+	SizeBytes int64 // size of the file or image, including free pages
+	FreeBytes int64 // the reusable part of SizeBytes
+	Commits   int64 // commits since the store was opened
+	Updates   int64 // updates since it was opened; Updates/Commits is the mean group size
 	Queued    int   // updates waiting for the next commit
 }

@@ -6,17 +6,19 @@ import (
 	"net/netip"
 )
 
-// Client says who sent a request. An empty name does not count.
+// Client identifies the sender of a request by up to two names, each of which is limited separately. Empty
+// names are ignored.
 type Client struct {
-	// Address is a Network.
+	// Address is the client's network address, as returned by ClientPrefix.
 	Address string
-	// Credential is the access key, or the signature of a presigned URL: whoever has such a URL takes nothing
-	// from the one who signed it.
+	// Credential is the access key, or the signature of a presigned URL, so that users of the URL do not
+	// consume the limits of its signer.
 	Credential string
 }
 
-// Network returns what counts as one address: one of IPv4, or a /64 of IPv6. It is zero for no address.
-func Network(ip netip.Addr) netip.Prefix {
+// ClientPrefix returns the network prefix that counts as a single client: the whole address for IPv4, or its
+// /64 for IPv6. It returns the zero Prefix for the zero address.
+func ClientPrefix(ip netip.Addr) netip.Prefix {
 	ip = ip.Unmap()
 	bits := ip.BitLen()
 	if ip.Is6() {
@@ -26,24 +28,24 @@ func Network(ip netip.Addr) netip.Prefix {
 	return network
 }
 
-// Arrived returns the context of an HTTP request, whose client is known by its address alone.
-func Arrived(r *http.Request) context.Context {
+// RequestContext returns the context of an HTTP request, with a Client identified only by the remote address.
+func RequestContext(r *http.Request) context.Context {
 	var c Client
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
-		c.Address = Network(from.Addr()).String()
+		c.Address = ClientPrefix(from.Addr()).String()
 	}
-	return With(r.Context(), c)
+	return WithClient(r.Context(), c)
 }
 
 type clientKey struct{}
 
-// With returns a context whose work is done for c.
-func With(ctx context.Context, c Client) context.Context {
+// WithClient returns a context that attributes its work to the client c.
+func WithClient(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }
 
-// Of returns the client of a context. It has no names if the work is the node's own.
-func Of(ctx context.Context) Client {
+// ClientFrom returns the client stored in ctx, or the zero Client for the node's own work.
+func ClientFrom(ctx context.Context) Client {
 	if ctx == nil { // rt.Forever
 		return Client{}
 	}

@@ -1,7 +1,7 @@
-// Package limit shares what a node has among its clients: memory and places by a [Semaphore], requests and
-// bytes a second by a [Limiter].
+// Package limit provides per-client rate limits and fair semaphores. A [Semaphore] divides a node's memory
+// and concurrency slots among its clients, and a [Limiter] limits their requests or bytes per second.
 //
-// A client has up to two names: its address, and the credential that it shows. Each name counts alone, so
-// neither many keys at one address nor one key at many addresses gets more. Clients without a name are not
-// told apart.
+// A client has up to two names: its address and its credential. Each name is limited separately, so a client
+// gains no advantage from using many access keys at one address or one access key at many addresses. Clients
+// without any name are not distinguished from each other.
 package limit

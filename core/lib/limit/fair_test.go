@@ -26,21 +26,21 @@ func inSim(t *testing.T, f func(ctx context.Context, env *sched.Env)) {
 	}
 }
 
-func TestArrived(t *testing.T) {
+func TestRequestContext(t *testing.T) {
 	for remote, want := range map[string]string{
 		"192.0.2.1:80": "192.0.2.1/32", "[::ffff:192.0.2.1]:80": "192.0.2.1/32",
 		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64", "": "", "@": "",
 	} {
-		if got := Of(Arrived(&http.Request{RemoteAddr: remote})).Address; got != want {
+		if got := ClientFrom(RequestContext(&http.Request{RemoteAddr: remote})).Address; got != want {
 			t.Errorf("%q is %q, want %q", remote, got, want)
 		}
 	}
 }
 
-// TestSlowHolders: a thousand requests of one client, each of which holds its unit for long, take all units
-// while they are alone. Whoever comes later waits for one release, not for a thousand. Neither another key
-// at the same address nor the same key at another address helps the first client.
-func TestSlowHolders(t *testing.T) {
+// TestSlowClientDoesNotStarveOthers lets a thousand slow requests of one client take all units. A later
+// client must wait for only one release, not a thousand, even if the first client varies its access key or
+// its address.
+func TestSlowClientDoesNotStarveOthers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		const units, hold = 8, time.Minute
 		s, g := NewSemaphore(env, units), rt.NewGroup(env, ctx)
@@ -82,14 +82,14 @@ func TestSlowHolders(t *testing.T) {
 	})
 }
 
-// TestShares: clients that want all get equal shares, and leave as much for the next one.
-func TestShares(t *testing.T) {
+// TestClientsGetEqualShares checks that greedy clients get equal shares and leave one more share free.
+func TestClientsGetEqualShares(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		for clients, want := range map[int]int{1: 60, 2: 40, 3: 30, 5: 20} {
 			s, got := NewSemaphore(env, 120), make([]int, clients)
 			for range 120 {
 				for i := range got {
-					if s.TryShare(Client{Address: fmt.Sprint(i)}, 1) {
+					if s.TryAcquireShare(Client{Address: fmt.Sprint(i)}, 1) {
 						got[i]++
 					}
 				}
@@ -104,11 +104,11 @@ func TestShares(t *testing.T) {
 	})
 }
 
-// TestLimiter compares a limiter with a count: never more than a burst and the rate since. Another name has
-// its own, and names that are forgotten lose nothing.
-func TestSparing(t *testing.T) {
+// TestReserveGoesToNewClients checks that a greedy client cannot take the reserved units, so another client
+// does not have to wait.
+func TestReserveGoesToNewClients(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s, g, greedy := NewSemaphore(env, 8).Sparing(2), rt.NewGroup(env, ctx), Client{Address: "a"}
+		s, g, greedy := NewSemaphore(env, 8).WithReserve(2), rt.NewGroup(env, ctx), Client{Address: "a"}
 		for range 20 {
 			g.Go("greedy", func(ctx context.Context) error { return s.Acquire(ctx, greedy) })
 		}
@@ -131,7 +131,7 @@ func TestLimiter(t *testing.T) {
 		const rate, every, burst = 100, 10 * time.Millisecond, 50 * time.Millisecond
 		l, rng := NewLimiter(env, rate, burst), env.Rand("test")
 		tokens, last := burst, env.Now()
-		for i := range 2 * sweepMin {
+		for i := range 2 * sweepThresholdMin {
 			if err := env.Sleep(ctx, time.Duration(rng.IntN(30))*time.Millisecond/2); err != nil {
 				t.Fatal(err)
 			}
@@ -148,19 +148,19 @@ func TestLimiter(t *testing.T) {
 				t.Fatal("another name is limited as well")
 			}
 		}
-		if len(l.full) > sweepMin {
-			t.Errorf("%d names are kept", len(l.full))
+		if len(l.fullAt) > sweepThresholdMin {
+			t.Errorf("%d names are kept", len(l.fullAt))
 		}
 	})
 }
 
-// TestRates: a client above its rate of requests is told when to come again, and one whose bytes are far
-// behind, too. Bodies go at the rate of bytes.
-func TestRates(t *testing.T) {
+// TestClientRates checks that a client over its request rate, or with a large byte backlog, gets a retry
+// time, and that bodies are throttled to the byte rate.
+func TestClientRates(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		const perSecond = 1 << 20
-		r, c := NewRates(env, 10, perSecond), Client{Address: "192.0.2.1"}
-		refused := func() (fast *TooFast) {
+		r, c := NewClientRates(env, 10, perSecond), Client{Address: "192.0.2.1"}
+		refused := func() (fast *RateError) {
 			if err := r.Admit(c.Address); err != nil && !errors.As(err, &fast) {
 				t.Fatal(err)
 			}
@@ -171,14 +171,14 @@ func TestRates(t *testing.T) {
 				t.Fatalf("within the burst: %v", err)
 			}
 		}
-		if err := refused(); err == nil || err.RetryAfter() != 1 || err.What != "requests" {
+		if err := refused(); err == nil || err.RetryAfter() != 1 || err.Resource != "requests" {
 			t.Errorf("above it: %v", err)
 		}
 		began := env.Now()
-		ctx = With(ctx, c)
+		ctx = WithClient(ctx, c)
 		req := httptest.NewRequestWithContext(ctx, http.MethodPut, "/",
 			strings.NewReader(strings.Repeat("x", 10*perSecond)))
-		w, req := r.Paced(httptest.NewRecorder(), req, &ctx)
+		w, req := r.Throttle(httptest.NewRecorder(), req, &ctx)
 		buf, n := make([]byte, perSecond), 0
 		for {
 			m, err := req.Body.Read(buf)
@@ -195,22 +195,22 @@ func TestRates(t *testing.T) {
 			t.Errorf("20 s of bytes after a burst of 5 s took %v", took)
 		}
 		r.bytes.Reserve(c.Address, 20*perSecond, time.Hour)
-		if err := refused(); err == nil || err.RetryAfter() != 10 || err.What != "bytes" {
+		if err := refused(); err == nil || err.RetryAfter() != 10 || err.Resource != "bytes" {
 			t.Errorf("20 s behind: %v", err)
 		}
-		if err := (*Rates)(nil).Admit("a"); err != nil {
+		if err := (*ClientRates)(nil).Admit("a"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestPacedEnds: a transfer that waits for its turn ends with the work that it is for, not only with its
-// connection.
-func TestPacedEnds(t *testing.T) {
+// TestThrottledTransferIsCancellable checks that a throttled transfer ends when the context of its work is
+// done, and not only when its connection closes.
+func TestThrottledTransferIsCancellable(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		r, limit := NewRates(env, 0, 1), 10*time.Second
-		ctx = With(ctx, Client{Address: "192.0.2.1"})
-		w, _ := r.Paced(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), &ctx)
+		r, limit := NewClientRates(env, 0, 1), 10*time.Second
+		ctx = WithClient(ctx, Client{Address: "192.0.2.1"})
+		w, _ := r.Throttle(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), &ctx)
 		ctx, cancel := env.WithTimeout(ctx, limit)
 		defer cancel()
 		_, err := w.Write(make([]byte, 100))

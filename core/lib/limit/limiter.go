@@ -7,43 +7,44 @@ import (
 	"granary/core/rt"
 )
 
-// Limiter is a token bucket for each name. A nil Limiter limits nothing.
+// Limiter is a rate limiter with a separate token bucket for each name. A nil Limiter imposes no limit.
 type Limiter struct {
 	env   rt.Env
 	lock  rt.Locker
-	rate  int64 // units a second
+	rate  int64 // units per second
 	burst time.Duration
-	// full is when the bucket of a name is full again, on the monotonic clock. Full ones are absent after a
-	// sweep.
-	full    map[string]time.Duration
-	sweepAt int
+	// fullAt maps each name to the monotonic time at which its token bucket is full again. A sweep deletes
+	// the entries of full buckets.
+	fullAt         map[string]time.Duration
+	sweepThreshold int
 }
 
-// sweepMin is the least number of names at which a Limiter looks for full buckets.
-const sweepMin = 1024
+// sweepThresholdMin is the number of names below which a Limiter does not sweep out full token buckets.
+const sweepThresholdMin = 1024
 
-// NewLimiter returns a limiter for rate units a second. Those of a time of burst may come at once.
+// NewLimiter returns a limiter that allows rate units per second for each name, with bursts of up to burst's
+// worth of units.
 func NewLimiter(env rt.Env, rate int64, burst time.Duration) *Limiter {
-	return &Limiter{env: env, lock: env.NewLock(), rate: rate, burst: burst, full: map[string]time.Duration{},
-		sweepAt: sweepMin}
+	return &Limiter{env: env, lock: env.NewLock(), rate: rate, burst: burst, fullAt: map[string]time.Duration{},
+		sweepThreshold: sweepThresholdMin}
 }
 
-// Reserve takes n units, at most a few millions, and returns how long the caller must wait before it uses
-// them. If that is more than most, it takes none, and ok is false.
-func (l *Limiter) Reserve(name string, n int, most time.Duration) (wait time.Duration, ok bool) {
+// Reserve takes n units, at most a few million, and returns how long the caller must wait before using them.
+// If the wait would exceed maxWait, it takes no units and ok is false.
+func (l *Limiter) Reserve(name string, n int, maxWait time.Duration) (wait time.Duration, ok bool) {
 	if l == nil {
 		return 0, true
 	}
 	now := l.env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	full := max(l.full[name], now) + time.Duration(int64(n)*int64(time.Second)/l.rate)
-	if wait = max(0, full-now-l.burst); wait > most {
+	full := max(l.fullAt[name], now) + time.Duration(int64(n)*int64(time.Second)/l.rate)
+	if wait = max(0, full-now-l.burst); wait > maxWait {
 		return wait, false
 	}
-	if l.full[name] = full; len(l.full) >= l.sweepAt {
-		maps.DeleteFunc(l.full, func(_ string, full time.Duration) bool { return full <= now })
-		l.sweepAt = max(sweepMin, 2*len(l.full))
+	if l.fullAt[name] = full; len(l.fullAt) >= l.sweepThreshold {
+		maps.DeleteFunc(l.fullAt, func(_ string, full time.Duration) bool { return full <= now })
+		l.sweepThreshold = max(sweepThresholdMin, 2*len(l.fullAt))
 	}
 	return wait, true
 }

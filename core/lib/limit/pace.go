@@ -8,32 +8,33 @@ import (
 	"time"
 )
 
-// Paced returns the two sides of a request whose bodies go at the rate of the client of ctx, until ctx ends.
-// Who handles the request may replace ctx meanwhile.
-func (r *Rates) Paced(w http.ResponseWriter, req *http.Request, ctx *context.Context) (http.ResponseWriter,
+// Throttle wraps a response writer and its request so that both bodies are limited to the byte rate of the
+// client in *ctx. Waits are aborted when *ctx is done. ctx is a pointer so that the handler can replace the
+// context while it serves the request.
+func (r *ClientRates) Throttle(w http.ResponseWriter, req *http.Request, ctx *context.Context) (http.ResponseWriter,
 	*http.Request) {
 	if r == nil || r.bytes == nil {
 		return w, req
 	}
-	p := pace{r, ctx}
+	p := throttler{r, ctx}
 	if req.Body != nil && req.Body != http.NoBody {
 		body := req.Body
-		req = req.WithContext(req.Context()) // a copy
-		req.Body = &pacedBody{body, p}
+		req = req.WithContext(req.Context()) // shallow copy
+		req.Body = &throttledBody{body, p}
 	}
-	return &pacedWriter{w, p}, req
+	return &throttledWriter{w, p}, req
 }
 
-// pace is what a paced body needs to wait.
-type pace struct {
-	rates *Rates
+// throttler delays a body transfer according to its client's byte rate.
+type throttler struct {
+	rates *ClientRates
 	ctx   *context.Context
 }
 
-// wait waits as long as n more bytes take at the client's rate.
-func (p pace) wait(n int) error {
+// waitForBytes blocks until the client's rate allows n more bytes.
+func (p throttler) waitForBytes(n int) error {
 	var longest time.Duration
-	c := Of(*p.ctx)
+	c := ClientFrom(*p.ctx)
 	for _, name := range [...]string{c.Address, c.Credential} {
 		if name != "" {
 			wait, _ := p.rates.bytes.Reserve(name, n, math.MaxInt64)
@@ -46,36 +47,36 @@ func (p pace) wait(n int) error {
 	return p.rates.env.Sleep(*p.ctx, longest)
 }
 
-type pacedBody struct {
+type throttledBody struct {
 	io.ReadCloser
-	pace
+	throttler
 }
 
 // Read implements io.Reader.
-func (b *pacedBody) Read(p []byte) (int, error) {
+func (b *throttledBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if late := b.wait(n); late != nil {
-		return n, late
+	if waitErr := b.waitForBytes(n); waitErr != nil {
+		return n, waitErr
 	}
 	return n, err
 }
 
-type pacedWriter struct {
+type throttledWriter struct {
 	http.ResponseWriter
-	pace
+	throttler
 }
 
-// Unwrap serves http.ResponseController.
-func (w *pacedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+// Unwrap returns the underlying writer for http.ResponseController.
+func (w *throttledWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// pieceMax is how many bytes of an answer are sent without a pause.
-const pieceMax = 64 << 10
+// writeChunkMax is the maximum number of response bytes written between two waits.
+const writeChunkMax = 64 << 10
 
 // Write implements http.ResponseWriter.
-func (w *pacedWriter) Write(p []byte) (n int, err error) {
+func (w *throttledWriter) Write(p []byte) (n int, err error) {
 	for err == nil && n < len(p) {
-		piece := p[n:min(len(p), n+pieceMax)]
-		if err = w.wait(len(piece)); err == nil {
+		piece := p[n:min(len(p), n+writeChunkMax)]
+		if err = w.waitForBytes(len(piece)); err == nil {
 			var sent int
 			sent, err = w.ResponseWriter.Write(piece)
 			n += sent

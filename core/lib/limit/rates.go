@@ -10,80 +10,87 @@ import (
 )
 
 const (
-	// burst is the time whose requests and bytes a client may use at once.
-	burst = 5 * time.Second
-	// behindMax is how far the bytes of a client's requests may be behind its rate before further requests
-	// are refused.
-	behindMax = 10 * time.Second
+	// burstDuration sets the burst size: a client may use this much time's worth of requests and bytes at
+	// once.
+	burstDuration = 5 * time.Second
+	// byteBacklogMax is the longest that a client's reserved bytes may have to wait for its byte rate before
+	// its new requests are rejected.
+	byteBacklogMax = 10 * time.Second
 )
 
-// ErrTooFast means that a client exceeds its rate. It passes with the time that a *TooFast has.
-var ErrTooFast = errors.New("more than this node allows to one client")
+// ErrRateExceeded means that a client has exceeded a rate limit. It is wrapped in a *RateError, which gives
+// the time to wait.
+var ErrRateExceeded = errors.New("more than this node allows to one client")
 
-// TooFast is the error of a request that exceeds a rate.
-type TooFast struct {
-	What string // "requests" or "bytes"
-	Wait time.Duration
+// RateError is the error for a request that is rejected by a per-client rate limit.
+type RateError struct {
+	Resource string // "requests" or "bytes"
+	Wait     time.Duration
 }
 
 // Error implements error.
-func (e *TooFast) Error() string {
-	return fmt.Sprintf("%s a second: %v: try again in %v", e.What, ErrTooFast, e.Wait.Round(time.Millisecond))
+func (e *RateError) Error() string {
+	return fmt.Sprintf("%s a second: %v: try again in %v", e.Resource, ErrRateExceeded, e.Wait.Round(time.Millisecond))
 }
 
-// RetryAfter is the time to wait in whole seconds.
-func (e *TooFast) RetryAfter() int { return int((e.Wait + time.Second - 1) / time.Second) }
+// RetryAfter returns the time to wait, rounded up to whole seconds.
+func (e *RateError) RetryAfter() int { return int((e.Wait + time.Second - 1) / time.Second) }
 
-// Unwrap returns the kind.
-func (e *TooFast) Unwrap() error { return ErrTooFast }
+// Unwrap returns ErrRateExceeded.
+func (e *RateError) Unwrap() error { return ErrRateExceeded }
 
-// Rates limits what each client may ask of a node, at all of its endpoints together. A nil *Rates limits
-// nothing.
-type Rates struct {
+// ClientRates enforces a node's per-client limits on requests and bytes per second, across all of its
+// endpoints. A nil *ClientRates imposes no limit.
+type ClientRates struct {
 	env             rt.Env
 	requests, bytes *Limiter
 }
 
-// NewRates returns the limits of a node, in requests and bytes a second; 0: no limit.
-func NewRates(env rt.Env, requests, bytes int64) *Rates {
-	r := &Rates{env: env}
+// NewClientRates returns per-client limits of the given requests and bytes per second; 0 means unlimited.
+func NewClientRates(env rt.Env, requests, bytes int64) *ClientRates {
+	r := &ClientRates{env: env}
 	if requests > 0 {
-		r.requests = NewLimiter(env, requests, burst)
+		r.requests = NewLimiter(env, requests, burstDuration)
 	}
 	if bytes > 0 {
-		r.bytes = NewLimiter(env, bytes, burst)
+		r.bytes = NewLimiter(env, bytes, burstDuration)
 	}
 	return r
 }
 
-// Identify adds a credential to the client of ctx, and counts its request by that, too.
+// AdmitByCredential adds a credential to the client in ctx, and counts the request against that credential's
+// limits.
 //
-// Errors: *TooFast.
-func (r *Rates) Identify(ctx context.Context, credential string) (context.Context, error) {
-	c := Of(ctx)
+// Errors: *RateError.
+func (r *ClientRates) AdmitByCredential(ctx context.Context, credential string) (context.Context, error) {
+	c := ClientFrom(ctx)
 	c.Credential = credential
-	return With(ctx, c), r.Admit(credential)
+	return WithClient(ctx, c), r.Admit(credential)
 }
 
-type counted struct{}
+type admittedKey struct{}
 
-// Counted returns a context for the parts of a request that Enter has counted.
-func Counted(ctx context.Context) context.Context { return context.WithValue(ctx, counted{}, true) }
+// WithAdmitted marks ctx as belonging to a request that AdmitByAddress has already counted, so that its
+// sub-requests are not counted again.
+func WithAdmitted(ctx context.Context) context.Context {
+	return context.WithValue(ctx, admittedKey{}, true)
+}
 
-// Enter counts a request by the address of its client, unless ctx is Counted.
+// AdmitByAddress counts a request against the limits of its client's address, unless ctx was marked by
+// WithAdmitted.
 //
-// Errors: *TooFast.
-func (r *Rates) Enter(ctx context.Context) error {
-	if ctx.Value(counted{}) != nil {
+// Errors: *RateError.
+func (r *ClientRates) AdmitByAddress(ctx context.Context) error {
+	if ctx.Value(admittedKey{}) != nil {
 		return nil
 	}
-	return r.Admit(Of(ctx).Address)
+	return r.Admit(ClientFrom(ctx).Address)
 }
 
-// Admit counts a request of the client with a name.
+// Admit counts a request against the limits of name, which is an address or a credential.
 //
-// Errors: *TooFast.
-func (r *Rates) Admit(name string) error {
+// Errors: *RateError.
+func (r *ClientRates) Admit(name string) error {
 	if r == nil || name == "" {
 		return nil
 	}
@@ -92,10 +99,10 @@ func (r *Rates) Admit(name string) error {
 		what string
 		n    int
 		most time.Duration
-	}{{r.bytes, "bytes", 0, behindMax}, {r.requests, "requests", 1, 0}} {
+	}{{r.bytes, "bytes", 0, byteBacklogMax}, {r.requests, "requests", 1, 0}} {
 		if wait, ok := l.Reserve(name, l.n, l.most); !ok {
 			r.env.Count("requests_limited_total", 1, "what", l.what)
-			return &TooFast{l.what, wait - l.most}
+			return &RateError{l.what, wait - l.most}
 		}
 	}
 	return nil

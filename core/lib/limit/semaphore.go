@@ -7,16 +7,17 @@ import (
 	"granary/core/rt"
 )
 
-// Semaphore is a counting semaphore that is shared among clients: by Acquire if they can wait for each other,
-// by TryShare if not. It serves the work of the node itself, which has no client, in order.
+// Semaphore is a counting semaphore that divides its units fairly among clients. Use Acquire if clients can
+// wait for each other, and TryAcquireShare if they cannot. The node's own work, which has no client, is
+// served in FIFO order.
 type Semaphore struct {
-	env     rt.Env
-	lock    rt.Locker
-	size    int64
-	free    int64
-	spare   int64            // see Sparing
-	held    map[string]int64 // units by name; names without any are absent
-	waiting []*waiter        // in the order of arrival
+	env      rt.Env
+	lock     rt.Locker
+	size     int64
+	free     int64
+	reserved int64            // see WithReserve
+	held     map[string]int64 // units held per name; no zero entries
+	waiting  []*waiter        // in arrival order
 }
 
 type waiter struct {
@@ -25,30 +26,32 @@ type waiter struct {
 	granted bool
 }
 
-// NewSemaphore returns a semaphore with n units free.
+// NewSemaphore returns a semaphore with a capacity of n units, all free.
 func NewSemaphore(env rt.Env, n int64) *Semaphore {
 	return &Semaphore{env: env, lock: env.NewLock(), size: n, free: n, held: map[string]int64{}}
 }
 
-// Sparing makes Acquire keep the last n units for clients that hold none, and returns s. That is for units
-// which a client can hold as long as it likes. Call it before s is used.
-func (s *Semaphore) Sparing(n int64) *Semaphore {
-	s.spare = n
+// WithReserve makes Acquire reserve the last n free units for clients that hold none, and returns s. Use it
+// for units that a client can hold indefinitely. It must be called before s is used.
+func (s *Semaphore) WithReserve(n int64) *Semaphore {
+	s.reserved = n
 	return s
 }
 
-// offers reports whether Acquire may give a unit to a client now.
-func (s *Semaphore) offers(c Client) bool { return s.free > s.spare || s.free > 0 && s.holds(c) == 0 }
+// canGrant reports whether Acquire may give c a unit immediately.
+func (s *Semaphore) canGrant(c Client) bool {
+	return s.free > s.reserved || s.free > 0 && s.heldBy(c) == 0
+}
 
-// Acquire takes a unit, and waits for it. A free unit goes to the client that holds the fewest, and among
-// equals to the one that came first (max-min fairness). If ctx ends first, Acquire returns ctx's error and
-// takes nothing.
+// Acquire takes one unit, blocking until it is granted. A free unit is granted to the waiting client that
+// holds the fewest units, with ties broken by arrival order (max-min fairness). If ctx is done first, Acquire
+// returns its error and takes no unit.
 //
-// Cost of a release: linear in the number of waiting tasks.
+// Cost: a release is linear in the number of waiting tasks.
 func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	s.lock.Lock()
-	if s.offers(c) { // then nobody waits who could take it
-		s.take(c, 1)
+	if s.canGrant(c) { // implies that no waiter is eligible for the unit
+		s.acquireLocked(c, 1)
 		s.lock.Unlock()
 		return nil
 	}
@@ -62,7 +65,7 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if w.granted {
-		s.release(c, 1)
+		s.releaseLocked(c, 1)
 	} else {
 		i := slices.Index(s.waiting, w)
 		s.waiting = slices.Delete(s.waiting, i, i+1)
@@ -70,54 +73,55 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	return err
 }
 
-// TryAcquire takes a unit if one is free.
+// TryAcquire takes one unit if any is free, and reports whether it did.
 func (s *Semaphore) TryAcquire(c Client) bool {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if s.free == 0 {
 		return false
 	}
-	s.take(c, 1)
+	s.acquireLocked(c, 1)
 	return true
 }
 
-// TryShare takes n units if the client holds no more than would stay free. So one client gets half of all at
-// most, two get a third each, and there is always something left for another one.
+// TryAcquireShare takes n units if the client currently holds no more than would remain free, and reports
+// whether it did. A single client thus gets at most half of the capacity and two clients a third each, which
+// always leaves units for a new client.
 //
 // Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
-func (s *Semaphore) TryShare(c Client, n int64) bool {
+func (s *Semaphore) TryAcquireShare(c Client, n int64) bool {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if s.free < n || s.holds(c) > s.free-n {
+	if s.free < n || s.heldBy(c) > s.free-n {
 		return false
 	}
-	s.take(c, n)
+	s.acquireLocked(c, n)
 	return true
 }
 
-// Exceeds reports whether a client waits that holds fewer units than c.
-func (s *Semaphore) Exceeds(c Client) bool {
+// HoldsMoreThanWaiter reports whether c holds more units than some waiting client.
+func (s *Semaphore) HoldsMoreThanWaiter(c Client) bool {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	own := s.holds(c)
-	return slices.ContainsFunc(s.waiting, func(w *waiter) bool { return s.holds(w.client) < own })
+	own := s.heldBy(c)
+	return slices.ContainsFunc(s.waiting, func(w *waiter) bool { return s.heldBy(w.client) < own })
 }
 
-// Release returns n units that c took.
+// Release returns n units held by c.
 func (s *Semaphore) Release(c Client, n int64) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	s.release(c, n)
+	s.releaseLocked(c, n)
 }
 
-// Held returns how many units a client holds.
+// Held returns the number of units held by c.
 func (s *Semaphore) Held(c Client) int64 {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	return s.holds(c)
+	return s.heldBy(c)
 }
 
-// InUse is the number of units taken.
+// InUse returns the number of units held by all clients.
 func (s *Semaphore) InUse() int64 {
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -127,10 +131,10 @@ func (s *Semaphore) InUse() int64 {
 // Full reports whether no unit is free.
 func (s *Semaphore) Full() bool { return s.InUse() == s.size }
 
-// holds returns how many units the client holds, by that of its names which holds more.
-func (s *Semaphore) holds(c Client) int64 { return max(s.held[c.Address], s.held[c.Credential]) }
+// heldBy returns the units held under the client's address or under its credential, whichever is greater.
+func (s *Semaphore) heldBy(c Client) int64 { return max(s.held[c.Address], s.held[c.Credential]) }
 
-func (s *Semaphore) take(c Client, n int64) {
+func (s *Semaphore) acquireLocked(c Client, n int64) {
 	s.free -= n
 	for _, name := range [...]string{c.Address, c.Credential} {
 		if name != "" {
@@ -139,7 +143,7 @@ func (s *Semaphore) take(c Client, n int64) {
 	}
 }
 
-func (s *Semaphore) release(c Client, n int64) {
+func (s *Semaphore) releaseLocked(c Client, n int64) {
 	if s.free += n; s.free > s.size {
 		rt.Break("semaphore released above its size: %d of %d", s.free, s.size)
 	}
@@ -151,24 +155,25 @@ func (s *Semaphore) release(c Client, n int64) {
 			delete(s.held, name)
 		}
 	}
-	for s.free > 0 && len(s.waiting) > 0 && s.grant() {
+	for s.free > 0 && len(s.waiting) > 0 && s.grantNext() {
 	}
 }
 
-// grant gives a unit to the waiting client that holds the fewest, and reports whether that may have one.
-func (s *Semaphore) grant() bool {
-	next, fewest := 0, s.holds(s.waiting[0].client)
+// grantNext gives a unit to the waiting client that holds the fewest. It reports false if that client is not
+// eligible because of the reserve.
+func (s *Semaphore) grantNext() bool {
+	next, fewest := 0, s.heldBy(s.waiting[0].client)
 	for i := 1; i < len(s.waiting) && fewest > 0; i++ {
-		if n := s.holds(s.waiting[i].client); n < fewest {
+		if n := s.heldBy(s.waiting[i].client); n < fewest {
 			next, fewest = i, n
 		}
 	}
 	w := s.waiting[next]
-	if !s.offers(w.client) {
+	if !s.canGrant(w.client) {
 		return false
 	}
 	s.waiting = slices.Delete(s.waiting, next, next+1)
-	s.take(w.client, 1)
+	s.acquireLocked(w.client, 1)
 	w.granted = true
 	w.Unpark()
 	return true

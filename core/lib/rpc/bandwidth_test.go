@@ -7,7 +7,8 @@ import (
 	"granary/netsim"
 )
 
-// TestBandwidth: a line that is filled for some seconds is measured, to a tenth; one that is not is unknown.
+// TestBandwidth checks that a link saturated for several seconds is measured to within 10%, and that an
+// unsaturated link has no estimate.
 func TestBandwidth(t *testing.T) {
 	w := newTown(t, nil)
 	const rate = 5 << 20

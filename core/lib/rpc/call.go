@@ -8,141 +8,142 @@ import (
 	"math"
 )
 
-// outgoing is a call to be sent.
-type outgoing struct {
+// outgoingCall is an encoded request and its body, ready to be sent.
+type outgoingCall struct {
 	info *methodInfo
 	msg  []byte
 	body Body
 }
 
-// call sends a call to another node and waits for the answer's message, which is in the returned stream. If a
-// connection had died unnoticed and nothing was sent, the call is repeated once on a new one. If a connection
-// accepts no more calls, it is repeated as often as necessary.
-func (ep *Endpoint) call(ctx context.Context, to *peer, out outgoing) (*stream, error) {
+// callWithRedial sends a request to a peer and waits for the response message, which is left in the returned
+// stream. If the connection turns out to be dead and the request was not sent, it retries once on a new
+// connection. If the connection has been retired, it retries as often as necessary.
+func (ep *Endpoint) callWithRedial(ctx context.Context, to *peer, out outgoingCall) (*stream, error) {
 	for attempt := 0; ; attempt++ {
-		c, err := ep.connect(ctx, to, out.info.class)
+		c, err := ep.getConn(ctx, to, out.info.class)
 		if err != nil {
-			return nil, ep.failed(out.info, to, ErrUnsent, err)
+			return nil, ep.callError(out.info, to, ErrUnsent, err)
 		}
-		st, kind, err := c.call(ctx, out)
+		st, kind, err := c.roundTrip(ctx, out)
 		if err == nil {
-			if err = ep.verdict(out.info, to, st); err != nil && st.hasBody {
-				(&body{st: st, ctx: ctx}).Close()
+			if err = ep.responseError(out.info, to, st); err != nil && st.hasBody {
+				(&bodyReader{st: st, ctx: ctx}).Close()
 			}
 			return st, err
 		}
-		again := attempt == 0 && c.gone.Load() && ctx.Err() == nil && out.body.reader == nil
-		if kind == ErrUnsent && again || errors.Is(err, errRetired) {
+		canRetry := attempt == 0 && c.unusable.Load() && ctx.Err() == nil && out.body.reader == nil
+		if kind == ErrUnsent && canRetry || errors.Is(err, errRetired) {
 			ep.env.Sometimes("rpc: a call moves to a new connection", true)
 			continue
 		}
-		return nil, ep.failed(out.info, to, kind, err)
+		return nil, ep.callError(out.info, to, kind, err)
 	}
 }
 
-func (ep *Endpoint) failed(info *methodInfo, to *peer, kind, cause error) error {
+func (ep *Endpoint) callError(info *methodInfo, to *peer, kind, cause error) error {
 	if errors.Is(cause, ErrUnknownPeer) {
 		kind, cause = ErrUnknownPeer, nil
 	}
 	return &Error{Method: info.name, Peer: to.id, Kind: kind, Cause: cause}
 }
 
-// verdict returns the error that an answer carries, nil for a good one.
-func (ep *Endpoint) verdict(info *methodInfo, to *peer, st *stream) error {
+// responseError returns the error carried by a response, or nil if the call succeeded.
+func (ep *Endpoint) responseError(info *methodInfo, to *peer, st *stream) error {
 	if st.status == statusOK {
 		return nil
 	}
-	e := &Error{Method: info.name, Peer: to.id, Kind: st.status.kind()}
-	f, err := parseFault(st.msg)
+	e := &Error{Method: info.name, Peer: to.id, Kind: st.status.errorKind()}
+	f, err := parseWireError(st.msg)
 	switch {
 	case err != nil:
 		e.Cause = err
 	case e.Kind == ErrRemote:
-		e.Code, e.Cause = f.code, f.error()
+		e.Code, e.Cause = f.code, f.toError()
 	}
 	return e
 }
 
-// call sends a call on this connection and waits for the answer.
-func (c *conn) call(ctx context.Context, out outgoing) (st *stream, kind, err error) {
+// roundTrip sends a request on this connection and waits for the response.
+func (c *conn) roundTrip(ctx context.Context, out outgoingCall) (st *stream, kind, err error) {
 	st = c.newStream()
-	rest, err := c.open(ctx, st, out)
+	rest, err := c.openStream(ctx, st, out)
 	if err != nil {
 		return nil, ErrUnsent, err
 	}
 	err = st.sendRest(ctx, rest, out.body)
 	if broken := (*bodyError)(nil); err == nil || !errors.As(err, &broken) {
-		err = st.await(ctx) // an answer may arrive before all was sent
+		err = st.awaitResponse(ctx) // the response may arrive before the request is fully sent
 	}
 	if err != nil {
-		return nil, c.abandon(st), err
+		return nil, c.cancelCall(st), err
 	}
 	return st, nil, nil
 }
 
 func (c *conn) newStream() *stream {
-	return &stream{c: c, credit: sendCredit{left: int64(c.theirs.window)},
-		recv: newRecvCredit(c.ep.cfg.window(c.class))}
+	return &stream{c: c, credit: sendCredit{available: int64(c.peerHello.window)},
+		recv: newRecvCredit(c.ep.cfg.windowFor(c.class))}
 }
 
 // streamMax is the highest stream number. A connection that reaches it is replaced.
 const streamMax = math.MaxUint32
 
-// open numbers the stream and queues the head of the call; rest is the unsent part of its message.
-func (c *conn) open(ctx context.Context, st *stream, out outgoing) (rest []byte, err error) {
+// openStream assigns the stream its number and queues the request's first frame. rest is the part of the
+// message that did not fit.
+func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (rest []byte, err error) {
 	name := out.info.name
 	size := headerSize + min(1+len(name)+requestFixed+len(out.msg), payloadMax)
-	if err := c.reserve(ctx, st, size); err != nil {
+	if err := c.reserveQueueSpace(ctx, st, size); err != nil {
 		return nil, err
 	}
-	head := request{method: []byte(name), now: c.ep.envelope()}
+	head := requestHead{method: []byte(name), envelope: c.ep.currentEnvelope()}
 	if left, ok := c.env.Remaining(ctx); ok {
-		head.left = max(left, 1)
+		head.timeout = max(left, 1)
 	}
-	frame, rest := requestFrame(0, out.body.flags(), head, out.msg)
+	frame, rest := requestFrame(0, out.body.headFlags(), head, out.msg)
 	c.lock.Lock()
-	if err := c.openable(st); err != nil {
-		c.unreserve(size)
+	if err := c.checkOpenable(st); err != nil {
+		c.releaseQueueSpace(size)
 		c.lock.Unlock()
 		return nil, err
 	}
-	c.last++
-	st.id = c.last
+	c.lastStreamID++
+	st.id = c.lastStreamID
 	if st.id == streamMax || st.id == c.ep.cfg.CallsPerConn {
 		c.retired = true
-		c.gone.Store(true)
+		c.unusable.Store(true)
 	}
 	binary.BigEndian.PutUint32(frame[5:], st.id)
 	c.streams[st.id] = st
-	c.endRest()
-	c.load.Add(1)
+	c.leaveIdle()
+	c.activeStreams.Add(1)
 	c.pushHead(st, frame)
 	c.lock.Unlock()
 	return rest, nil
 }
 
-func (c *conn) openable(st *stream) error {
+func (c *conn) checkOpenable(st *stream) error {
 	if c.retired {
 		return errRetired
 	}
-	return c.sendable(st)
+	return c.checkSendable(st)
 }
 
-// unreserve releases unused reserved room. Under lock.
-func (c *conn) unreserve(n int) {
-	if c.dead == nil {
-		c.queued -= n
-		c.grantRoom()
+// releaseQueueSpace releases n bytes of reserved queue space that were not used. The caller must hold c.lock.
+func (c *conn) releaseQueueSpace(n int) {
+	if c.closeErr == nil {
+		c.queuedBytes -= n
+		c.grantQueueSpace()
 	}
 }
 
-// await waits until the message of the answer is complete.
-func (st *stream) await(ctx context.Context) error {
+// awaitResponse blocks until the response message has fully arrived.
+func (st *stream) awaitResponse(ctx context.Context) error {
 	st.c.lock.Lock()
 	defer st.c.lock.Unlock()
 	for !st.answered {
-		if st.noRecv != nil {
-			return st.noRecv
+		if st.recvErr != nil {
+			return st.recvErr
 		}
 		if err := st.waitSend(ctx); err != nil {
 			return err
@@ -151,31 +152,32 @@ func (st *stream) await(ctx context.Context) error {
 	return nil
 }
 
-// abandon cancels a call and tells the peer. It returns the kind of error: whether the peer may have acted.
-func (c *conn) abandon(st *stream) (kind error) {
+// cancelCall cancels a call, sending a reset if the peer has been sent any of it. It returns ErrUnknown if
+// the peer may have executed the call, and ErrUnsent otherwise.
+func (c *conn) cancelCall(st *stream) (kind error) {
 	kind = ErrUnknown
 	c.lock.Lock()
 	var err error
 	done := false
 	if !st.sent {
 		kind = ErrUnsent
-		if c.dead == nil {
-			c.withdraw(st)
+		if c.closeErr == nil {
+			c.withdrawFrames(st)
 		}
-	} else if c.dead == nil && st.noRecv == nil && !st.ended {
-		err = c.pushControl(fault{code: codeCanceled, text: "the caller gave up"}.frame(st.id))
+	} else if c.closeErr == nil && st.recvErr == nil && !st.ended {
+		err = c.pushControl(wireError{code: codeCanceled, text: "the caller gave up"}.resetFrame(st.id))
 	}
-	if c.dead == nil {
-		done = c.forget(st)
+	if c.closeErr == nil {
+		done = c.removeStream(st)
 	}
-	st.discard()
+	st.discardUnread()
 	c.lock.Unlock()
-	c.settle(err, done)
+	c.closeIfNeeded(err, done)
 	return kind
 }
 
-// fits checks a message's length before it is sent.
-func fits(msg []byte) error {
+// checkMessageSize returns ErrTooLarge if msg exceeds MessageMax.
+func checkMessageSize(msg []byte) error {
 	if len(msg) > MessageMax {
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), MessageMax)
 	}

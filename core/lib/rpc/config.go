@@ -9,55 +9,58 @@ import (
 	"granary/core/rt"
 )
 
-// The protocol versions that this code speaks.
+// The range of supported protocol versions.
 const (
 	VersionLowest  = 1
 	VersionHighest = 1
 )
 
-// MessageMax is the longest message of a call, in bytes, encoded. What is longer goes into a body.
+// MessageMax is the maximum encoded size of a request or response message, in bytes. Larger data must be sent
+// as a Body.
 const MessageMax = 4 << 20
 
-// Clock is the node's hybrid logical clock, an *hlc.Clock.
+// Clock is the part of the node's hybrid logical clock (see hlc.Clock) that an Endpoint uses.
 type Clock interface {
-	// Last returns the highest stamp that was issued or merged.
+	// Last returns the highest timestamp issued or merged.
 	Last() hlc.Stamp
-	// Merge makes every stamp that will be issued exceed s. It must not wait.
+	// Merge advances the clock so that later timestamps exceed s. It must not block.
 	Merge(s hlc.Stamp)
 }
 
-// Route says how to reach a peer.
+// Route is the address at which to dial a peer, and the identity to present.
 type Route struct {
 	Addr string
 	As   *Identity // nil: the node's own identity
 }
 
-// Hooks are callbacks of upper layers. All are called often, from many tasks, and must not wait.
+// Hooks holds callbacks into the upper layers. They are called frequently from many tasks, and must not
+// block.
 type Hooks struct {
-	// Route returns how to reach a peer; ok is false if it is unknown. nil: no peer is known.
+	// Route returns the route to a peer; ok is false if the peer is unknown. If Route is nil, all peers are
+	// unknown.
 	Route func(peer rt.NodeID) (route Route, ok bool)
-	// Permit decides whether a peer may call a method, by a request that takes so much memory. nil: every
-	// admitted peer may call all.
+	// Permit reports whether a peer may call a method with a request that reserves the given number of bytes.
+	// If nil, every admitted peer may call every method.
 	Permit func(peer rt.NodeID, method string, bytes int64) bool
-	// Layout is the layout version that goes into every message. nil: 0.
+	// Layout returns the layout version to include in every message. If nil, the version is 0.
 	Layout func() uint64
-	// OnLayout is called if a message has another layout version than Layout returns. nil: ignored.
+	// OnLayout, if not nil, is called when a received message has a layout version other than Layout's.
 	OnLayout func(from rt.NodeID, version uint64)
-	// Piggyback returns bytes to add to pings and their answers on Meta connections, at most PiggybackMax;
-	// nil: none. It is called for each, and must not wait. answer says for which of the two.
+	// Piggyback, if not nil, returns up to PiggybackMax bytes to attach to each ping and pong on Meta
+	// connections. answer is true for a pong. It must not block.
 	Piggyback func(answer bool) []byte
-	// OnPiggyback is called with the bytes that a peer sent. It must not wait, nor keep them. If they came
-	// with an answer, asked is when this node sent the ping, so the bytes are newer than that. It is 0 if
-	// they came with a peer's own ping. nil: ignored.
+	// OnPiggyback, if not nil, receives the bytes that a peer attached to a ping or pong. It must not block
+	// or retain them. For a pong, asked is the time at which this node sent the ping, so the bytes are newer
+	// than that. For a peer's own ping, asked is 0.
 	OnPiggyback func(from rt.NodeID, news []byte, asked time.Duration)
 }
 
-// PiggybackMax is the most bytes that a ping carries for upper layers.
+// PiggybackMax is the maximum number of bytes that upper layers may attach to a ping or pong.
 const PiggybackMax = 256
 
 // Config holds the limits of an Endpoint. Start from DefaultConfig.
 type Config struct {
-	// Clock stamps every message. Required.
+	// Clock provides the timestamp of every message. It is required.
 	Clock Clock
 	// Feature is the feature level announced to peers.
 	Feature uint32
@@ -65,80 +68,82 @@ type Config struct {
 	// MetaWindowBytes and BulkWindowBytes bound the data that one stream buffers at the receiver.
 	MetaWindowBytes int
 	BulkWindowBytes int
-	// QueueMaxBytes bounds the bytes that wait to be sent on one connection. Beyond it callers wait within
-	// their deadline.
+	// QueueMaxBytes limits the bytes queued for sending on one connection. When the queue is full, callers
+	// wait until their deadline.
 	QueueMaxBytes int
 	// RequestsMax bounds the requests in progress for one peer.
 	RequestsMax int
-	// InboundMaxBytes bounds the memory reserved for messages and bodies of the requests in progress, of all
-	// peers together. A request with a body reserves a window. One peer gets three quarters at most, so a
-	// stolen node cannot keep out the calls that remove it.
+	// InboundMaxBytes limits the memory reserved for the messages and bodies of requests in progress, across
+	// all peers. A request with a body reserves one window. A single peer may use at most three quarters, so
+	// a compromised node cannot crowd out the calls that remove it.
 	InboundMaxBytes int64
-	// BulkConnsMax is how many Bulk connections may be dialled to one peer. Another one is opened when all
-	// have two calls in progress.
+	// BulkConnsMax is the maximum number of Bulk connections dialled to one peer. An additional connection is
+	// opened when each existing connection has two calls in progress.
 	BulkConnsMax int
-	// ParallelMax is how many lanes may be open to one peer (Endpoint.ParallelConns), and ParallelTotalMax
-	// how many to all peers together, first come, first served. ParallelRest is the time without use after
-	// which a lane is closed.
-	ParallelMax      int
-	ParallelTotalMax int
-	ParallelRest     time.Duration
-	// CallsPerConn is after how many calls a connection is replaced by a new one. 0: when the stream
-	// numbers are used up.
+	// ParallelMax is the maximum number of parallel connections to one peer (see Endpoint.ParallelConns).
+	// ParallelTotalMax is the maximum across all peers, allocated first come, first served. A parallel
+	// connection is closed after being unused for ParallelIdleTimeout.
+	ParallelMax         int
+	ParallelTotalMax    int
+	ParallelIdleTimeout time.Duration
+	// CallsPerConn is the number of calls after which a connection is replaced. If 0, it is replaced only
+	// when its stream numbers are exhausted.
 	CallsPerConn uint32
-	// AcceptedMax is how many connections of one class are held open for one peer; the oldest gives way.
+	// AcceptedMax is the maximum number of accepted connections per peer and class. Beyond it, the oldest is
+	// closed.
 	AcceptedMax int
 
-	// PingEvery is the time between pings on each dialled connection that does not rest. The other end pings
-	// too if it has sent nothing for one and a half times as long. These pings may wait behind data.
+	// PingEvery is the ping interval on each dialled connection, except idle Bulk connections. The accepting
+	// end also pings when it has not sent for one and a half intervals, because the dialler's pings may be
+	// queued behind data.
 	PingEvery time.Duration
-	// SilenceMax is how long a connection may be silent before it is closed, which may take half of PingEvery
-	// longer. At least twice PingEvery.
+	// SilenceMax is the time without received data after which a connection is closed. Detection may take up
+	// to half a PingEvery longer. It must be at least twice PingEvery.
 	SilenceMax time.Duration
-	// DialTimeout bounds connecting, HelloTimeout the exchange of hellos after it.
+	// DialTimeout limits the time to connect, and HelloTimeout the subsequent exchange of hello frames.
 	DialTimeout  time.Duration
 	HelloTimeout time.Duration
-	// BackoffMin and BackoffMax bound the time after a failed dial during which calls to the peer fail at
-	// once. It doubles with every failure, and ends when the peer itself connects.
+	// BackoffMin and BackoffMax bound the backoff after a failed dial, during which calls to the peer fail
+	// immediately. The backoff doubles with every failure, and is reset when the peer connects to this node.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
 
-	// EncodeSelf encodes and decodes the messages of calls to the node itself too.
+	// EncodeSelf makes calls to the local node encode and decode their messages like remote calls.
 	EncodeSelf bool
 }
 
-// DefaultConfig returns the limits that suit most clusters. Clock is not set.
+// DefaultConfig returns limits that suit most clusters. The caller must set Clock.
 func DefaultConfig() Config {
 	return Config{
-		MetaWindowBytes:  256 << 10,
-		BulkWindowBytes:  1<<20 + 64<<10, // a whole block and its envelope without a pause
-		QueueMaxBytes:    1 << 20,
-		RequestsMax:      1024,
-		InboundMaxBytes:  128 << 20,
-		BulkConnsMax:     4,
-		ParallelMax:      80,  // a block, at 10 segments each
-		ParallelTotalMax: 480, // of six far peers; some 30 MiB
-		ParallelRest:     10 * time.Minute,
-		AcceptedMax:      128,
-		PingEvery:        time.Second,
-		SilenceMax:       3 * time.Second,
-		DialTimeout:      5 * time.Second,
-		HelloTimeout:     5 * time.Second,
-		BackoffMin:       100 * time.Millisecond,
-		BackoffMax:       time.Second,
+		MetaWindowBytes:     256 << 10,
+		BulkWindowBytes:     1<<20 + 64<<10, // a whole block and its message, without stalling
+		QueueMaxBytes:       1 << 20,
+		RequestsMax:         1024,
+		InboundMaxBytes:     128 << 20,
+		BulkConnsMax:        4,
+		ParallelMax:         80,  // one block, at 10 TCP segments per connection
+		ParallelTotalMax:    480, // six distant peers; about 30 MiB
+		ParallelIdleTimeout: 10 * time.Minute,
+		AcceptedMax:         128,
+		PingEvery:           time.Second,
+		SilenceMax:          3 * time.Second,
+		DialTimeout:         5 * time.Second,
+		HelloTimeout:        5 * time.Second,
+		BackoffMin:          100 * time.Millisecond,
+		BackoffMax:          time.Second,
 	}
 }
 
-// Validate reports every fault at once.
+// Validate checks the configuration and reports all invalid fields at once.
 func (c Config) Validate() error {
-	var faults []error
+	var errs []error
 	atLeast := func(name string, value, low int64) {
 		if value < low {
-			faults = append(faults, fmt.Errorf("rpc config: %s is %d, want at least %d", name, value, low))
+			errs = append(errs, fmt.Errorf("rpc config: %s is %d, want at least %d", name, value, low))
 		}
 	}
 	if c.Clock == nil {
-		faults = append(faults, errors.New("rpc config: Clock is not set"))
+		errs = append(errs, errors.New("rpc config: Clock is not set"))
 	}
 	atLeast("MetaWindowBytes", int64(c.MetaWindowBytes), 1)
 	atLeast("BulkWindowBytes", int64(c.BulkWindowBytes), 1)
@@ -150,7 +155,7 @@ func (c Config) Validate() error {
 	atLeast("BulkConnsMax", int64(c.BulkConnsMax), 1)
 	atLeast("LanesMax", int64(c.ParallelMax), 0)
 	atLeast("LanesTotalMax", int64(c.ParallelTotalMax), 0)
-	atLeast("LaneRest", int64(c.ParallelRest), 1)
+	atLeast("LaneRest", int64(c.ParallelIdleTimeout), 1)
 	atLeast("AcceptedMax", int64(c.AcceptedMax), 1)
 	atLeast("PingEvery", int64(c.PingEvery), int64(time.Millisecond))
 	atLeast("SilenceMax", int64(c.SilenceMax), 2*int64(c.PingEvery))
@@ -158,10 +163,10 @@ func (c Config) Validate() error {
 	atLeast("HelloTimeout", int64(c.HelloTimeout), 1)
 	atLeast("BackoffMin", int64(c.BackoffMin), 1)
 	atLeast("BackoffMax", int64(c.BackoffMax), int64(c.BackoffMin))
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-func (c Config) window(class Class) int {
+func (c Config) windowFor(class Class) int {
 	if class == Bulk {
 		return c.BulkWindowBytes
 	}

@@ -9,52 +9,52 @@ import (
 	"granary/core/rt"
 )
 
-// conn is one connection and the streams on it. It has two tasks: one reads (run), one writes (writeLoop).
-// Callers and handlers only queue frames and wait on their streams.
+// conn multiplexes streams over one transport connection. It has a reader task (run) and a writer task
+// (writeLoop). Callers and handlers only queue frames and wait on their streams.
 //
 // Invariants, all under lock:
 //
-//  1. Once dead is set, streams and the queues are empty, and nothing is added to them again.
-//  2. Numbers are given, and frames queued, in the same critical section: requests leave in the order of
-//     their numbers.
-//  3. A stream's frames leave in the order in which they were queued, except that heads and control frames
-//     overtake data. What depends on data being there (the end) rides on data.
-//  4. queued is the sum of the lengths of data and head frames in the queues, and of reservations not yet
-//     used. It exceeds QueueMaxBytes only for a single frame.
+//  1. Once closeErr is set, streams and the queues are empty and stay empty.
+//  2. A stream is numbered and its first frame is queued in the same critical section, so requests are sent
+//     in the order of their numbers.
+//  3. A stream's frames are sent in the order queued, except that head frames and control frames overtake
+//     data frames. The end of a stream must follow its data, so it is a flag on a data frame.
+//  4. queuedBytes is the total length of the queued data and head frames plus the unused reservations. It
+//     exceeds QueueMaxBytes only when a single frame does.
 type conn struct {
-	ep       *Endpoint
-	env      rt.Env
-	peer     *peer
-	raw      Conn
-	class    Class
-	dialled  bool
-	parallel bool // see parallel.go; of an accepted connection, once hellos are exchanged
-	started  time.Duration
-	heard    atomic.Int64 // env.Now of the last arrival
-	said     atomic.Int64 // env.Now of the last Write
-	load     atomic.Int64 // streams on it
-	gone     atomic.Bool  // dead or retired: not for new calls
+	ep            *Endpoint
+	env           rt.Env
+	peer          *peer
+	raw           Conn
+	class         Class
+	dialled       bool
+	parallel      bool // see parallel.go; on the accepting end, set by the hello
+	started       time.Duration
+	lastRead      atomic.Int64 // env.Now when data last arrived
+	lastWrite     atomic.Int64 // env.Now of the last Write
+	activeStreams atomic.Int64 // number of open streams
+	unusable      atomic.Bool  // closed or retired: takes no new calls
 
-	lock    rt.Locker
-	dead    error
-	ready   bool // hellos are exchanged
-	retired bool // its stream numbers are used up; it closes after the last call
-	theirs  hello
-	streams map[uint32]*stream
-	last    uint32 // the highest stream number used so far
-	urgent  frameQueue
-	data    frameQueue
-	queued  int
-	control int // bytes of control frames in urgent
-	room    []*stream
-	writer  rt.Waiter
-	idle    bool // the writer waits, or is about to
-	pingAt  time.Duration
-	usedAt  time.Duration // of a lane: when its last call began
-	token   uint64        // of the ping that was not answered yet, 0 if there is none
+	lock          rt.Locker
+	closeErr      error
+	ready         bool // hellos have been exchanged
+	retired       bool // out of stream numbers; closes after its last call
+	peerHello     hello
+	streams       map[uint32]*stream
+	lastStreamID  uint32 // the highest stream number used so far
+	priorityQueue frameQueue
+	dataQueue     frameQueue
+	queuedBytes   int
+	controlBytes  int // size of the control frames in priorityQueue
+	spaceWaiters  []*stream
+	writer        rt.Waiter
+	writerIdle    bool // the writer is parked or about to park
+	pingAt        time.Duration
+	usedAt        time.Duration // when the connection last stopped being idle
+	pingToken     uint64        // token of the outstanding ping, or 0
 }
 
-// controlMaxBytes bounds the control frames that wait for a peer which does not read.
+// controlMaxBytes limits the control frames queued for a peer that has stopped reading.
 const controlMaxBytes = 256 << 10
 
 func newConn(ep *Endpoint, raw Conn, dialled bool) *conn {
@@ -64,28 +64,28 @@ func newConn(ep *Endpoint, raw Conn, dialled bool) *conn {
 		started: ep.env.Now(),
 	}
 	c.usedAt, c.pingAt = c.started, c.started
-	c.heard.Store(int64(c.started))
-	c.said.Store(int64(c.started))
+	c.lastRead.Store(int64(c.started))
+	c.lastWrite.Store(int64(c.started))
 	return c
 }
 
-// greet exchanges hellos. The endpoint's keeper closes the connection when it takes too long.
-func (c *conn) greet(r *frameReader) error {
+// exchangeHellos performs the handshake. If it exceeds HelloTimeout, keepaliveLoop closes the connection.
+func (c *conn) exchangeHellos(r *frameReader) error {
 	mine := hello{
 		lowest: VersionLowest, highest: VersionHighest, feature: c.ep.cfg.Feature,
-		window: uint32(c.ep.cfg.window(c.class)), now: c.ep.envelope(), parallel: c.parallel,
+		window: uint32(c.ep.cfg.windowFor(c.class)), envelope: c.ep.currentEnvelope(), parallel: c.parallel,
 	}
-	if _, err := c.raw.Write(mine.frame()); err != nil {
+	if _, err := c.raw.Write(mine.encodeFrame()); err != nil {
 		return err
 	}
-	h, err := r.header()
+	h, err := r.readHeader()
 	if err != nil {
 		return err
 	}
 	if h.kind != kindHello {
 		return fmt.Errorf("%w: type %d instead of a hello", errFrame, h.kind)
 	}
-	b, err := r.payload(h)
+	b, err := r.readPayload(h)
 	if err != nil {
 		return err
 	}
@@ -101,68 +101,70 @@ func (c *conn) greet(r *frameReader) error {
 		return fmt.Errorf("%w: here %d to %d, there %d to %d", ErrVersion, mine.lowest, mine.highest,
 			theirs.lowest, theirs.highest)
 	}
-	c.ep.observe(c.peer.id, theirs.now)
+	c.ep.mergeEnvelope(c.peer.id, theirs.envelope)
 	c.ep.lock.Lock()
 	c.peer.feature, c.peer.greeted = theirs.feature, true
 	c.ep.lock.Unlock()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.theirs, c.ready = theirs, c.dead == nil
+	c.peerHello, c.ready = theirs, c.closeErr == nil
 	c.parallel = c.parallel || theirs.parallel && !c.dialled
-	return c.dead
+	return c.closeErr
 }
 
-// run reads the connection until it ends. established is called once hellos are exchanged.
+// run is the reader task: it performs the handshake, calls established, and reads frames until the connection
+// closes.
 func (c *conn) run(established func()) {
 	r := newFrameReader(c)
-	err := c.greet(r)
+	err := c.exchangeHellos(r)
 	if err == nil {
 		c.ep.group.Go("rpc.write", c.writeLoop)
 		established()
 		err = c.readLoop(r)
 	}
-	c.fail(fmt.Errorf("%w: %w", ErrConnLost, err))
+	c.closeWithError(fmt.Errorf("%w: %w", ErrConnLost, err))
 }
 
-// fail ends the connection and everything on it. Only the first call counts.
-func (c *conn) fail(err error) {
+// closeWithError closes the connection and fails all its streams with err. Only the first call has any
+// effect.
+func (c *conn) closeWithError(err error) {
 	c.lock.Lock()
-	if c.dead != nil {
+	if c.closeErr != nil {
 		c.lock.Unlock()
 		return
 	}
-	c.dead = err
-	c.gone.Store(true)
-	hit := make([]*stream, 0, len(c.streams)+len(c.room))
+	c.closeErr = err
+	c.unusable.Store(true)
+	affected := make([]*stream, 0, len(c.streams)+len(c.spaceWaiters))
 	for _, id := range sortedIDs(c.streams) {
-		hit = append(hit, c.streams[id])
+		affected = append(affected, c.streams[id])
 	}
-	hit = append(hit, c.room...)
-	for _, st := range hit {
+	affected = append(affected, c.spaceWaiters...)
+	for _, st := range affected {
 		st.stop(err)
 	}
 	clear(c.streams)
-	c.load.Store(0)
-	c.room, c.urgent, c.data, c.queued, c.control = nil, frameQueue{}, frameQueue{}, 0, 0
+	c.activeStreams.Store(0)
+	c.spaceWaiters, c.priorityQueue, c.dataQueue, c.queuedBytes, c.controlBytes = nil, frameQueue{}, frameQueue{}, 0, 0
 	c.lock.Unlock()
 
 	c.raw.Close()
-	c.ep.drop(c)
+	c.ep.unregisterConn(c)
 	c.writer.Unpark()
-	for _, st := range hit {
-		st.over()
+	for _, st := range affected {
+		st.notifyStopped()
 	}
 }
 
-// over notifies the tasks that wait for the stream, or serve it, that it was stopped. Called without the
-// lock.
-func (st *stream) over() {
+// notifyStopped wakes the tasks waiting on a stopped stream and cancels its handler. It must be called
+// without the connection's lock.
+func (st *stream) notifyStopped() {
 	st.wake()
 	if st.cancel != nil {
 		st.cancel()
 	}
 	if !st.started {
-		st.c.ep.release(st)
+		st.c.ep.releaseRequest(st)
 	}
 }
 
@@ -175,33 +177,34 @@ func sortedIDs(m map[uint32]*stream) []uint32 {
 	return ids
 }
 
-// forget removes st from the connection. Under lock. It reports whether the connection must be closed, being
-// retired and without other calls.
-func (c *conn) forget(st *stream) (done bool) {
+// removeStream removes st from the connection and reports whether the connection must now be closed, because
+// it is retired and this was its last call. The caller must hold c.lock.
+func (c *conn) removeStream(st *stream) (done bool) {
 	if c.streams[st.id] != st {
 		return false
 	}
 	delete(c.streams, st.id)
-	c.load.Add(-1)
+	c.activeStreams.Add(-1)
 	return c.retired && len(c.streams) == 0
 }
 
-// errRetired ends a connection that has used up its stream numbers, after its last call.
+// errRetired closes a connection that has exhausted its stream numbers, after its last call.
 var errRetired = fmt.Errorf("%w: stream numbers used up", ErrConnLost)
 
-// excuse subtracts time in which this node itself did not run from the peer's silence.
-func (c *conn) excuse(now, late time.Duration) {
-	heard := c.heard.Load()
-	c.heard.CompareAndSwap(heard, min(heard+int64(late), int64(now)))
+// discountStall excludes a period in which this node was stalled from the time that the peer has been silent.
+func (c *conn) discountStall(now, stall time.Duration) {
+	heard := c.lastRead.Load()
+	c.lastRead.CompareAndSwap(heard, min(heard+int64(stall), int64(now)))
 }
 
-// tend sends a ping when one is due. An error means that the connection must be closed.
-func (c *conn) tend(now time.Duration) error {
+// checkLiveness sends a ping if one is due. It returns an error if the connection has timed out and must be
+// closed.
+func (c *conn) checkLiveness(now time.Duration) error {
 	c.lock.Lock()
 	cfg := &c.ep.cfg
-	silent := now - time.Duration(c.heard.Load())
+	silent := now - time.Duration(c.lastRead.Load())
 	switch {
-	case c.dead != nil:
+	case c.closeErr != nil:
 		c.lock.Unlock()
 		return nil
 	case !c.ready:
@@ -210,67 +213,68 @@ func (c *conn) tend(now time.Duration) error {
 			return fmt.Errorf("%w: no hello within %v", ErrSilent, cfg.HelloTimeout)
 		}
 		return nil
-	case c.rests():
+	case c.isIdleBulk():
 		c.lock.Unlock()
-		return c.tendResting(now)
+		return c.checkIdleLiveness(now)
 	case silent >= cfg.SilenceMax:
 		c.lock.Unlock()
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	}
-	due := c.dialled && c.token == 0 && now-c.pingAt >= cfg.PingEvery
-	mute := now-time.Duration(c.said.Load()) >= cfg.PingEvery*3/2
+	due := c.dialled && c.pingToken == 0 && now-c.pingAt >= cfg.PingEvery
+	mute := now-time.Duration(c.lastWrite.Load()) >= cfg.PingEvery*3/2
 	c.lock.Unlock()
 	switch {
 	case due:
-		c.ping(uint64(now))
+		c.sendPing(uint64(now))
 	case mute:
-		c.ping(0)
+		c.sendPing(0)
 	}
 	return nil
 }
 
-// ping sends a ping. With a token, the time of sending, it measures the round trip, one at a time. Without a
-// token it only shows that this end is alive.
-func (c *conn) ping(token uint64) {
-	frame := ping{token: token, now: c.ep.envelope(), piggyback: c.piggyback(false)}.frame(kindPing)
+// sendPing sends a ping. A non-zero token is the send time, and makes the ping measure the round-trip time;
+// only one such ping is outstanding at a time. With a zero token the ping is only a keepalive.
+func (c *conn) sendPing(token uint64) {
+	frame := ping{token: token, envelope: c.ep.currentEnvelope(),
+		piggyback: c.piggybackData(false)}.encodeFrame(kindPing)
 	c.lock.Lock()
 	if token != 0 {
-		c.pingAt, c.token = time.Duration(token), token
+		c.pingAt, c.pingToken = time.Duration(token), token
 	}
 	err := c.pushControl(frame)
 	c.lock.Unlock()
 	if err != nil {
-		c.fail(err)
+		c.closeWithError(err)
 	}
 }
 
-// piggyback returns the bytes of upper layers for the pings of this connection.
-func (c *conn) piggyback(answer bool) []byte {
+// piggybackData returns the upper layers' bytes to attach to a ping or pong on this connection.
+func (c *conn) piggybackData(answer bool) []byte {
 	if c.class != Meta || c.parallel || c.ep.hooks.Piggyback == nil {
 		return nil
 	}
 	return c.ep.hooks.Piggyback(answer)
 }
 
-// onPiggyback passes the bytes of a ping to the hook. asked is the sending time of the ping that it answers;
-// 0 if it answers none.
-func (c *conn) onPiggyback(p ping, asked time.Duration) {
+// onPiggyback passes the bytes attached to a ping or pong to Hooks.OnPiggyback. For a pong, pingSentAt is the
+// send time of the matching ping; otherwise it is 0.
+func (c *conn) onPiggyback(p ping, pingSentAt time.Duration) {
 	if len(p.piggyback) > 0 && c.ep.hooks.OnPiggyback != nil {
-		c.ep.hooks.OnPiggyback(c.peer.id, p.piggyback, asked)
+		c.ep.hooks.OnPiggyback(c.peer.id, p.piggyback, pingSentAt)
 	}
 }
 
-// pong handles the answer to a ping.
-func (c *conn) pong(p ping) {
+// onPong handles a pong, recording the round-trip time if it matches the outstanding ping.
+func (c *conn) onPong(p ping) {
 	now := c.env.Now()
 	c.lock.Lock()
-	measures := p.token != 0 && p.token == c.token
+	measures := p.token != 0 && p.token == c.pingToken
 	if measures {
-		c.token = 0
+		c.pingToken = 0
 	}
 	c.lock.Unlock()
 	if measures && c.class == Meta {
-		c.ep.measured(c.peer, now-time.Duration(p.token))
+		c.ep.recordRTT(c.peer, now-time.Duration(p.token))
 		c.onPiggyback(p, time.Duration(p.token))
 	}
 }

@@ -7,16 +7,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever the order of sending, arriving, reading and granting: the receiver never buffers more than its
-// window, and when all is read and granted the sender can go on.
+// For any interleaving of sending, receiving, reading and granting, the receiver never buffers more than its
+// window, and the sender can continue once all data has been read and granted.
 func TestCreditLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		window := rapid.IntRange(1, 1000).Draw(t, "window")
-		send, recv := sendCredit{left: int64(window)}, newRecvCredit(window)
+		send, recv := sendCredit{available: int64(window)}, newRecvCredit(window)
 		var flying, grants []int
 		buffered := 0
 		check := func() {
-			if int64(buffered)+recv.open+recv.owed != recv.window {
+			if int64(buffered)+recv.outstanding+recv.owed != recv.window {
 				t.Fatalf("%d buffered, and %+v", buffered, recv)
 			}
 		}
@@ -30,7 +30,7 @@ func TestCreditLaws(t *testing.T) {
 				if len(flying) == 0 {
 					return
 				}
-				if err := recv.arrived(flying[0]); err != nil {
+				if err := recv.recordReceived(flying[0]); err != nil {
 					t.Fatal(err)
 				}
 				buffered += flying[0]
@@ -39,7 +39,7 @@ func TestCreditLaws(t *testing.T) {
 			"read": func(t *rapid.T) {
 				n := rapid.IntRange(0, buffered).Draw(t, "n")
 				buffered -= n
-				if more := recv.consumed(n); more > 0 {
+				if more := recv.recordConsumed(n); more > 0 {
 					grants = append(grants, int(more))
 				}
 			},
@@ -56,29 +56,29 @@ func TestCreditLaws(t *testing.T) {
 		}
 		t.Repeat(steps)
 		for _, n := range flying {
-			if err := recv.arrived(n); err != nil {
+			if err := recv.recordReceived(n); err != nil {
 				t.Fatal(err)
 			}
 			buffered += n
 		}
-		if more := recv.consumed(buffered); more > 0 {
+		if more := recv.recordConsumed(buffered); more > 0 {
 			grants = append(grants, int(more))
 		}
 		for _, n := range grants {
 			_ = send.grant(uint32(n))
 		}
-		if send.left == 0 {
+		if send.available == 0 {
 			t.Fatalf("all is read, and the sender still waits: %+v", recv)
 		}
 	})
 }
 
-func TestCreditRefusals(t *testing.T) {
+func TestCreditViolationsAreRejected(t *testing.T) {
 	recv := newRecvCredit(10)
-	if err := recv.arrived(11); err == nil {
+	if err := recv.recordReceived(11); err == nil {
 		t.Error("11 bytes were taken on a credit of 10")
 	}
-	send := sendCredit{left: 10}
+	send := sendCredit{available: 10}
 	for _, more := range []uint32{0, windowMax} {
 		if err := send.grant(more); err == nil {
 			t.Errorf("a grant of %d was taken", more)
@@ -88,34 +88,34 @@ func TestCreditRefusals(t *testing.T) {
 
 func TestRTT(t *testing.T) {
 	var r RTT
-	r.add(80 * time.Millisecond)
+	r.addSample(80 * time.Millisecond)
 	if r.Mean != 80*time.Millisecond || r.Dev != 40*time.Millisecond || r.Least != 80*time.Millisecond {
 		t.Errorf("first sample: %+v", r)
 	}
 	for range 200 {
-		r.add(100 * time.Millisecond)
+		r.addSample(100 * time.Millisecond)
 	}
 	if r.Mean < 99*time.Millisecond || r.Mean > 100*time.Millisecond || r.Dev > time.Millisecond {
 		t.Errorf("after many samples of 100 ms: %v", r)
 	}
-	r.add(900 * time.Millisecond)
+	r.addSample(900 * time.Millisecond)
 	if r.Mean < 199*time.Millisecond || r.Mean > 201*time.Millisecond || r.Dev < 200*time.Millisecond {
 		t.Errorf("after one of 900 ms: %v, want a mean of 200 ms and a deviation of 200 ms", r)
 	}
 }
 
-// A busy peer is not far: the distance is the shortest round trip of the latest.
+// Queueing at a busy peer does not raise RTT.Least, the minimum of the recent round trips.
 func TestRTTLeast(t *testing.T) {
 	var r RTT
-	r.add(time.Millisecond)
+	r.addSample(time.Millisecond)
 	for range rttWindow - 1 {
-		r.add(50 * time.Millisecond)
+		r.addSample(50 * time.Millisecond)
 	}
 	if r.Least != time.Millisecond || r.Mean < 20*time.Millisecond {
 		t.Errorf("with queues: %+v, want a distance of 1 ms", r)
 	}
 	for range 2 * rttWindow {
-		r.add(50 * time.Millisecond)
+		r.addSample(50 * time.Millisecond)
 	}
 	if r.Least != 50*time.Millisecond {
 		t.Errorf("on a longer way: %+v, want a distance of 50 ms", r)

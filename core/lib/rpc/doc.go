@@ -1,66 +1,69 @@
-// Package rpc carries calls between nodes: frames, streams, credit, deadlines and cancellation over any
-// [Transport].
+// Package rpc implements remote procedure calls between nodes, with multiplexed streams, flow control,
+// deadlines and cancellation, over any [Transport].
 //
-// An [Endpoint] is a node's end of all its connections. A [Method] is a typed call; [Handle] gives it a
-// handler on one side, [Method.Call] calls it on the other. Both messages of a call may be followed by a body
-// of any length ([Method.CallBody]). Every call has its own stream, so that calls do not wait for each other.
-// It has its own credit, so a slow reader delays no other call, and buffers nothing beyond its window.
+// An [Endpoint] manages all connections of a node. A [Method] is a typed procedure: [Handle] registers its
+// handler on one node, and [Method.Call] invokes it from another. Both the request and the response message
+// may be followed by a body of any length ([Method.CallBody]). Each call has its own stream with its own
+// flow-control credit, so calls do not block each other, and a slow reader neither delays other calls nor
+// buffers more than its window.
 //
 // The contract with the caller:
 //
-//  1. A call returns with its answer, when its context ends, or when its connection dies. A connection with a
-//     silent peer dies within Config.SilenceMax.
-//  2. An error says whether the peer may have acted: ErrUnsent means that it certainly did not, ErrUnknown
-//     that it may have. See [Error].
-//  3. A handler's context ends at the caller's deadline, when the caller gives up, and when the connection
-//     dies. Deadlines travel as remaining time; no remote clock is trusted. A handler that returns
-//     ErrUnanswered ends a call that its caller does not wait for, see CallWide.
-//  4. A call to the node itself runs the handler at once in the caller's task and encodes nothing: request
-//     and answer are shared. Neither side changes a message once it was handed over. Config.EncodeSelf, set
-//     by the simulator for a share of its runs, sends copies instead. Such a call returns only with its
-//     handler, which may wait for a commit after the context has ended.
-//  5. Every message carries the sender's clock stamp and layout version, and merges into the receiver's clock
-//     before anything else is done with it.
-//  6. [Config] limits all memory. Beyond a limit, senders wait, and receivers answer ErrOverloaded.
+//  1. A call returns when its response arrives, its context is done, or its connection fails. A connection to
+//     a silent peer fails within Config.SilenceMax.
+//  2. An error indicates whether the peer may have executed the call: ErrUnsent means that it certainly did
+//     not, ErrUnknown that it may have. See [Error].
+//  3. A handler's context is done at the caller's deadline, when the caller cancels, or when the connection
+//     fails. Deadlines are sent as remaining time, so no remote clock is trusted. A handler may return
+//     ErrUnanswered to end a call whose response the caller does not need; see CallParallel.
+//  4. A call to the local node runs the handler directly in the caller's task, without encoding, so request
+//     and response are shared. Neither side may modify a message after passing it on. Config.EncodeSelf,
+//     which the simulator sets in some runs, passes copies instead. A local call returns only when its
+//     handler does, and the handler may wait for a commit after the context is done.
+//  5. Every message carries the sender's clock timestamp and layout version. The timestamp is merged into the
+//     receiver's clock before the message is processed.
+//  6. [Config] limits all memory use. At a limit, senders wait and receivers respond with ErrOverloaded.
 //
 // # Connections
 //
-// A node speaks to a peer over connections that it dialled itself: one of class Meta, and up to
-// Config.BulkConnsMax of class Bulk. It answers on the connection of the request. So two nodes that call each
-// other hold two Meta connections, and simultaneous dials need no tie-break.
+// A node sends requests only over connections that it dialled itself: per peer, one of class Meta and up to
+// Config.BulkConnsMax of class Bulk. A response uses the connection of its request. Two nodes that call each
+// other therefore have two Meta connections, and simultaneous dials need no tie-break.
 //
 // # Wire format
 //
-// A connection is a sequence of frames, all integers big endian:
+// A connection carries a sequence of frames. All integers are big endian:
 //
 //	 0      1      2                 5                       9
 //	+------+------+-----------------+-----------------------+--------------------+
 //	| type | flags| length (24 bit) | stream (32 bit)       | payload ...        |
 //	+------+------+-----------------+-----------------------+--------------------+
 //
-// length counts the payload, at most 65,536 bytes. The transport (TLS) ensures integrity. Streams are
-// numbered by the side that dialled, upwards from 1; stream 0 is the connection itself. Flags: 1 end (nothing
-// more follows in this direction of the stream), 2 body (the message is followed by a body).
+// length is the size of the payload, at most 65,536 bytes. The transport (TLS) ensures integrity. The
+// dialling side numbers streams upwards from 1; stream 0 is the connection itself. The flags are 1, end (the
+// last frame in this direction of the stream), and 2, body (a body follows the message).
 //
 //	type  name      stream  payload
 //	1     hello     0       "granary" (7) | lowest (2) | highest (2) | feature (4) | window (4)
-//	                        | stamp (8) | layout (8) [ | flags: 1 lane (1) ]
-//	2     request   n       n (1) | method (n) | time left in µs, 0 none (8)
-//	                        | stamp (8) | layout (8) | size (4) | bytes
-//	3     response  n       status (1) | stamp (8) | layout (8) | size (4) | bytes
+//	                        | timestamp (8) | layout (8) [ | flags: 1 parallel (1) ]
+//	2     request   n       n (1) | method (n) | timeout in µs, 0 for none (8)
+//	                        | timestamp (8) | layout (8) | size (4) | bytes
+//	3     response  n       status (1) | timestamp (8) | layout (8) | size (4) | bytes
 //	4     data      n       bytes
-//	5     credit    n       bytes more that may be sent (4)
+//	5     credit    n       additional bytes that may be sent (4)
 //	6     reset     n       n (1) | code (n) | text
-//	7     ping      0       token (8) | stamp (8) | layout (8) [ | news (1 to 256) ]
-//	8     pong      0       token of the ping (8) | stamp (8) | layout (8) [ | news (1 to 256) ]
+//	7     ping      0       token (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
+//	8     pong      0       token of the ping (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
 //
-// Each side's first frame is a hello, and it sends nothing else before it has read the other's; both then
-// speak the highest version that both know. A longer hello is legal: a later version may append to it. window
-// is how many bytes of data the sender of the hello takes per stream before it has granted more.
+// Each side first sends a hello, and sends no other frame until it has read the peer's hello. Both then use
+// the highest version that both support. A longer hello is legal, so that later versions can append fields.
+// window is the initial credit per stream: the number of data bytes that the sender of the hello accepts
+// before it grants more.
 //
-// size counts the whole message. What does not fit into the first frame is carried by the first data frames
-// of the stream, followed by the body. Data frames, and nothing else, cost credit. A response ends the
-// request's direction: the caller stops sending. A reset from the caller cancels the call; one from the other
-// side ends a body that cannot be finished. News are for upper layers, see [Hooks]. Status: 0 ok, 1 error, 2
-// overloaded, 3 unknown method, 4 refused; the bytes of all but ok are those of a reset.
+// size is the length of the whole message. Any part that does not fit into the first frame is carried by the
+// stream's first data frames, followed by the body. Only data frames consume credit. A response ends the
+// request direction, so the caller stops sending. A reset from the caller cancels the call; a reset from the
+// callee aborts a body that cannot be completed. Piggyback bytes belong to the upper layers; see [Hooks]. The
+// status is 0 ok, 1 error, 2 overloaded, 3 unknown method or 4 refused. For any status but ok, the message
+// has the format of a reset payload.
 package rpc

@@ -11,32 +11,32 @@ import (
 	"granary/core/rt"
 )
 
-// Endpoint makes and serves a node's calls. Create it with New, install handlers and hooks, then Start it.
-// Safe for concurrent use from then on.
+// Endpoint makes and serves a node's calls. Create it with New, install handlers and hooks, and then call
+// Start. After Start it is safe for concurrent use.
 type Endpoint struct {
 	env      rt.Env
 	self     rt.NodeID
 	tr       Transport
 	cfg      Config
 	hooks    Hooks
-	handlers map[string]*handler // constant after Start
+	handlers map[string]*handler // read-only after Start
 	started  bool
-	ctx      context.Context // of all tasks
+	ctx      context.Context // parent context of all tasks
 	cancel   context.CancelFunc
 	group    *rt.Group
-	bufs     bufs
-	tally    tally
+	bufs     bufferPool
+	counters endpointCounters
 
-	lock     rt.Locker
-	peers    map[rt.NodeID]*peer
-	conns    []*conn // in order of creation
-	requests int     // in progress
-	inbound  int64   // bytes reserved for them
-	parallel int     // dialled, or being dialled, to all peers
-	closed   bool
+	lock         rt.Locker
+	peers        map[rt.NodeID]*peer
+	conns        []*conn // in order of creation
+	requests     int     // inbound requests in progress
+	inboundBytes int64   // memory reserved for inbound requests
+	parallel     int     // parallel connections open or being dialled
+	closed       bool
 }
 
-// New returns an endpoint over tr. It panics when cfg is not valid.
+// New returns an endpoint on the transport tr. It panics if cfg is invalid.
 func New(env rt.Env, tr Transport, cfg Config) *Endpoint {
 	if err := cfg.Validate(); err != nil {
 		rt.Break("%v", err)
@@ -44,49 +44,49 @@ func New(env rt.Env, tr Transport, cfg Config) *Endpoint {
 	ep := &Endpoint{
 		env: env, self: tr.Self(), tr: tr, cfg: cfg, handlers: map[string]*handler{},
 		lock: env.NewLock(), peers: map[rt.NodeID]*peer{},
-		bufs: bufs{env.NewPool()},
+		bufs: bufferPool{env.NewPool()},
 	}
 	ep.ctx, ep.cancel = env.WithCancel(env.Background())
 	ep.group = rt.NewGroup(env, ep.ctx)
 	return ep
 }
 
-// Self is the node's own id.
+// Self returns the ID of this node.
 func (ep *Endpoint) Self() rt.NodeID { return ep.self }
 
-// Addr is the address that other nodes may dial by default.
+// Addr returns the default address at which other nodes can dial this node.
 func (ep *Endpoint) Addr() string { return ep.tr.Addr() }
 
-// SetHooks installs the hooks of upper layers. Before Start only.
+// SetHooks installs the callbacks of the upper layers. It must be called before Start.
 func (ep *Endpoint) SetHooks(h Hooks) {
-	ep.beforeStart("SetHooks")
+	ep.assertNotStarted("SetHooks")
 	ep.hooks = h
 }
 
-func (ep *Endpoint) register(h *handler) {
-	ep.beforeStart("Handle of " + h.info.name)
+func (ep *Endpoint) registerHandler(h *handler) {
+	ep.assertNotStarted("Handle of " + h.info.name)
 	if ep.handlers[h.info.name] != nil {
 		rt.Break("method %s has two handlers", h.info.name)
 	}
 	ep.handlers[h.info.name] = h
 }
 
-func (ep *Endpoint) beforeStart(what string) {
+func (ep *Endpoint) assertNotStarted(what string) {
 	if ep.started {
 		rt.Break("%s after Start", what)
 	}
 }
 
-// Start begins to accept connections and to make calls.
+// Start starts accepting connections and sending keepalives.
 func (ep *Endpoint) Start() {
-	ep.beforeStart("Start")
+	ep.assertNotStarted("Start")
 	ep.started = true
 	ep.group.Keep("rpc.accept", ep.acceptLoop)
-	ep.group.Keep("rpc.keep", ep.keepLoop)
+	ep.group.Keep("rpc.keep", ep.keepaliveLoop)
 }
 
-// Close closes the transport and every connection, ends the contexts of all handlers and waits for them.
-// Calls in flight fail; later ones too.
+// Close closes the transport and all connections, cancels all handlers and waits for them to return. Calls in
+// flight and later calls fail.
 func (ep *Endpoint) Close() error {
 	ep.lock.Lock()
 	ep.closed = true
@@ -94,43 +94,44 @@ func (ep *Endpoint) Close() error {
 	ep.lock.Unlock()
 	err := ep.tr.Close()
 	for _, c := range conns {
-		c.fail(ErrClosed)
+		c.closeWithError(ErrClosed)
 	}
 	ep.cancel()
 	ep.group.Wait()
 	return err
 }
 
-// within returns a context for a handler whose caller waits for left; 0 for as long as it takes.
-func (ep *Endpoint) within(left time.Duration) (context.Context, context.CancelFunc) {
-	if left == 0 {
+// handlerContext returns the context for a handler, given the caller's timeout; 0 means no timeout.
+func (ep *Endpoint) handlerContext(timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout == 0 {
 		return ep.env.WithCancel(ep.ctx)
 	}
-	return ep.env.WithTimeout(ep.ctx, left)
+	return ep.env.WithTimeout(ep.ctx, timeout)
 }
 
-// envelope returns this node's envelope for a message.
-func (ep *Endpoint) envelope() envelope {
-	return envelope{stamp: ep.cfg.Clock.Last(), layout: ep.layout()}
+// currentEnvelope returns this node's timestamp and layout version for an outgoing message.
+func (ep *Endpoint) currentEnvelope() envelope {
+	return envelope{stamp: ep.cfg.Clock.Last(), layout: ep.layoutVersion()}
 }
 
-func (ep *Endpoint) layout() uint64 {
+func (ep *Endpoint) layoutVersion() uint64 {
 	if ep.hooks.Layout == nil {
 		return 0
 	}
 	return ep.hooks.Layout()
 }
 
-// observe merges the envelope of a message, before the message is processed.
-func (ep *Endpoint) observe(from rt.NodeID, e envelope) {
+// mergeEnvelope merges a received message's timestamp into the clock and reports a differing layout version.
+// It runs before the message is processed.
+func (ep *Endpoint) mergeEnvelope(from rt.NodeID, e envelope) {
 	ep.cfg.Clock.Merge(e.stamp)
-	if ep.hooks.OnLayout != nil && e.layout != ep.layout() {
+	if ep.hooks.OnLayout != nil && e.layout != ep.layoutVersion() {
 		ep.hooks.OnLayout(from, e.layout)
 	}
 }
 
-// admit decides whether a request is accepted, and if so reserves memory for it.
-func (ep *Endpoint) admit(p *peer, st *stream, method []byte) status {
+// admitRequest decides whether to accept an inbound request and, if so, reserves memory for it.
+func (ep *Endpoint) admitRequest(p *peer, st *stream, method []byte) responseStatus {
 	h := ep.handlers[string(method)]
 	bytes := int64(st.size)
 	if st.hasBody {
@@ -144,39 +145,39 @@ func (ep *Endpoint) admit(p *peer, st *stream, method []byte) status {
 	}
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	most := ep.cfg.InboundMaxBytes
-	greedy := p.serving >= ep.cfg.RequestsMax || p.serving > 0 && p.inbound+bytes > most/4*3
-	if greedy || ep.inbound+bytes > most {
-		ep.tally.overloaded.Add(1)
+	limit := ep.cfg.InboundMaxBytes
+	overPeerLimit := p.serving >= ep.cfg.RequestsMax || p.serving > 0 && p.inboundBytes+bytes > limit/4*3
+	if overPeerLimit || ep.inboundBytes+bytes > limit {
+		ep.counters.overloaded.Add(1)
 		return statusOverloaded
 	}
 	p.serving++
 	ep.requests++
-	ep.inbound += bytes
-	p.inbound += bytes
+	ep.inboundBytes += bytes
+	p.inboundBytes += bytes
 	st.handler, st.reserved = h, bytes
 	return statusOK
 }
 
-// release returns the memory that admit reserved for st, once.
-func (ep *Endpoint) release(st *stream) {
+// releaseRequest releases the memory that admitRequest reserved for st. It is idempotent.
+func (ep *Endpoint) releaseRequest(st *stream) {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	if st.handler == nil || st.released {
 		return
 	}
 	st.released = true
-	ep.inbound -= st.reserved
-	st.c.peer.inbound -= st.reserved
+	ep.inboundBytes -= st.reserved
+	st.c.peer.inboundBytes -= st.reserved
 	ep.requests--
 	st.c.peer.serving--
-	if ep.inbound < 0 || st.c.peer.serving < 0 {
-		rt.Break("released more than was admitted: %d bytes, %d requests", ep.inbound, st.c.peer.serving)
+	if ep.inboundBytes < 0 || st.c.peer.serving < 0 {
+		rt.Break("released more than was admitted: %d bytes, %d requests", ep.inboundBytes, st.c.peer.serving)
 	}
-	ep.prune(st.c.peer)
+	ep.prunePeer(st.c.peer)
 }
 
-// acceptBackoff is the pause after a failed Accept, so that a persistent fault does not spin.
+// acceptBackoff is the delay after a failed Accept, which prevents a busy loop on a persistent error.
 const acceptBackoff = 50 * time.Millisecond
 
 func (ep *Endpoint) acceptLoop(ctx context.Context) error {
@@ -192,17 +193,18 @@ func (ep *Endpoint) acceptLoop(ctx context.Context) error {
 			}
 			continue
 		}
-		if c := ep.attach(raw, false, false); c != nil {
+		if c := ep.registerConn(raw, false, false); c != nil {
 			ep.group.Go("rpc.read", func(context.Context) error {
-				c.run(func() { ep.accepted(c) })
+				c.run(func() { ep.onPeerConnected(c) })
 				return nil
 			})
 		}
 	}
 }
 
-// attach registers a connection. It returns nil, and closes the connection, if the endpoint is closed.
-func (ep *Endpoint) attach(raw Conn, dialled, parallel bool) *conn {
+// registerConn adds a new connection to the endpoint. If the endpoint is closed, it closes the connection and
+// returns nil.
+func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 	c := newConn(ep, raw, dialled)
 	c.parallel = parallel
 	ep.lock.Lock()
@@ -217,17 +219,18 @@ func (ep *Endpoint) attach(raw Conn, dialled, parallel bool) *conn {
 	p.conns++
 	var surplus *conn
 	if !dialled {
-		surplus = ep.surplus(p, c.class)
+		surplus = ep.excessConn(p, c.class)
 	}
 	ep.lock.Unlock()
 	if surplus != nil {
-		surplus.fail(ErrConnLost)
+		surplus.closeWithError(ErrConnLost)
 	}
 	return c
 }
 
-// surplus returns the oldest accepted connection of a peer when there are too many of a class. Under lock.
-func (ep *Endpoint) surplus(p *peer, class Class) *conn {
+// excessConn returns a peer's oldest accepted connection of a class if there are more than AcceptedMax, and
+// nil otherwise. The caller must hold ep.lock.
+func (ep *Endpoint) excessConn(p *peer, class Class) *conn {
 	var oldest *conn
 	n := 0
 	for _, c := range ep.conns {
@@ -243,8 +246,8 @@ func (ep *Endpoint) surplus(p *peer, class Class) *conn {
 	return nil
 }
 
-// drop unregisters a dead connection.
-func (ep *Endpoint) drop(c *conn) {
+// unregisterConn removes a closed connection from the endpoint, and closes the connections that depend on it.
+func (ep *Endpoint) unregisterConn(c *conn) {
 	ep.lock.Lock()
 	i := slices.Index(ep.conns, c)
 	if i < 0 {
@@ -254,64 +257,65 @@ func (ep *Endpoint) drop(c *conn) {
 	ep.conns = slices.Delete(ep.conns, i, i+1)
 	c.peer.conns--
 	lanes := c.peer.removeParallel(c)
-	ep.prune(c.peer)
+	ep.prunePeer(c.peer)
 	ep.lock.Unlock()
 	for _, lane := range lanes {
-		lane.fail(ErrConnLost)
+		lane.closeWithError(ErrConnLost)
 	}
 }
 
-// keepLoop is the keeper task: pings, detection of silent peers, and metrics.
-func (ep *Endpoint) keepLoop(ctx context.Context) error {
+// keepaliveLoop periodically sends pings, closes connections to silent peers, and publishes metrics.
+func (ep *Endpoint) keepaliveLoop(ctx context.Context) error {
 	tick := ep.cfg.PingEvery / 2
 	round := 0
 	for last := ep.env.Now(); ep.env.Sleep(ctx, tick) == nil; last = ep.env.Now() {
 		round++
 		_ = rt.Guard(ep.env, "rpc.keep", func() error {
-			ep.keep(ep.env.Now()-last-tick, round%restChecks == 0)
+			ep.checkConns(ep.env.Now()-last-tick, round%idleCheckRounds == 0)
 			return nil
 		})
 	}
 	return nil
 }
 
-// keep checks the connections, the resting ones only if all is true. late is the delay of this call: time in
-// which this node itself did not run, and which does not count as its peers' silence.
-func (ep *Endpoint) keep(late time.Duration, all bool) {
+// checkConns runs one keepalive round, covering idle Bulk connections only if includeIdle is set. stall is
+// how late the round is: time in which this node did not run, which must not count as its peers' silence.
+func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
 	now := ep.env.Now()
 	var conns []*conn
 	ep.lock.Lock()
 	for _, c := range ep.conns {
-		if late > 0 {
-			c.excuse(now, late)
+		if stall > 0 {
+			c.discountStall(now, stall)
 		}
-		if all || !c.rests() {
+		if includeIdle || !c.isIdleBulk() {
 			conns = append(conns, c)
 		}
 	}
 	ep.lock.Unlock()
 	for _, c := range conns {
-		if err := c.tend(now); err != nil {
+		if err := c.checkLiveness(now); err != nil {
 			ep.env.Warn("connection given up", "peer", c.peer.id.Short(), "class", c.class, "err", err)
-			c.fail(err)
+			c.closeWithError(err)
 		}
 	}
-	ep.report(ep.lookAtLines(now, conns))
+	ep.publishMetrics(ep.sampleBandwidth(now, conns))
 }
 
-// tally counts events that are too frequent for the metrics; the keeper reports the sums.
-type tally struct {
+// endpointCounters accumulates events that are too frequent to report individually. keepaliveLoop publishes
+// the sums as metrics.
+type endpointCounters struct {
 	sentBytes, receivedBytes, overloaded atomic.Int64
 }
 
-func (ep *Endpoint) report(queued int) {
+func (ep *Endpoint) publishMetrics(queued int) {
 	for _, m := range []struct {
 		name string
 		n    *atomic.Int64
 	}{
-		{"rpc_sent_bytes_total", &ep.tally.sentBytes},
-		{"rpc_received_bytes_total", &ep.tally.receivedBytes},
-		{"rpc_overloaded_total", &ep.tally.overloaded},
+		{"rpc_sent_bytes_total", &ep.counters.sentBytes},
+		{"rpc_received_bytes_total", &ep.counters.receivedBytes},
+		{"rpc_overloaded_total", &ep.counters.overloaded},
 	} {
 		if n := m.n.Swap(0); n != 0 {
 			ep.env.Count(m.name, float64(n))
@@ -324,8 +328,8 @@ func (ep *Endpoint) report(queued int) {
 	ep.env.Gauge("rpc_queued_bytes", float64(queued))
 }
 
-// called records a finished call.
-func (t *tally) called(ep *Endpoint, info *methodInfo, start time.Duration, err error) {
+// recordCall records the latency and outcome of a finished call in the metrics.
+func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, start time.Duration, err error) {
 	ep.env.Observe("rpc_call_seconds", (ep.env.Now() - start).Seconds(), info.labels...)
 	if err == nil {
 		return
@@ -337,7 +341,7 @@ func (t *tally) called(ep *Endpoint, info *methodInfo, start time.Duration, err 
 	ep.env.Count("rpc_failed_calls_total", 1, "method", info.name, "kind", kind)
 }
 
-// callLocal runs a handler of this node in the caller's task.
+// callLocal runs a local handler in the caller's task, without encoding the messages.
 func (ep *Endpoint) callLocal(
 	ctx context.Context, info *methodInfo, req any, b Body,
 ) (any, io.ReadCloser, error) {
@@ -348,17 +352,17 @@ func (ep *Endpoint) callLocal(
 	var resp any
 	var out Body
 	err = rt.Guard(ep.env, h.task, func() (err error) {
-		resp, out, err = h.local(ctx, ep.self, req, b.open())
+		resp, out, err = h.local(ctx, ep.self, req, b.localReader())
 		return err
 	})
 	if err != nil {
 		out.close()
 		return nil, nil, ep.localError(info, err)
 	}
-	return resp, out.open(), nil
+	return resp, out.localReader(), nil
 }
 
-// callEncoded is callLocal with encoded messages.
+// callEncoded is like callLocal, but passes encoded messages; see Config.EncodeSelf.
 func (ep *Endpoint) callEncoded(
 	ctx context.Context, info *methodInfo, msg []byte, b Body,
 ) ([]byte, io.ReadCloser, error) {
@@ -366,19 +370,19 @@ func (ep *Endpoint) callEncoded(
 	if err != nil {
 		return nil, nil, err
 	}
-	var out reply
+	var out encodedResponse
 	err = rt.Guard(ep.env, h.task, func() (err error) {
-		out, err = h.run(ctx, ep.self, msg, b.open())
+		out, err = h.run(ctx, ep.self, msg, b.localReader())
 		return err
 	})
-	if err == nil && fits(out.msg) != nil {
+	if err == nil && checkMessageSize(out.msg) != nil {
 		out.body.close()
-		err = fits(out.msg)
+		err = checkMessageSize(out.msg)
 	}
 	if err != nil {
 		return nil, nil, ep.localError(info, err)
 	}
-	return out.msg, out.body.open(), nil
+	return out.msg, out.body.localReader(), nil
 }
 
 func (ep *Endpoint) localHandler(ctx context.Context, info *methodInfo) (*handler, error) {
@@ -393,6 +397,6 @@ func (ep *Endpoint) localHandler(ctx context.Context, info *methodInfo) (*handle
 }
 
 func (ep *Endpoint) localError(info *methodInfo, err error) error {
-	f := faultOf(err)
-	return &Error{Method: info.name, Peer: ep.self, Kind: ErrRemote, Code: f.code, Cause: f.error()}
+	f := handlerWireError(err)
+	return &Error{Method: info.name, Peer: ep.self, Kind: ErrRemote, Code: f.code, Cause: f.toError()}
 }

@@ -7,61 +7,63 @@ import (
 	"granary/core/rt"
 )
 
-// Kinds of failed calls, for errors.Is.
+// Error kinds of failed calls, for use with errors.Is.
 var (
-	// ErrUnsent: the peer certainly did nothing. True also of the kinds below that say so.
+	// ErrUnsent means that the peer certainly did not execute the call. Several of the kinds below imply it.
 	ErrUnsent = errors.New("not sent")
-	// ErrUnknown: the request went out and no answer came back; the peer may have acted.
+	// ErrUnknown means that the request was sent but no response arrived, so the peer may have executed the
+	// call.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrRemote: the peer's handler answered with an error.
+	// ErrRemote means that the peer's handler returned an error.
 	ErrRemote = errors.New("answered with an error")
-	// ErrOverloaded: the peer has reached a limit of requests or memory. Also ErrUnsent.
+	// ErrOverloaded means that the peer has reached its limit of requests or memory. It implies ErrUnsent.
 	ErrOverloaded = errors.New("peer overloaded")
-	// ErrUnknownMethod: the peer has no such method, being older or newer. Also ErrUnsent.
+	// ErrUnknownMethod means that the peer, which runs an older or newer release, has no handler for the
+	// method. It implies ErrUnsent.
 	ErrUnknownMethod = errors.New("unknown method")
-	// ErrRefused: this node may not call the method. Also ErrUnsent.
+	// ErrRefused means that this node is not permitted to call the method. It implies ErrUnsent.
 	ErrRefused = errors.New("call refused")
-	// ErrUnknownPeer: no route to the peer is known. Also ErrUnsent.
+	// ErrUnknownPeer means that there is no route to the peer. It implies ErrUnsent.
 	ErrUnknownPeer = errors.New("unknown peer")
 )
 
-// Causes of failed calls, for errors.Is.
+// Causes of failed calls, for use with errors.Is.
 var (
-	// ErrTooLarge: a message is longer than MessageMax.
+	// ErrTooLarge means that a message exceeds MessageMax.
 	ErrTooLarge = RegisterError("rpc.too_large", errors.New("message too large"))
-	// ErrInternal: the handler panicked.
+	// ErrInternal means that the handler panicked.
 	ErrInternal = RegisterError("rpc.internal", errors.New("internal error"))
-	// ErrMalformed: a message could not be decoded.
+	// ErrMalformed means that a message could not be decoded.
 	ErrMalformed = RegisterError("rpc.malformed", errors.New("malformed message"))
-	// ErrSilent: the peer was silent for too long, and the connection was closed.
+	// ErrSilent means that the connection was closed because no data arrived from the peer for too long.
 	ErrSilent = errors.New("peer silent")
-	// ErrConnLost: the connection ended.
+	// ErrConnLost means that the connection was closed.
 	ErrConnLost = errors.New("connection lost")
-	// ErrVersion: the two sides share no protocol version.
+	// ErrVersion means that the two nodes have no protocol version in common.
 	ErrVersion = errors.New("no common protocol version")
-	// ErrBackoff: dialling failed recently, and the next attempt is not due yet.
+	// ErrBackoff means that a recent dial failed and the next attempt is not yet due.
 	ErrBackoff = errors.New("waiting before the next attempt to connect")
-	// ErrBodyEnded: a body was used after its handler returned, after Close, or after the other side
-	// cancelled it.
+	// ErrBodyEnded means that a body was used after its handler returned, after Close, or after the other
+	// side cancelled it.
 	ErrBodyEnded = errors.New("body ended early")
 
-	// ErrUnanswered, returned by a handler, ends a call without an answer. It is for calls of a CallWide of
-	// which another one answers for all.
+	// ErrUnanswered is returned by a handler to end a call without sending a response. It is for a
+	// CallParallel in which another call's response covers all of them.
 	ErrUnanswered = errors.New("answered by another call")
 
 	_ = RegisterError("rpc.deadline", context.DeadlineExceeded)
 	_ = RegisterError(codeCanceled, context.Canceled)
 )
 
-// codeCanceled is the code of a reset by a caller that cancels.
+// codeCanceled is the error code in the reset frame with which a caller cancels a call.
 const codeCanceled = "rpc.canceled"
 
-// Error is the error of every failed call.
+// Error is the type of the error returned by every failed call.
 type Error struct {
 	Method string
 	Peer   rt.NodeID
-	Kind   error  // one of the kinds above
-	Code   string // with ErrRemote: the registered code, empty if the error has none
+	Kind   error  // one of the error kinds, such as ErrUnsent
+	Code   string // for ErrRemote, the code from RegisterError, if any
 	Cause  error  // may be nil
 }
 
@@ -78,10 +80,11 @@ func (e *Error) Is(target error) bool {
 	return target == e.Kind || target == ErrUnsent && e.Kind != ErrUnknown && e.Kind != ErrRemote
 }
 
-// Unwrap returns the cause. For ErrRemote with a registered code, errors.Is finds the registered error in it.
+// Unwrap returns the cause. For ErrRemote with a registered code, the cause wraps the registered error.
 func (e *Error) Unwrap() error { return e.Cause }
 
-// remoteError is the cause of an ErrRemote: the text of the other side, and the registered error behind it.
+// remoteError is the cause of an ErrRemote. It has the peer's error message and wraps the registered error,
+// if any.
 type remoteError struct {
 	text string
 	base error
@@ -90,50 +93,52 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.base }
 
-// registered maps codes to errors and back. It is filled while packages are initialised and constant
-// afterwards.
-var registered struct {
+// errorRegistry maps between error codes and errors. It is written only during package initialization.
+var errorRegistry struct {
 	byCode map[string]error
 	codes  []string // in order of registration
 }
 
-// RegisterError gives err a code, under which it crosses the wire: when a handler returns an error that is
-// err, by errors.Is, then so is the error that the caller gets. It returns err. If an error is several
-// registered ones, the one registered first travels.
+// RegisterError assigns err a wire code and returns err. When a handler's error matches err under errors.Is,
+// the caller's error then matches it too. If an error matches several registered errors, the code registered
+// first is sent.
 //
-// Concurrency: only from package variables and init functions. Panics when the code is taken or too long.
+// Call it only from package-level variable declarations and init functions. It panics if the code is already
+// registered or too long.
 func RegisterError(code string, err error) error {
-	if registered.byCode == nil {
-		registered.byCode = map[string]error{}
+	if errorRegistry.byCode == nil {
+		errorRegistry.byCode = map[string]error{}
 	}
-	if code == "" || len(code) > codeMax || registered.byCode[code] != nil {
+	if code == "" || len(code) > codeMax || errorRegistry.byCode[code] != nil {
 		rt.Break("error code %q is empty, too long or taken", code)
 	}
-	registered.byCode[code] = err
-	registered.codes = append(registered.codes, code)
+	errorRegistry.byCode[code] = err
+	errorRegistry.codes = append(errorRegistry.codes, code)
 	return err
 }
 
-// toFault converts an error to its wire form.
-func toFault(err error) fault {
-	f := fault{text: err.Error()}
-	for _, code := range registered.codes {
-		if errors.Is(err, registered.byCode[code]) {
+// toWireError converts an error to its code and message for transmission.
+func toWireError(err error) wireError {
+	f := wireError{text: err.Error()}
+	for _, code := range errorRegistry.codes {
+		if errors.Is(err, errorRegistry.byCode[code]) {
 			f.code = code
 			return f
 		}
 	}
 	if call := (*Error)(nil); errors.As(err, &call) {
-		f.code = call.Code // registered on another node, forwarded
+		f.code = call.Code // forward the code received from another node
 	}
 	return f
 }
 
-// error converts a fault to an error.
-func (f fault) error() error { return &remoteError{text: f.text, base: registered.byCode[f.code]} }
+// toError converts a received wireError to an error that wraps the error registered for its code.
+func (f wireError) toError() error {
+	return &remoteError{text: f.text, base: errorRegistry.byCode[f.code]}
+}
 
-// kind is the kind of error that the status of an answer stands for.
-func (s status) kind() error {
+// errorKind returns the error kind that corresponds to a failed response's status.
+func (s responseStatus) errorKind() error {
 	switch s {
 	case statusOverloaded:
 		return ErrOverloaded

@@ -8,32 +8,33 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// Sizes of the wire format, drawn in the package documentation.
+// Sizes in the wire format, which is described in the package documentation.
 const (
 	headerSize = 9
 	payloadMax = 64 << 10
-	// dataMax makes a full data frame, header included, 64 KiB: four full TLS records.
+	// dataMax is the maximum payload of a data frame. With its header, a full frame is 64 KiB: exactly four
+	// TLS records.
 	dataMax = payloadMax - headerSize
-	// methodMax and codeMax bound names on the wire; textMax bounds an error's text.
+	// methodMax, codeMax and textMax limit the length of a method name, an error code and an error message.
 	methodMax = 64
 	codeMax   = 64
 	textMax   = 1 << 10
 
 	magic         = "granary"
 	helloSize     = len(magic) + 2 + 2 + 4 + 4 + 8 + 8
-	requestFixed  = 8 + 8 + 8 + 4 // after the method
+	requestFixed  = 8 + 8 + 8 + 4 // the fields after the method name
 	responseFixed = 1 + 8 + 8 + 4
 	pingSize      = 8 + 8 + 8
 	creditSize    = 4
 
-	helloParallel = 1 // flag of a hello
+	helloParallel = 1 // hello flag: a parallel connection
 )
 
-// kind is the type of a frame.
-type kind uint8
+// frameKind is the type field of a frame header.
+type frameKind uint8
 
 const (
-	kindHello kind = 1 + iota
+	kindHello frameKind = 1 + iota
 	kindRequest
 	kindResponse
 	kindData
@@ -45,44 +46,44 @@ const (
 
 // The flags of a frame.
 const (
-	flagEnd  = 1 // nothing more follows in this direction
+	flagEnd  = 1 // last frame in this direction
 	flagBody = 2 // a body follows the message
 )
 
-// header is the fixed part of a frame.
-type header struct {
-	kind   kind
+// frameHeader is the fixed-size header of a frame.
+type frameHeader struct {
+	kind   frameKind
 	flags  uint8
 	length uint32
 	stream uint32
 }
 
-// errFrame is the kind of every protocol violation of a peer. The connection is closed on it.
+// errFrame is wrapped by every protocol violation of a peer. It causes the connection to be closed.
 var errFrame = errors.New("malformed frame")
 
 // put writes h into the first headerSize bytes of b.
-func (h header) put(b []byte) {
+func (h frameHeader) put(b []byte) {
 	_ = b[headerSize-1]
 	b[0], b[1] = byte(h.kind), h.flags
 	b[2], b[3], b[4] = byte(h.length>>16), byte(h.length>>8), byte(h.length)
 	binary.BigEndian.PutUint32(b[5:], h.stream)
 }
 
-// parseHeader reads a header and checks everything that can be checked without state.
-func parseHeader(b []byte) (header, error) {
+// parseHeader decodes a frame header and performs all validation that needs no connection state.
+func parseHeader(b []byte) (frameHeader, error) {
 	if len(b) < headerSize {
-		return header{}, fmt.Errorf("%w: %d bytes of a header", errFrame, len(b))
+		return frameHeader{}, fmt.Errorf("%w: %d bytes of a header", errFrame, len(b))
 	}
-	h := header{
-		kind:   kind(b[0]),
+	h := frameHeader{
+		kind:   frameKind(b[0]),
 		flags:  b[1],
 		length: uint32(b[2])<<16 | uint32(b[3])<<8 | uint32(b[4]),
 		stream: binary.BigEndian.Uint32(b[5:]),
 	}
-	return h, h.check()
+	return h, h.validate()
 }
 
-func (h header) check() error {
+func (h frameHeader) validate() error {
 	low, high, flags := 0, payloadMax, uint8(0)
 	onStream := true
 	switch h.kind {
@@ -115,16 +116,16 @@ func (h header) check() error {
 	return nil
 }
 
-// hello opens a connection.
+// hello is the payload of the handshake frame that each side sends first.
 type hello struct {
 	lowest, highest uint16
 	feature         uint32
-	window          uint32 // data bytes per stream that this side accepts before it grants credit
-	now             envelope
-	parallel        bool // a lane
+	window          uint32 // initial credit per stream, in bytes
+	envelope        envelope
+	parallel        bool // this is a parallel connection
 }
 
-// envelope is in every message: the sender's clock stamp and its layout version.
+// envelope is the metadata in every message: the sender's clock timestamp and layout version.
 type envelope struct {
 	stamp  hlc.Stamp
 	layout uint64
@@ -139,26 +140,26 @@ func parseEnvelope(b []byte) envelope {
 	return envelope{stamp: hlc.Stamp(binary.BigEndian.Uint64(b)), layout: binary.BigEndian.Uint64(b[8:])}
 }
 
-// newFrame returns a frame with room for its header and for size bytes of payload.
+// newFrame returns a buffer with a blank header and capacity for size bytes of payload.
 func newFrame(size int) []byte { return make([]byte, headerSize, headerSize+size) }
 
-// seal fills in the header of a frame whose payload is complete.
-func seal(frame []byte, k kind, flags uint8, stream uint32) []byte {
-	header{kind: k, flags: flags, length: uint32(len(frame) - headerSize), stream: stream}.put(frame)
+// finishFrame fills in the header of a frame whose payload is complete.
+func finishFrame(frame []byte, k frameKind, flags uint8, stream uint32) []byte {
+	frameHeader{kind: k, flags: flags, length: uint32(len(frame) - headerSize), stream: stream}.put(frame)
 	return frame
 }
 
-func (h hello) frame() []byte {
+func (h hello) encodeFrame() []byte {
 	b := append(newFrame(helloSize), magic...)
 	b = binary.BigEndian.AppendUint16(b, h.lowest)
 	b = binary.BigEndian.AppendUint16(b, h.highest)
 	b = binary.BigEndian.AppendUint32(b, h.feature)
 	b = binary.BigEndian.AppendUint32(b, h.window)
-	b = h.now.append(b)
+	b = h.envelope.append(b)
 	if h.parallel {
 		b = append(b, helloParallel)
 	}
-	return seal(b, kindHello, 0, 0)
+	return finishFrame(b, kindHello, 0, 0)
 }
 
 func parseHello(b []byte) (hello, error) {
@@ -171,7 +172,7 @@ func parseHello(b []byte) (hello, error) {
 		highest:  binary.BigEndian.Uint16(b[2:]),
 		feature:  binary.BigEndian.Uint32(b[4:]),
 		window:   binary.BigEndian.Uint32(b[8:]),
-		now:      parseEnvelope(b[12:]),
+		envelope: parseEnvelope(b[12:]),
 		parallel: len(b) > helloSize-len(magic) && b[helloSize-len(magic)]&helloParallel != 0,
 	}
 	if h.lowest > h.highest {
@@ -180,28 +181,28 @@ func parseHello(b []byte) (hello, error) {
 	return h, nil
 }
 
-// ping is the payload of ping and pong.
+// ping is the payload of ping and pong frames.
 type ping struct {
 	token     uint64
-	now       envelope
+	envelope  envelope
 	piggyback []byte
 }
 
-func (p ping) frame(k kind) []byte {
+func (p ping) encodeFrame(k frameKind) []byte {
 	b := binary.BigEndian.AppendUint64(newFrame(pingSize+len(p.piggyback)), p.token)
-	return seal(append(p.now.append(b), p.piggyback...), k, 0, 0)
+	return finishFrame(append(p.envelope.append(b), p.piggyback...), k, 0, 0)
 }
 
-// parsePing reads a ping; its news are a part of b.
+// parsePing decodes a ping or pong. The piggyback bytes alias b.
 func parsePing(b []byte) (ping, error) {
 	if len(b) < pingSize || len(b) > pingSize+PiggybackMax {
 		return ping{}, fmt.Errorf("%w: ping of %d bytes", errFrame, len(b))
 	}
-	return ping{token: binary.BigEndian.Uint64(b), now: parseEnvelope(b[8:]), piggyback: b[pingSize:]}, nil
+	return ping{token: binary.BigEndian.Uint64(b), envelope: parseEnvelope(b[8:]), piggyback: b[pingSize:]}, nil
 }
 
 func creditFrame(stream uint32, more uint32) []byte {
-	return seal(binary.BigEndian.AppendUint32(newFrame(creditSize), more), kindCredit, 0, stream)
+	return finishFrame(binary.BigEndian.AppendUint32(newFrame(creditSize), more), kindCredit, 0, stream)
 }
 
 func parseCredit(b []byte) (uint32, error) {

@@ -20,28 +20,28 @@ func samples() (names []string, frames [][]byte) {
 		names, frames = append(names, name), append(frames, frame)
 	}
 	now := envelope{stamp: 0x0102030405060708, layout: 9}
-	add("hello", hello{lowest: 1, highest: 3, feature: 7, window: 1 << 20, now: now}.frame())
-	r := request{method: []byte("table.read"), left: 1500 * time.Microsecond, now: now}
+	add("hello", hello{lowest: 1, highest: 3, feature: 7, window: 1 << 20, envelope: now}.encodeFrame())
+	r := requestHead{method: []byte("table.read"), timeout: 1500 * time.Microsecond, envelope: now}
 	f, _ := requestFrame(5, flagEnd, r, []byte("question"))
 	add("request", f)
-	f, _ = requestFrame(6, flagBody, request{method: []byte("m"), now: now}, nil)
+	f, _ = requestFrame(6, flagBody, requestHead{method: []byte("m"), envelope: now}, nil)
 	add("request with body", f)
-	f, _ = responseFrame(5, flagEnd, response{now: now}, []byte("answer"))
+	f, _ = responseFrame(5, flagEnd, responseHead{envelope: now}, []byte("answer"))
 	add("response", f)
-	no := fault{"table.fenced", "no"}.bytes()
-	f, _ = responseFrame(5, flagEnd, response{status: statusError, now: now}, no)
+	no := wireError{"table.fenced", "no"}.encode()
+	f, _ = responseFrame(5, flagEnd, responseHead{status: statusError, envelope: now}, no)
 	add("response error", f)
-	add("data", seal(append(newFrame(4), "data"...), kindData, 0, 5))
-	add("data end", seal(newFrame(0), kindData, flagEnd, 5))
+	add("data", finishFrame(append(newFrame(4), "data"...), kindData, 0, 5))
+	add("data end", finishFrame(newFrame(0), kindData, flagEnd, 5))
 	add("credit", creditFrame(5, 65536))
-	add("reset", fault{codeCanceled, "gone"}.frame(5))
-	add("ping", ping{token: 11, now: now}.frame(kindPing))
-	add("pong", ping{token: 11, now: now}.frame(kindPong))
-	add("ping with news", ping{token: 11, now: now, piggyback: []byte("news")}.frame(kindPing))
+	add("reset", wireError{codeCanceled, "gone"}.resetFrame(5))
+	add("ping", ping{token: 11, envelope: now}.encodeFrame(kindPing))
+	add("pong", ping{token: 11, envelope: now}.encodeFrame(kindPong))
+	add("ping with news", ping{token: 11, envelope: now, piggyback: []byte("news")}.encodeFrame(kindPing))
 	return names, frames
 }
 
-// The bytes on the wire are fixed for ever: nodes of different releases speak to each other.
+// The wire format must never change, because nodes of different releases communicate with each other.
 func TestGolden(t *testing.T) {
 	names, frames := samples()
 	var b strings.Builder
@@ -52,11 +52,11 @@ func TestGolden(t *testing.T) {
 }
 
 // reencode parses a frame and writes it again.
-func reencode(h header, b []byte) ([]byte, error) {
+func reencode(h frameHeader, b []byte) ([]byte, error) {
 	switch h.kind {
 	case kindHello:
 		m, err := parseHello(b)
-		return m.frame(), err
+		return m.encodeFrame(), err
 	case kindRequest:
 		m, err := parseRequest(b)
 		if err != nil {
@@ -75,13 +75,13 @@ func reencode(h header, b []byte) ([]byte, error) {
 		n, err := parseCredit(b)
 		return creditFrame(h.stream, n), err
 	case kindReset:
-		f, err := parseFault(b)
-		return f.frame(h.stream), err
+		f, err := parseWireError(b)
+		return f.resetFrame(h.stream), err
 	case kindPing, kindPong:
 		p, err := parsePing(b)
-		return p.frame(h.kind), err
+		return p.encodeFrame(h.kind), err
 	}
-	return seal(append(newFrame(len(b)), b...), h.kind, h.flags, h.stream), nil
+	return finishFrame(append(newFrame(len(b)), b...), h.kind, h.flags, h.stream), nil
 }
 
 // patchSize restores the size of a message of which a frame carries only a part.
@@ -123,14 +123,14 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// A message of any size, cut into a head and data frames, is the same when it is put together.
+// A message of any size survives being split into a head frame and data frames and reassembled.
 func TestMessageSplit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.OneOf(rapid.IntRange(0, 300), rapid.IntRange(payloadMax-60, payloadMax+60)).Draw(t, "size")
 		name := rapid.StringMatching(`[a-z.]{1,64}`).Draw(t, "method")
 		msg := bytes.Repeat([]byte{7, 1, 9}, n/3+1)[:n]
 		left := time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "left"))
-		frame, rest := requestFrame(3, flagEnd, request{method: []byte(name), left: left}, msg)
+		frame, rest := requestFrame(3, flagEnd, requestHead{method: []byte(name), timeout: left}, msg)
 		h, err := parseHeader(frame)
 		if err != nil {
 			t.Fatal(err)
@@ -146,8 +146,8 @@ func TestMessageSplit(t *testing.T) {
 		if (h.flags&flagEnd != 0) != (len(rest) == 0) {
 			t.Fatalf("end flag %t with %d bytes to come", h.flags&flagEnd != 0, len(rest))
 		}
-		if d := r.left - left; d < 0 || d >= time.Microsecond {
-			t.Fatalf("deadline %v became %v", left, r.left)
+		if d := r.timeout - left; d < 0 || d >= time.Microsecond {
+			t.Fatalf("deadline %v became %v", left, r.timeout)
 		}
 	})
 }

@@ -6,65 +6,65 @@ import (
 	"time"
 )
 
-// request is the head of a call.
-type request struct {
-	method []byte
-	left   time.Duration // until the caller's deadline; 0 for none
-	now    envelope
-	size   uint32 // of the whole message
-	part   []byte // the part in this frame
+// requestHead is the payload of a request frame, the first frame of a call.
+type requestHead struct {
+	method   []byte
+	timeout  time.Duration // time until the caller's deadline; 0 for none
+	envelope envelope
+	size     uint32 // length of the whole message
+	part     []byte // the part of the message in this frame
 }
 
-// requestFrame encodes a call whose message is m and returns the frame and what of m did not fit into it.
-func requestFrame(stream uint32, flags uint8, r request, m []byte) (frame, rest []byte) {
+// requestFrame encodes the first frame of a request with message m. rest is the part of m that did not fit.
+func requestFrame(stream uint32, flags uint8, r requestHead, m []byte) (frame, rest []byte) {
 	fixed := 1 + len(r.method) + requestFixed
 	part := min(len(m), payloadMax-fixed)
 	b := append(newFrame(fixed+part), byte(len(r.method)))
 	b = append(b, r.method...)
-	b = binary.BigEndian.AppendUint64(b, toMicros(r.left))
-	b = r.now.append(b)
+	b = binary.BigEndian.AppendUint64(b, toMicros(r.timeout))
+	b = r.envelope.append(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(m)))
 	b = append(b, m[:part]...)
 	if part < len(m) {
 		flags &^= flagEnd
 	}
-	return seal(b, kindRequest, flags, stream), m[part:]
+	return finishFrame(b, kindRequest, flags, stream), m[part:]
 }
 
-func parseRequest(b []byte) (request, error) {
+func parseRequest(b []byte) (requestHead, error) {
 	n := 0
 	if len(b) > 0 {
 		n = int(b[0])
 	}
 	if n == 0 || n > methodMax || len(b) < 1+n+requestFixed {
-		return request{}, fmt.Errorf("%w: request of %d bytes with a method of %d", errFrame, len(b), n)
+		return requestHead{}, fmt.Errorf("%w: request of %d bytes with a method of %d", errFrame, len(b), n)
 	}
-	r := request{method: b[1 : 1+n]}
+	r := requestHead{method: b[1 : 1+n]}
 	b = b[1+n:]
-	r.left = fromMicros(binary.BigEndian.Uint64(b))
-	r.now = parseEnvelope(b[8:])
+	r.timeout = fromMicros(binary.BigEndian.Uint64(b))
+	r.envelope = parseEnvelope(b[8:])
 	r.size = binary.BigEndian.Uint32(b[24:])
 	r.part = b[requestFixed:]
 	if uint64(len(r.part)) > uint64(r.size) {
-		return request{}, fmt.Errorf("%w: request of %d bytes carries %d", errFrame, r.size, len(r.part))
+		return requestHead{}, fmt.Errorf("%w: request of %d bytes carries %d", errFrame, r.size, len(r.part))
 	}
 	return r, nil
 }
 
-// toMicros rounds up, so that a deadline that is still to come does not read as none.
+// toMicros converts a timeout to microseconds. It rounds up, because 0 would mean no timeout.
 func toMicros(d time.Duration) uint64 { return uint64((d + time.Microsecond - 1) / time.Microsecond) }
 
-// fromMicros is at most a year, so that nothing overflows.
+// fromMicros converts microseconds to a duration, capped at one year to prevent overflow.
 func fromMicros(us uint64) time.Duration {
 	const most = uint64(365 * 24 * time.Hour / time.Microsecond)
 	return time.Duration(min(us, most)) * time.Microsecond
 }
 
-// status is the outcome of a call as it travels.
-type status uint8
+// responseStatus is the outcome of a call as encoded in a response frame.
+type responseStatus uint8
 
 const (
-	statusOK status = iota
+	statusOK responseStatus = iota
 	statusError
 	statusOverloaded
 	statusUnknownMethod
@@ -72,66 +72,66 @@ const (
 	statusLast = statusRefused
 )
 
-// response is the head of an answer.
-type response struct {
-	status status
-	now    envelope
-	size   uint32
-	part   []byte
+// responseHead is the payload of a response frame, the first frame of a response.
+type responseHead struct {
+	status   responseStatus
+	envelope envelope
+	size     uint32
+	part     []byte
 }
 
-// responseFrame encodes an answer whose message is m and returns the frame and what of m did not fit into it.
-func responseFrame(stream uint32, flags uint8, r response, m []byte) (frame, rest []byte) {
+// responseFrame encodes the first frame of a response with message m. rest is the part of m that did not fit.
+func responseFrame(stream uint32, flags uint8, r responseHead, m []byte) (frame, rest []byte) {
 	part := min(len(m), payloadMax-responseFixed)
 	b := append(newFrame(responseFixed+part), byte(r.status))
-	b = r.now.append(b)
+	b = r.envelope.append(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(m)))
 	b = append(b, m[:part]...)
 	if part < len(m) {
 		flags &^= flagEnd
 	}
-	return seal(b, kindResponse, flags, stream), m[part:]
+	return finishFrame(b, kindResponse, flags, stream), m[part:]
 }
 
-func parseResponse(b []byte) (response, error) {
-	if len(b) < responseFixed || status(b[0]) > statusLast {
-		return response{}, fmt.Errorf("%w: response of %d bytes", errFrame, len(b))
+func parseResponse(b []byte) (responseHead, error) {
+	if len(b) < responseFixed || responseStatus(b[0]) > statusLast {
+		return responseHead{}, fmt.Errorf("%w: response of %d bytes", errFrame, len(b))
 	}
-	r := response{
-		status: status(b[0]),
-		now:    parseEnvelope(b[1:]),
-		size:   binary.BigEndian.Uint32(b[17:]),
-		part:   b[responseFixed:],
+	r := responseHead{
+		status:   responseStatus(b[0]),
+		envelope: parseEnvelope(b[1:]),
+		size:     binary.BigEndian.Uint32(b[17:]),
+		part:     b[responseFixed:],
 	}
 	if uint64(len(r.part)) > uint64(r.size) {
-		return response{}, fmt.Errorf("%w: response of %d bytes carries %d", errFrame, r.size, len(r.part))
+		return responseHead{}, fmt.Errorf("%w: response of %d bytes carries %d", errFrame, r.size, len(r.part))
 	}
 	return r, nil
 }
 
-// fault is an error as it travels.
-type fault struct {
+// wireError is the form in which an error is transmitted: a registered code and a message.
+type wireError struct {
 	code string
 	text string
 }
 
-func (f fault) append(b []byte) []byte {
+func (f wireError) append(b []byte) []byte {
 	code, text := f.code[:min(len(f.code), codeMax)], f.text[:min(len(f.text), textMax)]
 	b = append(b, byte(len(code)))
 	b = append(b, code...)
 	return append(b, text...)
 }
 
-func (f fault) bytes() []byte { return f.append(nil) }
+func (f wireError) encode() []byte { return f.append(nil) }
 
-func (f fault) frame(stream uint32) []byte {
-	return seal(f.append(newFrame(1+len(f.code)+len(f.text))), kindReset, 0, stream)
+func (f wireError) resetFrame(stream uint32) []byte {
+	return finishFrame(f.append(newFrame(1+len(f.code)+len(f.text))), kindReset, 0, stream)
 }
 
-func parseFault(b []byte) (fault, error) {
+func parseWireError(b []byte) (wireError, error) {
 	if len(b) == 0 || int(b[0]) > codeMax || len(b) < 1+int(b[0]) || len(b) > 1+int(b[0])+textMax {
-		return fault{}, fmt.Errorf("%w: fault of %d bytes", errFrame, len(b))
+		return wireError{}, fmt.Errorf("%w: fault of %d bytes", errFrame, len(b))
 	}
 	n := 1 + int(b[0])
-	return fault{code: string(b[1:n]), text: string(b[n:])}, nil
+	return wireError{code: string(b[1:n]), text: string(b[n:])}, nil
 }

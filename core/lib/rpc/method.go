@@ -10,20 +10,20 @@ import (
 	"granary/core/rt"
 )
 
-// Method is a typed call with a request Req and an answer Resp, both encoded by package codec. Methods are
-// package variables, made by NewMethod. The name travels on the wire, and never changes its meaning.
+// Method is a remote procedure with request type Req and response type Resp, both encoded by package codec.
+// Declare methods as package-level variables with NewMethod. The name is sent on the wire, so its meaning
+// must never change.
 type Method[Req, Resp any] struct{ info *methodInfo }
 
-// methodInfo is the part of a method without its types. All nodes of a process share it, and it never
-// changes.
+// methodInfo is the non-generic part of a Method. It is immutable and shared by all nodes in a process.
 type methodInfo struct {
 	name   string
 	class  Class
 	labels []string
 }
 
-// NewMethod names a method of the form "package.verb", at most 64 bytes. class says on which connections it
-// travels: Bulk if it carries a body of more than a few KiB.
+// NewMethod declares a method. name has the form "package.verb" and at most 64 bytes. class selects the
+// connections that carry the method; use Bulk for bodies of more than a few KiB.
 func NewMethod[Req, Resp any](name string, class Class) Method[Req, Resp] {
 	if name == "" || len(name) > methodMax || class > Bulk {
 		rt.Break("rpc method %q of class %d", name, class)
@@ -31,14 +31,14 @@ func NewMethod[Req, Resp any](name string, class Class) Method[Req, Resp] {
 	return Method[Req, Resp]{info: &methodInfo{name: name, class: class, labels: []string{"method", name}}}
 }
 
-// Name is the method's name.
+// Name returns the method's name on the wire.
 func (m Method[Req, Resp]) Name() string { return m.info.name }
 
-// Handle makes f the handler of m. A nil answer counts as a zero one.
+// Handle registers f as the handler of m. A nil response is sent as the zero value.
 //
-// f runs as a task of its own for each call. Its context ends when the caller stops waiting. An error reaches
-// the caller as text, and as itself if it is registered by RegisterError; a panic becomes ErrInternal. from
-// is the peer whose key the connection proved.
+// Each call runs f in its own task, with a context that is done when the caller stops waiting. The caller
+// receives the message of f's error and, if it was registered with RegisterError, its identity. A panic
+// becomes ErrInternal. from is the peer that the connection authenticated.
 func Handle[Req, Resp any](
 	ep *Endpoint, m Method[Req, Resp], f func(ctx context.Context, from rt.NodeID, req *Req) (*Resp, error),
 ) {
@@ -48,21 +48,21 @@ func Handle[Req, Resp any](
 	})
 }
 
-// HandleBody is Handle for a method whose messages are followed by bodies. The request's body, empty if
-// there is none, can be read until f returns; by one task at a time.
+// HandleBody is like Handle, for a method whose messages are followed by bodies. The request body is empty if
+// the caller sent none. It may be read until f returns, by one task at a time.
 func HandleBody[Req, Resp any](
 	ep *Endpoint, m Method[Req, Resp],
 	f func(ctx context.Context, from rt.NodeID, req *Req, body io.Reader) (*Resp, Body, error),
 ) {
-	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (reply, error) {
+	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error) {
 		req := new(Req)
 		if err := codec.Unmarshal(msg, req); err != nil {
-			return reply{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+			return encodedResponse{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		resp, out, err := f(ctx, from, req, body)
 		if err != nil {
 			out.close()
-			return reply{}, err
+			return encodedResponse{}, err
 		}
 		if resp == nil {
 			resp = new(Resp)
@@ -70,9 +70,9 @@ func HandleBody[Req, Resp any](
 		b, err := codec.Marshal(resp)
 		if err != nil {
 			out.close()
-			return reply{}, err
+			return encodedResponse{}, err
 		}
-		return reply{msg: b, body: out}, nil
+		return encodedResponse{msg: b, body: out}, nil
 	}
 	local := func(ctx context.Context, from rt.NodeID, req any, body io.Reader) (any, Body, error) {
 		resp, out, err := f(ctx, from, req.(*Req), body)
@@ -81,12 +81,12 @@ func HandleBody[Req, Resp any](
 		}
 		return resp, out, err
 	}
-	ep.register(&handler{info: m.info, task: "rpc " + m.info.name, run: run, local: local})
+	ep.registerHandler(&handler{info: m.info, task: "rpc " + m.info.name, run: run, local: local})
 }
 
-// Call calls m at the node to and waits for the answer. A body in the answer is dropped.
+// Call invokes m on the node to and waits for the response. Any response body is discarded.
 //
-// Errors: an *Error; its kind says whether the peer may have acted.
+// Errors: an *Error, whose kind indicates whether the peer may have executed the call.
 func (m Method[Req, Resp]) Call(ctx context.Context, ep *Endpoint, to rt.NodeID, req *Req) (*Resp, error) {
 	resp, body, err := m.CallBody(ctx, ep, to, req, Body{})
 	if err != nil {
@@ -96,18 +96,18 @@ func (m Method[Req, Resp]) Call(ctx context.Context, ep *Endpoint, to rt.NodeID,
 	return resp, nil
 }
 
-// CallBody is Call with a body after each message. The answer's body is never nil, and empty if there is
-// none; the caller closes it. Its Reads fail when ctx ends; io.EOF comes only after all of it. It is read
-// by one task at a time, while any may close it.
+// CallBody is like Call, but sends a request body and returns the response body, which the caller must close.
+// The response body is never nil, and is empty if the handler sent none. Its reads fail when ctx is done, and
+// return io.EOF only after the complete body. Only one task at a time may read it, but any task may close it.
 //
-// The request's body need not have been read when the answer arrives; the rest of it is then not sent.
+// If the response arrives before the request body has been read, the remainder is not sent.
 func (m Method[Req, Resp]) CallBody(
 	ctx context.Context, ep *Endpoint, to rt.NodeID, req *Req, b Body,
 ) (*Resp, io.ReadCloser, error) {
 	start := ep.env.Now()
 	resp, body, err := m.callBody(ctx, ep, to, req, b)
 	b.close()
-	ep.tally.called(ep, m.info, start, err)
+	ep.counters.recordCall(ep, m.info, start, err)
 	return resp, body, err
 }
 
@@ -123,7 +123,7 @@ func (m Method[Req, Resp]) callBody(
 	}
 	msg, err := codec.Marshal(req)
 	if err == nil {
-		err = fits(msg)
+		err = checkMessageSize(msg)
 	}
 	if err != nil {
 		return nil, nil, &Error{Method: m.info.name, Peer: to, Kind: ErrUnsent, Cause: err}
@@ -133,7 +133,7 @@ func (m Method[Req, Resp]) callBody(
 	if to == ep.self {
 		answer, body, err = ep.callEncoded(ctx, m.info, msg, b)
 	} else {
-		answer, body, err = ep.callPeer(ctx, to, outgoing{info: m.info, msg: msg, body: b})
+		answer, body, err = ep.callPeer(ctx, to, outgoingCall{info: m.info, msg: msg, body: b})
 	}
 	if err != nil {
 		return nil, nil, err
@@ -147,36 +147,36 @@ func (m Method[Req, Resp]) callBody(
 	return resp, body, nil
 }
 
-func (ep *Endpoint) callPeer(ctx context.Context, to rt.NodeID, out outgoing) ([]byte, io.ReadCloser, error) {
+func (ep *Endpoint) callPeer(ctx context.Context, to rt.NodeID, out outgoingCall) ([]byte, io.ReadCloser, error) {
 	ep.lock.Lock()
 	p := ep.peerOf(to)
 	p.called = true
 	ep.lock.Unlock()
-	st, err := ep.call(ctx, p, out)
+	st, err := ep.callWithRedial(ctx, p, out)
 	if err != nil {
 		return nil, nil, err
 	}
 	if !st.hasBody {
 		return st.msg, noBody{}, nil
 	}
-	return st.msg, &body{st: st, ctx: ctx}, nil
+	return st.msg, &bodyReader{st: st, ctx: ctx}, nil
 }
 
-// Body follows a message. The zero Body is empty.
+// Body is a byte stream of any length that follows a request or response message. The zero Body is empty.
 type Body struct {
 	present bool
 	bytes   []byte
 	reader  io.Reader
 }
 
-// Bytes is a body in memory. p must not change until the call, or the sending of the answer, is over;
-// nothing of it is kept afterwards. What a handler returns must not change at all: a caller on the same
-// node reads p itself.
+// Bytes returns a Body that sends p. p must not be modified until the call has finished or the response has
+// been sent, and is not retained afterwards. A slice returned by a handler must never be modified, because a
+// local caller reads it directly.
 func Bytes(p []byte) Body { return Body{present: true, bytes: p} }
 
-// Stream is a body that is read while it is sent, and closed afterwards if it is an io.Closer, whatever
-// happened. Each Read becomes at least one frame: let it return 64 KiB at a time. An error of r ends the
-// call.
+// Stream returns a Body that is read from r as it is sent. If r is an io.Closer, it is closed afterwards,
+// even on failure. Each Read produces at least one frame, so r should return 64 KiB at a time. A read error
+// aborts the call.
 func Stream(r io.Reader) Body { return Body{present: true, reader: r} }
 
 func (b Body) close() {
@@ -185,16 +185,17 @@ func (b Body) close() {
 	}
 }
 
-// flags are those of the head of a message that fits into one frame.
-func (b Body) flags() uint8 {
+// headFlags returns the flags for the first frame of a message with this body, assuming that the message fits
+// into that frame.
+func (b Body) headFlags() uint8 {
 	if b.present {
 		return flagBody
 	}
 	return flagEnd
 }
 
-// open returns the body as its receiver sees it, for a call that does not travel.
-func (b Body) open() io.ReadCloser {
+// localReader returns a reader of the body, for a call to the local node.
+func (b Body) localReader() io.ReadCloser {
 	switch {
 	case !b.present:
 		return noBody{}
@@ -207,7 +208,7 @@ func (b Body) open() io.ReadCloser {
 	return io.NopCloser(b.reader)
 }
 
-// noBody is the empty body.
+// noBody is the reader of an empty body.
 type noBody struct{}
 
 func (noBody) Read([]byte) (int, error) { return 0, io.EOF }

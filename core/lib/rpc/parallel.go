@@ -11,26 +11,30 @@ import (
 	"granary/core/rt"
 )
 
-// A lane (parallel connection) is one of many connections to a peer that each carry a small call now and
-// then. Together they carry a large transfer at once. After a rest, TCP sends only 10 segments before it
-// waits for an acknowledgement, on each connection. Lanes are opened on demand, rest without pings, and are
-// closed after Config.ParallelRest without use. See DESIGN.md, "Parallel connections".
+// Parallel connections let a large transfer complete in one round trip. After an idle period, TCP sends only
+// 10 segments per connection before it waits for an acknowledgement, so the transfer is split into small
+// calls over many connections to the same peer. Parallel connections are opened on demand, are rarely pinged
+// while idle, and are closed after Config.ParallelIdleTimeout without use. See DESIGN.md, "Parallel
+// connections".
 
 const (
-	// parallelMessageMax is the longest message of a call on a lane: one frame, written at once.
+	// parallelMessageMax is the maximum message size on a parallel connection: a single frame, sent in one
+	// write.
 	parallelMessageMax = 48 << 10
-	// parallelCallsMax is how many calls a lane carries at once before it counts as busy. They delay each
-	// other by a round trip or two; on another connection that rested the delay would be longer.
+	// parallelCallsMax is the number of concurrent calls at which a parallel connection counts as busy. Such
+	// calls delay each other by a round trip or two, which is still less than the slow start of another idle
+	// connection.
 	parallelCallsMax = 4
-	// parallelDialsMax is how many lanes to one peer are dialled at once.
+	// parallelDialsMax is the maximum number of concurrent dials of parallel connections to one peer.
 	parallelDialsMax = 8
 )
 
-// errRested ends a lane that was not used for ParallelRest.
-var errRested = fmt.Errorf("%w: not used", ErrConnLost)
+// errIdleTimeout closes a parallel connection that has been unused for ParallelIdleTimeout.
+var errIdleTimeout = fmt.Errorf("%w: not used", ErrConnLost)
 
-// ParallelConns returns how many lanes to a peer are free, at most want and Config.ParallelMax. It opens
-// missing ones in the background, if the peer is connected. It does not wait.
+// ParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
+// Config.ParallelMax. If the peer is connected, it opens any missing connections in the background. It does
+// not block.
 func (ep *Endpoint) ParallelConns(id rt.NodeID, want int) int {
 	want = min(want, ep.cfg.ParallelMax)
 	if id == ep.self || want <= 0 {
@@ -45,19 +49,20 @@ func (ep *Endpoint) ParallelConns(id rt.NodeID, want int) int {
 	ep.openParallel(p, now)
 	free := 0
 	for _, c := range p.parallel {
-		if c.load.Load() < parallelCallsMax && !c.gone.Load() {
+		if c.activeStreams.Load() < parallelCallsMax && !c.unusable.Load() {
 			free++
 		}
 	}
 	return min(free, want)
 }
 
-// openParallel opens lanes up to the wanted number, a few at a time. Under lock.
+// openParallel dials parallel connections up to the wanted number, a few at a time. The caller must hold
+// ep.lock.
 func (ep *Endpoint) openParallel(p *peer, now time.Duration) {
-	if ep.closed || now < p.retryAt || !p.meta.usable() {
+	if ep.closed || now < p.retryAt || !p.meta.isUsable() {
 		return
 	}
-	p.parallel = slices.DeleteFunc(p.parallel, func(c *conn) bool { return c.gone.Load() })
+	p.parallel = slices.DeleteFunc(p.parallel, func(c *conn) bool { return c.unusable.Load() })
 	for p.parallelDials < parallelDialsMax && len(p.parallel)+p.parallelDials < p.parallelWanted &&
 		ep.parallel < ep.cfg.ParallelTotalMax {
 		p.parallelDials++
@@ -69,7 +74,8 @@ func (ep *Endpoint) openParallel(p *peer, now time.Duration) {
 	}
 }
 
-// dialParallel opens one lane, starts the dial of the next, and reads its own until it ends.
+// dialParallel opens one parallel connection, starts the next dial, and then reads the connection until it
+// closes.
 func (ep *Endpoint) dialParallel(p *peer) {
 	defer func() {
 		ep.lock.Lock()
@@ -82,7 +88,7 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		defer ep.lock.Unlock()
 		p.parallelDials--
 		if c == nil {
-			p.parallelWanted = 0 // until the next ParallelConns
+			p.parallelWanted = 0 // stop dialling until the next ParallelConns
 			return
 		}
 		p.parallel = append(p.parallel, c)
@@ -94,7 +100,7 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		dialled(nil)
 		return
 	}
-	c := ep.attach(raw, true, true)
+	c := ep.registerConn(raw, true, true)
 	if c == nil {
 		dialled(nil)
 		return
@@ -109,30 +115,34 @@ func (ep *Endpoint) dialParallel(p *peer) {
 	}
 }
 
-// removeParallel removes a lane that has ended. With a Meta connection it returns all lanes and all resting
-// Bulk connections, to be closed too: the peer is gone, and they would not notice. Under lock.
-func (p *peer) removeParallel(c *conn) (end []*conn) {
+// removeParallel removes a closed connection from the peer's parallel connections. If c is the dialled Meta
+// connection, it returns all parallel and idle Bulk connections to be closed as well, because they would not
+// detect that the peer is gone. The caller must hold the endpoint's lock.
+func (p *peer) removeParallel(c *conn) (toClose []*conn) {
 	p.parallel = slices.DeleteFunc(p.parallel, func(o *conn) bool { return o == c })
 	if c.class == Meta && c.dialled {
-		end = slices.Clone(p.parallel)
+		toClose = slices.Clone(p.parallel)
 		p.parallelWanted = 0
 		for _, s := range p.bulk {
-			if s.usable() && s.c.rests() {
-				end = append(end, s.c)
+			if s.isUsable() && s.c.isIdleBulk() {
+				toClose = append(toClose, s.c)
 			}
 		}
 	}
-	return end
+	return toClose
 }
 
 var errNoParallel = errors.New("no lane is open")
 
-// leastBusy returns the lanes to a peer, the least busy first.
-func (ep *Endpoint) leastBusy(id rt.NodeID) (*peer, []*conn) {
+// parallelConnsByLoad returns the usable parallel connections to a peer, least busy first.
+func (ep *Endpoint) parallelConnsByLoad(id rt.NodeID) (*peer, []*conn) {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	p := ep.peerOf(id)
-	lanes := slices.DeleteFunc(slices.Clone(p.parallel), func(c *conn) bool { return c.gone.Load() })
-	slices.SortStableFunc(lanes, func(a, b *conn) int { return cmp.Compare(a.load.Load(), b.load.Load()) })
+	lanes := slices.DeleteFunc(slices.Clone(p.parallel), func(c *conn) bool { return c.unusable.Load() })
+	slices.SortStableFunc(lanes, func(a, b *conn) int {
+		return cmp.Compare(a.activeStreams.Load(),
+			b.activeStreams.Load())
+	})
 	return p, lanes
 }

@@ -161,7 +161,7 @@ func (w *town) double(numbers []int, bytes int) (took time.Duration, err error) 
 			reqs = append(reqs, &number{N: n, Data: make([]byte, bytes)})
 		}
 		start := w.env[0].Now()
-		err = methodDouble.CallWide(w.env[0].Background(), w.ep[0], w.peer(), reqs,
+		err = methodDouble.CallParallel(w.env[0].Background(), w.ep[0], w.peer(), reqs,
 			func(i int, resp *number) (enough bool, err error) {
 				if resp.N != 2*numbers[i] || len(resp.Data) != bytes {
 					err = fmt.Errorf("the answer to %d is %d with %d bytes", numbers[i], resp.N,
@@ -181,8 +181,8 @@ func even(n int) (numbers []int) {
 	return numbers
 }
 
-// Half a megabyte that goes side by side takes one round trip, also after a rest.
-func TestLanesCarryAtOnce(t *testing.T) {
+// Half a megabyte sent over parallel connections takes one round trip, even after an idle period.
+func TestParallelTransferTakesOneRoundTrip(t *testing.T) {
 	w := newTown(t, nil)
 	if n := w.parallel(40); n != 40 {
 		t.Fatalf("%d lanes are open, want 40", n)
@@ -196,8 +196,8 @@ func TestLanesCarryAtOnce(t *testing.T) {
 	}
 }
 
-// There are no lanes before they were asked for, and never more than ParallelMax.
-func TestLanesAreBounded(t *testing.T) {
+// Parallel connections are opened only on demand, and never more than ParallelMax per peer.
+func TestParallelConnsLimitPerPeer(t *testing.T) {
 	w := newTown(t, func(c *rpc.Config) { c.ParallelMax = 5 })
 	if _, err := w.double(even(2), 1); !errors.Is(err, rpc.ErrUnsent) {
 		t.Errorf("without lanes: %v, want ErrUnsent", err)
@@ -219,9 +219,9 @@ func TestLanesAreBounded(t *testing.T) {
 	})
 }
 
-// There are never more lanes than ParallelTotalMax, and room is made by those that end.
-func TestLanesAreBoundedTogether(t *testing.T) {
-	w := newTown(t, func(c *rpc.Config) { c.ParallelTotalMax, c.ParallelRest = 3, time.Minute })
+// There are never more than ParallelTotalMax parallel connections, and closing some allows others to open.
+func TestParallelConnsTotalLimit(t *testing.T) {
+	w := newTown(t, func(c *rpc.Config) { c.ParallelTotalMax, c.ParallelIdleTimeout = 3, time.Minute })
 	for range 2 {
 		if n := w.parallel(40); n != 3 {
 			t.Errorf("%d lanes are open, want 3", n)
@@ -230,8 +230,8 @@ func TestLanesAreBoundedTogether(t *testing.T) {
 	}
 }
 
-// One call that fails ends all, with its error.
-func TestLanesFailTogether(t *testing.T) {
+// When one call of a CallParallel fails, the others are cancelled and its error is returned.
+func TestParallelCallsFailTogether(t *testing.T) {
 	w := newTown(t, nil)
 	w.parallel(10)
 	if _, err := w.double([]int{0, 2, 3, 4}, 10); !errors.Is(err, errOdd) || !errors.Is(err, rpc.ErrRemote) {
@@ -248,9 +248,10 @@ func TestLanesFailTogether(t *testing.T) {
 	}
 }
 
-// A lane that is not used is closed, one that is stays, and both ends rest in silence without giving it up.
-func TestLanesRest(t *testing.T) {
-	w := newTown(t, func(c *rpc.Config) { c.ParallelRest = 5 * time.Minute })
+// An unused parallel connection is closed and a used one stays open. Neither end treats idleness as a
+// failure.
+func TestParallelConnsIdleTimeout(t *testing.T) {
+	w := newTown(t, func(c *rpc.Config) { c.ParallelIdleTimeout = 5 * time.Minute })
 	count := func() (n int) {
 		w.do(func() { n = w.ep[0].Stats().Connections })
 		return n
@@ -274,8 +275,8 @@ func TestLanesRest(t *testing.T) {
 	}
 }
 
-// When a peer falls silent its lanes end with its Meta connection, though nothing was under way on them.
-func TestLanesEndWithTheirPeer(t *testing.T) {
+// When a peer becomes silent, its idle parallel connections are closed with its Meta connection.
+func TestParallelConnsCloseWithMetaConn(t *testing.T) {
 	w := newTown(t, nil)
 	if n := w.parallel(8); n != 8 {
 		t.Fatalf("%d lanes", n)
@@ -297,8 +298,8 @@ func TestLanesEndWithTheirPeer(t *testing.T) {
 	}
 }
 
-// A call on a lane whose line dies meanwhile is given up for silence, as on any connection.
-func TestLanesNoticeSilence(t *testing.T) {
+// A call on a parallel connection fails when the link becomes silent, as on any other connection.
+func TestParallelConnDetectsSilence(t *testing.T) {
 	w := newTown(t, nil)
 	w.parallel(4)
 	w.pass(time.Minute)
@@ -322,7 +323,7 @@ func (w *town) stall(numbers ...int) (took time.Duration, err error) {
 		ctx, cancel := w.env[0].WithTimeout(w.env[0].Background(), time.Minute)
 		defer cancel()
 		start := w.env[0].Now()
-		err = methodStall.CallWide(ctx, w.ep[0], w.peer(), reqs,
+		err = methodStall.CallParallel(ctx, w.ep[0], w.peer(), reqs,
 			func(int, *number) (bool, error) { return true, nil })
 		took = w.env[0].Now() - start
 	})
@@ -335,8 +336,9 @@ func (w *town) calls() (n int) {
 	return n
 }
 
-// One answer may be enough. The other calls end by themselves, without one, and their lanes are free again.
-func TestLanesWithOneAnswer(t *testing.T) {
+// When one response is enough, the other calls end without a response and their connections become free
+// again.
+func TestCallParallelStopsAtOneResponse(t *testing.T) {
 	w := newTown(t, nil)
 	w.parallel(4)
 	for range 2 {
@@ -356,8 +358,8 @@ func TestLanesWithOneAnswer(t *testing.T) {
 	}
 }
 
-// A lane that dies while others are waited for ends the whole at once, not at its deadline, and cancels them.
-func TestLanesFailWithOneLane(t *testing.T) {
+// Losing one connection fails a CallParallel immediately, not at its deadline, and cancels the other calls.
+func TestCallParallelFailsOnLostConn(t *testing.T) {
 	for dying := range 4 {
 		w := newTown(t, nil)
 		w.parallel(4)

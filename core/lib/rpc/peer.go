@@ -10,33 +10,34 @@ import (
 	"granary/core/rt"
 )
 
-// RTT is the estimate of a round trip to a peer.
+// RTT is an estimate of the round-trip time to a peer.
 type RTT struct {
 	Mean time.Duration // exponentially weighted, 1/8 for each sample
 	Dev  time.Duration // mean deviation, 1/4 for each sample
-	// Least is the shortest of the latest samples, of at least rttWindow of them: the distance, without the
-	// time that pings spent in queues (min_rtt of BBR).
+	// Least is the minimum over at least the last rttWindow samples. It approximates the path latency without
+	// queueing delay, like min_rtt in BBR.
 	Least time.Duration
 
-	recent  time.Duration // the shortest of this window; Least is that of the one before, too
-	samples int           // in this window
+	windowMin time.Duration // minimum in this window; Least also covers the previous window
+	samples   int           // number of samples in this window
 }
 
-// rttWindow is how many samples a window has. A longer way is noticed after two windows. Under load all
-// pings of many seconds may wait, so a window lasts a minute.
+// rttWindow is the number of samples per window of the minimum RTT. An increase in path latency is detected
+// after two windows. A window lasts about a minute, because under load every ping may be queued for many
+// seconds in a row.
 const rttWindow = 64
 
-// add adds a sample. Source: RFC 6298, section 2, in integers.
-func (r *RTT) add(sample time.Duration) {
+// addSample updates the estimate, using the algorithm of RFC 6298, section 2, in integer arithmetic.
+func (r *RTT) addSample(sample time.Duration) {
 	sample = max(sample, 1)
 	if r.Mean == 0 {
-		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, recent: sample, samples: 1}
+		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, windowMin: sample, samples: 1}
 		return
 	}
 	if r.samples == rttWindow {
-		r.Least, r.recent, r.samples = r.recent, sample, 0
+		r.Least, r.windowMin, r.samples = r.windowMin, sample, 0
 	}
-	r.recent = min(r.recent, sample)
+	r.windowMin = min(r.windowMin, sample)
 	r.Least = min(r.Least, sample)
 	r.samples++
 	diff := sample - r.Mean
@@ -44,48 +45,48 @@ func (r *RTT) add(sample time.Duration) {
 	r.Dev += (max(diff, -diff) - r.Dev) / 4
 }
 
-// peer is the state of an endpoint about another node. The endpoint's lock protects it.
+// peer is an endpoint's state for one remote node. It is guarded by the endpoint's lock.
 type peer struct {
-	id       rt.NodeID
-	conns    int   // open, dialled there or here
-	serving  int   // requests of it in progress
-	inbound  int64 // bytes that are reserved for them
-	called   bool  // this node has called it
-	meta     slot
-	bulk     []slot
-	parallel []*conn
-	failures int // dials that failed in a row
-	retryAt  time.Duration
-	lastErr  error
-	rtt      RTT
-	feature  uint32 // of its last hello
-	greeted  bool
+	id           rt.NodeID
+	conns        int   // open connections, dialled or accepted
+	serving      int   // the peer's requests in progress
+	inboundBytes int64 // memory reserved for those requests
+	called       bool  // this node has called the peer
+	meta         connSlot
+	bulk         []connSlot
+	parallel     []*conn
+	failures     int // consecutive failed dials
+	retryAt      time.Duration
+	lastErr      error
+	rtt          RTT
+	feature      uint32 // feature level in the peer's last hello
+	greeted      bool
 
 	parallelWanted, parallelDials int
 
-	bandwidth bandwidth // with locks of its own
+	bandwidth bandwidthEstimator // not guarded by the endpoint's lock
 }
 
-// slot holds one dialled connection.
-type slot struct {
-	c    *conn // nil or gone: none
+// connSlot holds one dialled connection, or the dial in progress for it.
+type connSlot struct {
+	c    *conn // the slot is empty if nil or unusable
 	dial *rt.Future[*conn]
 }
 
-func (s *slot) usable() bool { return s.c != nil && !s.c.gone.Load() }
+func (s *connSlot) isUsable() bool { return s.c != nil && !s.c.unusable.Load() }
 
-// peerOf returns the peer of that id, new if it was not known. Under lock.
+// peerOf returns the state for a peer, creating it if necessary. The caller must hold ep.lock.
 func (ep *Endpoint) peerOf(id rt.NodeID) *peer {
 	p := ep.peers[id]
 	if p == nil {
-		p = &peer{id: id, bulk: make([]slot, ep.cfg.BulkConnsMax)}
+		p = &peer{id: id, bulk: make([]connSlot, ep.cfg.BulkConnsMax)}
 		ep.peers[id] = p
 	}
 	return p
 }
 
-// RTT returns the estimate of a round trip to a peer, from the pings on the Meta connection to it; ok is
-// false before the first. For the node itself it is 0.
+// RTT returns the estimated round-trip time to a peer, measured by pings on the Meta connection. ok is false
+// before the first measurement. The RTT to the local node is 0.
 func (ep *Endpoint) RTT(id rt.NodeID) (rtt RTT, ok bool) {
 	if id == ep.self {
 		return RTT{}, true
@@ -99,8 +100,8 @@ func (ep *Endpoint) RTT(id rt.NodeID) (rtt RTT, ok bool) {
 	return p.rtt, true
 }
 
-// Feature returns the feature level that the peer announced with its latest hello; ok is false before the
-// first.
+// Feature returns the feature level that the peer announced in its latest hello. ok is false before the first
+// hello.
 func (ep *Endpoint) Feature(id rt.NodeID) (level uint32, ok bool) {
 	if id == ep.self {
 		return ep.cfg.Feature, true
@@ -119,11 +120,11 @@ func (ep *Endpoint) Connected(id rt.NodeID) bool {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	p := ep.peers[id]
-	return p != nil && p.meta.usable()
+	return p != nil && p.meta.isUsable()
 }
 
-// Disconnect closes every connection with a peer, with all calls in both directions, and resets its round
-// trip and failures. It is for a peer that was removed or whose route changed.
+// Disconnect closes all connections to and from a peer, failing their calls, and resets its RTT estimate and
+// dial backoff. Use it when the peer has been removed or its route has changed.
 func (ep *Endpoint) Disconnect(id rt.NodeID) {
 	ep.lock.Lock()
 	p := ep.peers[id]
@@ -135,16 +136,16 @@ func (ep *Endpoint) Disconnect(id rt.NodeID) {
 	}
 	if p != nil {
 		p.rtt, p.failures, p.retryAt, p.called = RTT{}, 0, 0, false
-		ep.prune(p)
+		ep.prunePeer(p)
 	}
 	ep.lock.Unlock()
 	for _, c := range conns {
-		c.fail(fmt.Errorf("%w: disconnected here", ErrConnLost))
+		c.closeWithError(fmt.Errorf("%w: disconnected here", ErrConnLost))
 	}
 }
 
-// Warm starts to connect to a peer, for both classes, if there is no connection. So the first call need not
-// wait for it. Warm does not wait, and does nothing during a back-off.
+// Warm starts dialling any missing Meta and Bulk connection to a peer, so that the first call does not have
+// to wait for it. It does not block, and has no effect during a dial backoff.
 func (ep *Endpoint) Warm(id rt.NodeID) {
 	if id == ep.self {
 		return
@@ -155,35 +156,35 @@ func (ep *Endpoint) Warm(id rt.NodeID) {
 	p := ep.peerOf(id)
 	p.called = true
 	for _, class := range []Class{Meta, Bulk} {
-		_, _, _ = ep.pick(p, class, now) // the next call gets its error
+		_, _, _ = ep.pickConn(p, class, now) // any error is reported by the next call
 	}
 }
 
-func (ep *Endpoint) measured(p *peer, sample time.Duration) {
+func (ep *Endpoint) recordRTT(p *peer, sample time.Duration) {
 	ep.lock.Lock()
-	p.rtt.add(sample)
+	p.rtt.addSample(sample)
 	mean := p.rtt.Mean
 	ep.lock.Unlock()
 	ep.env.Gauge("rpc_rtt_seconds", mean.Seconds(), "peer", p.id.Short())
 }
 
-// accepted notes that a peer has connected: it is alive, so a back-off ends.
-func (ep *Endpoint) accepted(c *conn) {
+// onPeerConnected resets the dial backoff of a peer that has connected to this node and is therefore alive.
+func (ep *Endpoint) onPeerConnected(c *conn) {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	c.peer.failures, c.peer.retryAt = 0, 0
 }
 
-// connect returns a connection to p for a call of that class, dialling if there is none.
+// getConn returns a connection of the given class to p, dialling if necessary.
 //
-// Errors: ErrUnknownPeer, ErrBackoff, ErrClosed, those of the transport, ctx's.
-func (ep *Endpoint) connect(ctx context.Context, p *peer, class Class) (*conn, error) {
+// Errors: ErrUnknownPeer, ErrBackoff, ErrClosed, and the errors of the transport and ctx.
+func (ep *Endpoint) getConn(ctx context.Context, p *peer, class Class) (*conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	now := ep.env.Now()
 	ep.lock.Lock()
-	c, wait, err := ep.pick(p, class, now)
+	c, wait, err := ep.pickConn(p, class, now)
 	ep.lock.Unlock()
 	if c != nil || err != nil {
 		return c, err
@@ -191,10 +192,10 @@ func (ep *Endpoint) connect(ctx context.Context, p *peer, class Class) (*conn, e
 	return wait.Get(ctx)
 }
 
-// pick returns the least busy connection, or the dial to wait for. It begins another dial when there is no
-// connection, or when all Bulk ones are busy. Under lock.
-func (ep *Endpoint) pick(p *peer, class Class, now time.Duration) (*conn, *rt.Future[*conn], error) {
-	slots := []*slot{&p.meta}
+// pickConn returns the least busy connection, or a dial to wait for. It starts a new dial if there is no
+// connection or all Bulk connections are busy. The caller must hold ep.lock.
+func (ep *Endpoint) pickConn(p *peer, class Class, now time.Duration) (*conn, *rt.Future[*conn], error) {
+	slots := []*connSlot{&p.meta}
 	if class == Bulk {
 		slots = slots[:0]
 		for i := range p.bulk {
@@ -202,12 +203,12 @@ func (ep *Endpoint) pick(p *peer, class Class, now time.Duration) (*conn, *rt.Fu
 		}
 	}
 	var best *conn
-	var empty *slot
+	var empty *connSlot
 	var wait *rt.Future[*conn]
 	for _, s := range slots {
 		switch {
-		case s.usable():
-			if best == nil || s.c.load.Load() < best.load.Load() {
+		case s.isUsable():
+			if best == nil || s.c.activeStreams.Load() < best.activeStreams.Load() {
 				best = s.c
 			}
 		case s.dial != nil:
@@ -216,11 +217,11 @@ func (ep *Endpoint) pick(p *peer, class Class, now time.Duration) (*conn, *rt.Fu
 			empty = s
 		}
 	}
-	const busy = 2 // calls in progress from which on another connection helps
+	const busy = 2 // concurrent calls at which another connection is worthwhile
 	switch {
 	case ep.closed:
 		return nil, nil, ErrClosed
-	case best != nil && (best.load.Load() < busy || wait != nil || empty == nil || now < p.retryAt):
+	case best != nil && (best.activeStreams.Load() < busy || wait != nil || empty == nil || now < p.retryAt):
 		return best, nil, nil
 	case best == nil && wait != nil:
 		return nil, wait, nil
@@ -230,7 +231,7 @@ func (ep *Endpoint) pick(p *peer, class Class, now time.Duration) (*conn, *rt.Fu
 	empty.c, empty.dial = nil, rt.NewFuture[*conn](ep.env)
 	future := empty.dial
 	ep.group.Go("rpc.dial", func(context.Context) error {
-		ep.dial(p, class, empty, future)
+		ep.dialAndRun(p, class, empty, future)
 		return nil
 	})
 	if best != nil {
@@ -239,26 +240,26 @@ func (ep *Endpoint) pick(p *peer, class Class, now time.Duration) (*conn, *rt.Fu
 	return nil, future, nil
 }
 
-// dial connects to p and then reads the connection until it ends.
-func (ep *Endpoint) dial(p *peer, class Class, s *slot, future *rt.Future[*conn]) {
+// dialAndRun connects to p and then reads the connection until it closes.
+func (ep *Endpoint) dialAndRun(p *peer, class Class, s *connSlot, future *rt.Future[*conn]) {
 	raw, err := ep.dialRaw(p, class, false)
 	if err != nil {
-		ep.dialled(p, s, future, nil, err)
+		ep.finishDial(p, s, future, nil, err)
 		return
 	}
-	c := ep.attach(raw, true, false)
+	c := ep.registerConn(raw, true, false)
 	if c == nil {
-		ep.dialled(p, s, future, nil, ErrClosed)
+		ep.finishDial(p, s, future, nil, ErrClosed)
 		return
 	}
 	c.run(func() {
-		ep.dialled(p, s, future, c, nil)
-		c.ping(uint64(max(ep.env.Now(), 1)))
+		ep.finishDial(p, s, future, c, nil)
+		c.sendPing(uint64(max(ep.env.Now(), 1)))
 	})
 	c.lock.Lock()
-	err = c.dead
+	err = c.closeErr
 	c.lock.Unlock()
-	ep.dialled(p, s, future, nil, err) // no effect if the connection was established
+	ep.finishDial(p, s, future, nil, err) // no effect if the connection was established
 }
 
 func (ep *Endpoint) dialRaw(p *peer, class Class, parallel bool) (Conn, error) {
@@ -283,8 +284,8 @@ func (ep *Endpoint) dialRaw(p *peer, class Class, parallel bool) (Conn, error) {
 	return raw, nil
 }
 
-// dialled ends a dial: the connection goes into its slot, or a failure lengthens the back-off.
-func (ep *Endpoint) dialled(p *peer, s *slot, future *rt.Future[*conn], c *conn, err error) {
+// finishDial stores a new connection in its slot or, if the dial failed, extends the backoff.
+func (ep *Endpoint) finishDial(p *peer, s *connSlot, future *rt.Future[*conn], c *conn, err error) {
 	var jitter int64
 	if err != nil {
 		jitter = ep.env.Rand("rpc/backoff").Int64()
@@ -300,7 +301,7 @@ func (ep *Endpoint) dialled(p *peer, s *slot, future *rt.Future[*conn], c *conn,
 		p.failures, p.retryAt = 0, 0
 	} else if !errors.Is(err, ErrUnknownPeer) {
 		p.lastErr = err
-		p.retryAt = now + ep.backoff(p.failures, jitter)
+		p.retryAt = now + ep.dialBackoff(p.failures, jitter)
 		p.failures++
 	}
 	ep.lock.Unlock()
@@ -310,38 +311,40 @@ func (ep *Endpoint) dialled(p *peer, s *slot, future *rt.Future[*conn], c *conn,
 	future.Set(c, err)
 }
 
-// backoff doubles from BackoffMin to BackoffMax; up to a quarter is taken off at random.
-func (ep *Endpoint) backoff(failures int, jitter int64) time.Duration {
+// dialBackoff doubles from BackoffMin to BackoffMax with each failure, minus a random jitter of up to a
+// quarter.
+func (ep *Endpoint) dialBackoff(failures int, jitter int64) time.Duration {
 	d := rt.Backoff{Min: ep.cfg.BackoffMin, Max: ep.cfg.BackoffMax}.Delay(failures)
 	return d - time.Duration(jitter%max(int64(d)/4, 1))
 }
 
-// prune removes a peer without connections and calls, for example the key of a join token. Under lock.
-func (ep *Endpoint) prune(p *peer) {
+// prunePeer deletes the state of a peer that has no connections or requests and that this node has not
+// called, such as the key of a join token. The caller must hold ep.lock.
+func (ep *Endpoint) prunePeer(p *peer) {
 	if p.conns == 0 && p.serving == 0 && !p.called {
 		delete(ep.peers, p.id)
 	}
 }
 
-// Stats counts the work of an endpoint in progress.
+// Stats reports an endpoint's open connections, calls in progress and memory use.
 type Stats struct {
 	Connections  int
-	Calls        int   // streams of calls and of requests
+	Calls        int   // open streams, outgoing and incoming
 	Requests     int   // requests being served
-	InboundBytes int64 // reserved for requests
+	InboundBytes int64 // reserved for inbound requests
 	QueuedBytes  int   // waiting to be sent
 }
 
-// Stats describes the endpoint at this moment.
+// Stats returns a snapshot of the endpoint's current load.
 func (ep *Endpoint) Stats() Stats {
 	ep.lock.Lock()
 	conns := slices.Clone(ep.conns)
-	s := Stats{Connections: len(conns), Requests: ep.requests, InboundBytes: ep.inbound}
+	s := Stats{Connections: len(conns), Requests: ep.requests, InboundBytes: ep.inboundBytes}
 	ep.lock.Unlock()
 	for _, c := range conns {
 		c.lock.Lock()
 		s.Calls += len(c.streams)
-		s.QueuedBytes += c.queued + c.control
+		s.QueuedBytes += c.queuedBytes + c.controlBytes
 		c.lock.Unlock()
 	}
 	return s

@@ -6,84 +6,87 @@ import (
 )
 
 const (
-	// readBytes is the size of a connection's read buffer. Longer payloads are read directly into their
+	// readBufferBytes is the size of a connection's read buffer. Longer payloads are read directly into their
 	// destination.
-	readBytes = 16 << 10
-	// pooledBytes is from what length on a data frame is kept in a buffer of the free list.
-	pooledBytes = 32 << 10
-	// stripeBytes is the least capacity of a piece of a body, so that tiny frames can be joined.
-	pieceBytes = 512
+	readBufferBytes = 16 << 10
+	// pooledMinBytes is the minimum length of a data frame that is read into a pooled buffer.
+	pooledMinBytes = 32 << 10
+	// chunkMinBytes is the minimum capacity of a body chunk, so that tiny frames can be coalesced.
+	chunkMinBytes = 512
 )
 
 // frameReader splits a connection's bytes into frames.
 type frameReader struct {
 	c   *conn
-	buf []byte // buf[r:w] has arrived and was not used
+	buf []byte // buf[r:w] is received but not yet consumed
 	r   int
 	w   int
 }
 
-func newFrameReader(c *conn) *frameReader { return &frameReader{c: c, buf: make([]byte, readBytes)} }
+func newFrameReader(c *conn) *frameReader {
+	return &frameReader{c: c, buf: make([]byte, readBufferBytes)}
+}
 
-// header waits for the next frame. The end of the connection between two frames is io.EOF.
-func (f *frameReader) header() (header, error) {
+// readHeader blocks until the next frame header arrives. It returns io.EOF if the connection ends between
+// frames.
+func (f *frameReader) readHeader() (frameHeader, error) {
 	b, err := f.peek(headerSize)
 	if err != nil {
-		return header{}, err
+		return frameHeader{}, err
 	}
 	f.r += headerSize
 	return parseHeader(b)
 }
 
-// payload returns the payload of h in the read buffer, if it fits, valid until the next call; else in one
-// of its own.
-func (f *frameReader) payload(h header) ([]byte, error) {
+// readPayload returns the payload of h. If the payload fits into the read buffer, the result is valid only
+// until the next read.
+func (f *frameReader) readPayload(h frameHeader) ([]byte, error) {
 	n := int(h.length)
 	if n > len(f.buf) {
 		b := make([]byte, n)
-		return b, f.full(b)
+		return b, f.readFull(b)
 	}
 	b, err := f.peek(n)
 	if err != nil {
-		return nil, unexpected(err)
+		return nil, unexpectedEOF(err)
 	}
 	f.r += n
 	return b, nil
 }
 
-// owned returns the payload of h in a buffer that the caller keeps.
-func (f *frameReader) owned(h header) ([]byte, error) {
+// readOwnedPayload returns the payload of h in a new buffer that the caller may retain.
+func (f *frameReader) readOwnedPayload(h frameHeader) ([]byte, error) {
 	b := make([]byte, h.length)
-	return b, f.full(b)
+	return b, f.readFull(b)
 }
 
-// piece is owned for data frames, whose buffers are used again.
-func (f *frameReader) piece(h header) ([]byte, error) {
+// readDataPayload is like readOwnedPayload, but uses a pooled buffer for large data frames.
+func (f *frameReader) readDataPayload(h frameHeader) ([]byte, error) {
 	n := int(h.length)
 	var b []byte
-	if n >= pooledBytes && n <= payloadMax {
+	if n >= pooledMinBytes && n <= payloadMax {
 		b = f.c.ep.bufs.get()[:n]
 	} else {
-		b = make([]byte, n, max(n, pieceBytes))
+		b = make([]byte, n, max(n, chunkMinBytes))
 	}
-	return b, f.full(b)
+	return b, f.readFull(b)
 }
 
-// full fills b.
-func (f *frameReader) full(b []byte) error {
+// readFull reads exactly len(b) bytes.
+func (f *frameReader) readFull(b []byte) error {
 	n := copy(b, f.buf[f.r:f.w])
 	f.r += n
 	for n < len(b) {
 		m, err := f.read(b[n:])
 		n += m
 		if err != nil && n < len(b) {
-			return unexpected(err)
+			return unexpectedEOF(err)
 		}
 	}
 	return nil
 }
 
-// peek returns the next n bytes, n <= readBytes, without using them up.
+// peek returns the next n bytes without consuming them. n must not exceed readBufferBytes.
 func (f *frameReader) peek(n int) ([]byte, error) {
 	if f.r == f.w {
 		f.r, f.w = 0, 0
@@ -97,7 +100,7 @@ func (f *frameReader) peek(n int) ([]byte, error) {
 		f.w += m
 		if err != nil && f.w-f.r < n {
 			if f.w > f.r {
-				err = unexpected(err)
+				err = unexpectedEOF(err)
 			}
 			return nil, err
 		}
@@ -108,55 +111,55 @@ func (f *frameReader) peek(n int) ([]byte, error) {
 func (f *frameReader) read(p []byte) (int, error) {
 	n, err := f.c.raw.Read(p)
 	if n > 0 {
-		f.c.heard.Store(int64(f.c.env.Now()))
-		f.c.ep.tally.receivedBytes.Add(int64(n))
+		f.c.lastRead.Store(int64(f.c.env.Now()))
+		f.c.ep.counters.receivedBytes.Add(int64(n))
 	}
 	return n, err
 }
 
-func unexpected(err error) error {
+func unexpectedEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-// readLoop is the reader task: it handles every frame, and waits only for the connection.
+// readLoop reads and handles frames until the connection fails. It blocks only on the transport.
 func (c *conn) readLoop(r *frameReader) error {
 	for {
-		h, err := r.header()
+		h, err := r.readHeader()
 		if err != nil {
 			return err
 		}
-		if err := c.receive(r, h); err != nil {
+		if err := c.dispatchFrame(r, h); err != nil {
 			return err
 		}
 	}
 }
 
-// receive handles one frame.
-func (c *conn) receive(r *frameReader, h header) error {
+// dispatchFrame reads the payload of one frame and passes it to the handler for its type.
+func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
 	switch h.kind {
 	case kindRequest:
-		b, err := r.owned(h)
+		b, err := r.readOwnedPayload(h)
 		if err != nil {
 			return err
 		}
 		return c.onRequest(h, b)
 	case kindResponse:
-		b, err := r.owned(h)
+		b, err := r.readOwnedPayload(h)
 		if err != nil {
 			return err
 		}
 		return c.onResponse(h, b)
 	case kindData:
-		b, err := r.piece(h)
+		b, err := r.readDataPayload(h)
 		if err != nil {
 			return err
 		}
 		return c.onData(h, b)
 	}
-	b, err := r.payload(h)
+	b, err := r.readPayload(h)
 	if err != nil {
 		return err
 	}
@@ -171,30 +174,31 @@ func (c *conn) receive(r *frameReader, h header) error {
 	return fmt.Errorf("%w: type %d in mid-connection", errFrame, h.kind)
 }
 
-func (c *conn) onPing(h header, b []byte) error {
+func (c *conn) onPing(h frameHeader, b []byte) error {
 	p, err := parsePing(b)
 	if err != nil {
 		return err
 	}
-	c.ep.observe(c.peer.id, p.now)
+	c.ep.mergeEnvelope(c.peer.id, p.envelope)
 	if h.kind == kindPong {
-		c.pong(p)
+		c.onPong(p)
 		return nil
 	}
 	c.onPiggyback(p, 0)
-	answer := ping{token: p.token, now: c.ep.envelope(), piggyback: c.piggyback(true)}.frame(kindPong)
+	answer := ping{token: p.token, envelope: c.ep.currentEnvelope(),
+		piggyback: c.piggybackData(true)}.encodeFrame(kindPong)
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	return c.pushControl(answer)
 }
 
-// onResponse handles the head of an answer. Answers to cancelled calls are dropped.
-func (c *conn) onResponse(h header, b []byte) error {
+// onResponse handles the first frame of a response. Responses to cancelled calls are discarded.
+func (c *conn) onResponse(h frameHeader, b []byte) error {
 	m, err := parseResponse(b)
 	if err != nil {
 		return err
 	}
-	c.ep.observe(c.peer.id, m.now)
+	c.ep.mergeEnvelope(c.peer.id, m.envelope)
 	c.lock.Lock()
 	st := c.streams[h.stream]
 	if st == nil {
@@ -206,11 +210,11 @@ func (c *conn) onResponse(h header, b []byte) error {
 		return fmt.Errorf("%w: a second answer on stream %d", errFrame, h.stream)
 	}
 	st.status = m.status
-	complete, err := st.begin(m.size, m.part, h.flags)
+	complete, err := st.receiveHead(m.size, m.part, h.flags)
 	done := false
 	if err == nil {
-		st.noSend = errStopSending
-		done = c.arrived(st, complete)
+		st.sendErr = errStopSending
+		done = c.onResponseProgress(st, complete)
 	}
 	c.lock.Unlock()
 	if done {
@@ -219,18 +223,19 @@ func (c *conn) onResponse(h header, b []byte) error {
 	return err
 }
 
-// arrived wakes the caller of a stream and takes the stream off the connection when all is there. Under lock.
-func (c *conn) arrived(st *stream, complete bool) (done bool) {
+// onResponseProgress wakes the caller after part of a response has arrived, and removes the stream once the
+// response has ended. The caller must hold c.lock.
+func (c *conn) onResponseProgress(st *stream, complete bool) (done bool) {
 	st.answered = st.answered || complete
 	if st.ended {
-		done = c.forget(st)
+		done = c.removeStream(st)
 	}
 	st.wake()
 	return done
 }
 
-// onData handles a part of a message or body.
-func (c *conn) onData(h header, b []byte) error {
+// onData handles a data frame, which continues a message or a body.
+func (c *conn) onData(h frameHeader, b []byte) error {
 	c.lock.Lock()
 	st := c.streams[h.stream]
 	if st == nil {
@@ -242,13 +247,13 @@ func (c *conn) onData(h header, b []byte) error {
 		c.lock.Unlock()
 		return fmt.Errorf("%w: data before the answer on stream %d", errFrame, h.stream)
 	}
-	complete, grant, err := st.data(b, h.flags&flagEnd != 0)
+	complete, grant, err := st.receiveData(b, h.flags&flagEnd != 0)
 	if err == nil && grant > 0 {
 		err = c.pushControl(creditFrame(st.id, grant))
 	}
 	done := false
 	if err == nil && !st.server {
-		done = c.arrived(st, complete)
+		done = c.onResponseProgress(st, complete)
 	} else if err == nil {
 		st.started = st.started || complete
 		st.wake()
@@ -260,12 +265,12 @@ func (c *conn) onData(h header, b []byte) error {
 	case done:
 		return errRetired
 	case complete && st.server:
-		c.ep.start(st)
+		c.ep.startHandler(st)
 	}
 	return nil
 }
 
-func (c *conn) onCredit(h header, b []byte) error {
+func (c *conn) onCredit(h frameHeader, b []byte) error {
 	more, err := parseCredit(b)
 	if err != nil {
 		return err
@@ -281,9 +286,9 @@ func (c *conn) onCredit(h header, b []byte) error {
 	return err
 }
 
-// onReset ends a stream: the caller cancelled it, or the other side cannot complete its body.
-func (c *conn) onReset(h header, b []byte) error {
-	f, err := parseFault(b)
+// onReset aborts a stream because the caller cancelled it or the callee cannot complete its body.
+func (c *conn) onReset(h frameHeader, b []byte) error {
+	f, err := parseWireError(b)
 	if err != nil {
 		return err
 	}
@@ -293,20 +298,20 @@ func (c *conn) onReset(h header, b []byte) error {
 		defer c.lock.Unlock()
 		return c.onUnknownStream(h)
 	}
-	st.stop(fmt.Errorf("%w: %w", ErrBodyEnded, f.error()))
-	done := !st.started && c.forget(st)
+	st.stop(fmt.Errorf("%w: %w", ErrBodyEnded, f.toError()))
+	done := !st.started && c.removeStream(st)
 	c.lock.Unlock()
-	st.over()
+	st.notifyStopped()
 	if done {
 		return errRetired
 	}
 	return nil
 }
 
-// onUnknownStream handles a frame for a stream that does not exist. If the stream existed before, the frame
-// is legal: it crossed with the message that ended the stream. Under lock.
-func (c *conn) onUnknownStream(h header) error {
-	if h.stream > c.last {
+// onUnknownStream handles a frame for a stream that is not open. The frame is legal if the stream once
+// existed, because it may have been in flight when the stream ended. The caller must hold c.lock.
+func (c *conn) onUnknownStream(h frameHeader) error {
+	if h.stream > c.lastStreamID {
 		return fmt.Errorf("%w: type %d for stream %d, which was never opened", errFrame, h.kind, h.stream)
 	}
 	return nil

@@ -5,42 +5,43 @@ import (
 	"time"
 )
 
-// A Bulk connection without calls rests: it hardly pings, since the pings of the Meta connection show that
-// the peer is there.
+// A Bulk connection without calls is idle. It is rarely pinged, because the pings on the Meta connection
+// already show that the peer is alive.
 
 const (
-	// restPingEvery is the time between pings on a resting connection, against middle boxes that drop idle
-	// ones. The other end closes it after restSilenceMax without any.
-	restPingEvery  = 30 * time.Second
-	restSilenceMax = 4 * restPingEvery
-	// restChecks is the number of the keeper's rounds of which one looks at resting connections.
-	restChecks = 4
+	// idlePingInterval is the ping interval on an idle connection, which keeps middleboxes from dropping it.
+	// The accepting end closes the connection after idleSilenceMax without a ping.
+	idlePingInterval = 30 * time.Second
+	idleSilenceMax   = 4 * idlePingInterval
+	// idleCheckRounds is the number of keepalive rounds between checks of idle connections.
+	idleCheckRounds = 4
 )
 
-// rests reports whether the connection carries no call, and need not.
-func (c *conn) rests() bool { return c.class == Bulk && c.load.Load() == 0 }
+// isIdleBulk reports whether c is a Bulk connection without calls in progress.
+func (c *conn) isIdleBulk() bool { return c.class == Bulk && c.activeStreams.Load() == 0 }
 
-// endRest measures the silence of the other end from the first call on. Under lock.
-func (c *conn) endRest() {
-	if c.rests() {
+// leaveIdle restarts the silence timer when a call begins on an idle connection. The caller must hold c.lock.
+func (c *conn) leaveIdle() {
+	if c.isIdleBulk() {
 		c.usedAt = c.env.Now()
-		c.heard.Store(int64(c.usedAt))
+		c.lastRead.Store(int64(c.usedAt))
 	}
 }
 
-// tendResting is tend for a resting connection.
-func (c *conn) tendResting(now time.Duration) error {
+// checkIdleLiveness is the variant of checkLiveness for an idle Bulk connection. It also closes a parallel
+// connection that has reached its idle timeout.
+func (c *conn) checkIdleLiveness(now time.Duration) error {
 	c.lock.Lock()
-	unanswered, pinged, used := c.token != 0, now-c.pingAt, now-c.usedAt
+	unanswered, pinged, used := c.pingToken != 0, now-c.pingAt, now-c.usedAt
 	c.lock.Unlock()
-	silent := now - time.Duration(c.heard.Load())
+	silent := now - time.Duration(c.lastRead.Load())
 	switch {
-	case !c.dialled && silent >= restSilenceMax, c.dialled && unanswered && pinged >= c.ep.cfg.SilenceMax:
+	case !c.dialled && silent >= idleSilenceMax, c.dialled && unanswered && pinged >= c.ep.cfg.SilenceMax:
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
-	case c.dialled && c.parallel && used >= c.ep.cfg.ParallelRest:
-		c.fail(errRested)
-	case c.dialled && !unanswered && pinged >= restPingEvery:
-		c.ping(uint64(now))
+	case c.dialled && c.parallel && used >= c.ep.cfg.ParallelIdleTimeout:
+		c.closeWithError(errIdleTimeout)
+	case c.dialled && !unanswered && pinged >= idlePingInterval:
+		c.sendPing(uint64(now))
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A Bulk connection without calls hardly pings, and ends with the Meta connection when the peer is silent.
-func TestBulkRests(t *testing.T) {
+// An idle Bulk connection is rarely pinged, and is closed with the Meta connection when the peer is silent.
+func TestIdleBulkConnRarelyPings(t *testing.T) {
 	w := newTown(t, nil)
 	w.pass(time.Minute)
 	before := w.s.Counter("rpc_sent_bytes_total")

@@ -7,32 +7,32 @@ import (
 )
 
 const (
-	// streamFrames is how many data frames of one stream may be in a connection's queue. Since the queue is
-	// first in first out, streams that have data take turns.
-	streamFrames = 2
-	// batchBytes is how much the writer gathers into one Write; frames from soloBytes on are written alone,
-	// for copying them would cost more than a Write.
-	batchBytes = 32 << 10
-	soloBytes  = 16 << 10
+	// streamFramesMax is the maximum number of data frames that one stream may have queued. Because the queue
+	// is FIFO, this makes busy streams take turns.
+	streamFramesMax = 2
+	// batchBytes is the number of bytes that the writer collects into one Write. Frames of at least
+	// unbatchedMinBytes are written separately, because copying them would cost more than an extra Write.
+	batchBytes        = 32 << 10
+	unbatchedMinBytes = 16 << 10
 )
 
-// errStopSending means that the other side has answered and needs no more data.
+// errStopSending stops the sending of a request because the peer has already responded.
 var errStopSending = errors.New("answered early")
 
-// frame is an encoded frame in a queue.
-type frame struct {
-	buf  []byte  // nil: withdrawn
-	st   *stream // nil: a control frame, queued without a reservation
+// queuedFrame is an encoded frame waiting to be written.
+type queuedFrame struct {
+	buf  []byte  // nil if withdrawn
+	st   *stream // nil for a control frame, which needs no reservation
 	data bool
 }
 
-// frameQueue is a first-in first-out queue.
+// frameQueue is a FIFO queue of frames.
 type frameQueue struct {
-	items []frame
+	items []queuedFrame
 	head  int
 }
 
-func (q *frameQueue) push(f frame) {
+func (q *frameQueue) push(f queuedFrame) {
 	if q.head > 16 && q.head > len(q.items)/2 {
 		n := copy(q.items, q.items[q.head:])
 		clear(q.items[n:])
@@ -41,40 +41,40 @@ func (q *frameQueue) push(f frame) {
 	q.items = append(q.items, f)
 }
 
-func (q *frameQueue) pop() (frame, bool) {
+func (q *frameQueue) pop() (queuedFrame, bool) {
 	if q.head == len(q.items) {
 		q.items, q.head = q.items[:0], 0
-		return frame{}, false
+		return queuedFrame{}, false
 	}
 	f := q.items[q.head]
-	q.items[q.head] = frame{}
+	q.items[q.head] = queuedFrame{}
 	q.head++
 	return f, true
 }
 
-// reserve waits until n bytes of st may be queued, and reserves room for them. On an error it reserves
-// nothing: it returns the reason why the stream was stopped or the connection ended, or ctx's error.
-func (c *conn) reserve(ctx context.Context, st *stream, n int) error {
+// reserveQueueSpace blocks until n bytes of st fit into the send queue, and reserves them. If the stream is
+// stopped, the connection closes or ctx is done, it returns that error and makes no reservation.
+func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 	c.lock.Lock()
-	for st.queued >= streamFrames && st.noSend == nil && c.dead == nil {
+	for st.queued >= streamFramesMax && st.sendErr == nil && c.closeErr == nil {
 		if err := st.waitSend(ctx); err != nil {
 			c.lock.Unlock()
 			return err
 		}
 	}
 	defer c.lock.Unlock()
-	if err := c.sendable(st); err != nil {
+	if err := c.checkSendable(st); err != nil {
 		return err
 	}
-	if len(c.room) == 0 && c.hasRoom(n) {
-		c.queued += n
+	if len(c.spaceWaiters) == 0 && c.hasQueueSpace(n) {
+		c.queuedBytes += n
 		return nil
 	}
-	st.need, st.granted = n, false
-	c.room = append(c.room, st)
+	st.spaceNeeded, st.granted = n, false
+	c.spaceWaiters = append(c.spaceWaiters, st)
 	for {
 		err := st.waitSend(ctx)
-		if stopped := c.sendable(st); stopped != nil {
+		if stopped := c.checkSendable(st); stopped != nil {
 			err = stopped
 		}
 		switch {
@@ -82,110 +82,114 @@ func (c *conn) reserve(ctx context.Context, st *stream, n int) error {
 			return nil
 		case err == nil:
 			continue
-		case c.dead != nil:
+		case c.closeErr != nil:
 			return err
 		case st.granted:
-			c.queued -= n
-			c.grantRoom()
+			c.queuedBytes -= n
+			c.grantQueueSpace()
 		default:
-			c.leaveRoom(st)
+			c.removeSpaceWaiter(st)
 		}
 		return err
 	}
 }
 
-func (c *conn) sendable(st *stream) error {
-	if c.dead != nil {
-		return c.dead
+func (c *conn) checkSendable(st *stream) error {
+	if c.closeErr != nil {
+		return c.closeErr
 	}
-	return st.noSend
+	return st.sendErr
 }
 
-func (c *conn) hasRoom(n int) bool { return c.queued == 0 || c.queued+n <= c.ep.cfg.QueueMaxBytes }
+func (c *conn) hasQueueSpace(n int) bool {
+	return c.queuedBytes == 0 || c.queuedBytes+n <= c.ep.cfg.QueueMaxBytes
+}
 
-// grantRoom grants freed room to waiting streams, in order. Under lock.
-func (c *conn) grantRoom() {
-	for len(c.room) > 0 && c.hasRoom(c.room[0].need) {
-		st := c.room[0]
-		c.room[0] = nil
-		c.room = c.room[1:]
-		c.queued += st.need
+// grantQueueSpace grants free space in the send queue to waiting streams in FIFO order. The caller must hold
+// c.lock.
+func (c *conn) grantQueueSpace() {
+	for len(c.spaceWaiters) > 0 && c.hasQueueSpace(c.spaceWaiters[0].spaceNeeded) {
+		st := c.spaceWaiters[0]
+		c.spaceWaiters[0] = nil
+		c.spaceWaiters = c.spaceWaiters[1:]
+		c.queuedBytes += st.spaceNeeded
 		st.granted = true
 		st.wake()
 	}
 }
 
-func (c *conn) leaveRoom(st *stream) {
-	for i, other := range c.room {
+func (c *conn) removeSpaceWaiter(st *stream) {
+	for i, other := range c.spaceWaiters {
 		if other == st {
-			c.room = append(c.room[:i], c.room[i+1:]...)
-			c.grantRoom()
+			c.spaceWaiters = append(c.spaceWaiters[:i], c.spaceWaiters[i+1:]...)
+			c.grantQueueSpace()
 			return
 		}
 	}
 }
 
-// pushHead queues the first frame of a message, and pushData a data frame, both within a reservation. Under
-// lock, with the connection alive.
+// pushHead queues the first frame of a message, and pushData queues a data frame. For both, the caller must
+// hold c.lock and a reservation, and the connection must be open.
 func (c *conn) pushHead(st *stream, buf []byte) {
-	c.urgent.push(frame{buf: buf, st: st})
-	c.kick()
+	c.priorityQueue.push(queuedFrame{buf: buf, st: st})
+	c.wakeWriter()
 }
 
 func (c *conn) pushData(st *stream, buf []byte) {
 	st.queued++
-	c.data.push(frame{buf: buf, st: st, data: true})
-	c.kick()
+	c.dataQueue.push(queuedFrame{buf: buf, st: st, data: true})
+	c.wakeWriter()
 }
 
-// pushControl queues a small frame without a reservation. Under lock. An error means that the peer does not
-// read and the connection must fail.
+// pushControl queues a small control frame without a reservation. An error means that the peer has stopped
+// reading and the connection must be closed. The caller must hold c.lock.
 func (c *conn) pushControl(buf []byte) error {
-	if c.dead != nil {
+	if c.closeErr != nil {
 		return nil
 	}
-	if c.control+len(buf) > controlMaxBytes {
+	if c.controlBytes+len(buf) > controlMaxBytes {
 		return ErrConnLost
 	}
-	c.control += len(buf)
-	c.urgent.push(frame{buf: buf})
-	c.kick()
+	c.controlBytes += len(buf)
+	c.priorityQueue.push(queuedFrame{buf: buf})
+	c.wakeWriter()
 	return nil
 }
 
-func (c *conn) kick() {
-	if c.idle {
-		c.idle = false
+func (c *conn) wakeWriter() {
+	if c.writerIdle {
+		c.writerIdle = false
 		c.writer.Unpark()
 	}
 }
 
-// withdraw removes the frames of st that the writer has not taken. Under lock.
-func (c *conn) withdraw(st *stream) {
-	for _, q := range []*frameQueue{&c.urgent, &c.data} {
+// withdrawFrames removes the frames of st that are still queued. The caller must hold c.lock.
+func (c *conn) withdrawFrames(st *stream) {
+	for _, q := range []*frameQueue{&c.priorityQueue, &c.dataQueue} {
 		for i := q.head; i < len(q.items); i++ {
 			if f := &q.items[i]; f.st == st {
-				c.queued -= len(f.buf)
+				c.queuedBytes -= len(f.buf)
 				f.buf = nil
 			}
 		}
 	}
-	c.grantRoom()
+	c.grantQueueSpace()
 }
 
-// take returns queued frames in a batch, up to its size; both results are nil if nothing is queued. A large
-// frame ends the batch and is returned separately, to be written after it. Under lock.
-func (c *conn) take() (batch, large []byte) {
+// dequeueBatch concatenates queued frames into a batch of about batchBytes. A large frame ends the batch and
+// is returned separately, to be written after it. Both results are nil if the queues are empty. The caller
+// must hold c.lock.
+func (c *conn) dequeueBatch() (batch, large []byte) {
 	for len(batch) < batchBytes {
-		f, ok := c.urgent.pop()
+		f, ok := c.priorityQueue.pop()
 		if !ok {
-			f, ok = c.data.pop()
+			f, ok = c.dataQueue.pop()
 		}
 		if !ok {
 			break
 		}
-		c.taken(f)
-		if len(f.buf) >= soloBytes {
+		c.recordDequeued(f)
+		if len(f.buf) >= unbatchedMinBytes {
 			large = f.buf
 			break
 		}
@@ -195,17 +199,17 @@ func (c *conn) take() (batch, large []byte) {
 		batch = append(batch, f.buf...)
 		c.ep.bufs.put(f.buf)
 	}
-	c.grantRoom()
+	c.grantQueueSpace()
 	return batch, large
 }
 
-// taken updates the counters for a frame that leaves the queue.
-func (c *conn) taken(f frame) {
+// recordDequeued updates the counters for a frame that has left the queue.
+func (c *conn) recordDequeued(f queuedFrame) {
 	if f.st == nil {
-		c.control -= len(f.buf)
+		c.controlBytes -= len(f.buf)
 		return
 	}
-	c.queued -= len(f.buf)
+	c.queuedBytes -= len(f.buf)
 	f.st.sent = f.st.sent || f.buf != nil
 	if f.data {
 		f.st.queued--
@@ -213,14 +217,14 @@ func (c *conn) taken(f frame) {
 	}
 }
 
-// writeLoop is the writer task: each Write sends as much as is queued.
+// writeLoop is the writer task. It writes the queued frames in batches until the connection closes.
 func (c *conn) writeLoop(ctx context.Context) error {
 	for {
 		c.lock.Lock()
-		batch, large := c.take()
-		dead := c.dead
+		batch, large := c.dequeueBatch()
+		dead := c.closeErr
 		idle := batch == nil && large == nil
-		c.idle = idle
+		c.writerIdle = idle
 		c.lock.Unlock()
 		if dead != nil {
 			return nil
@@ -229,18 +233,18 @@ func (c *conn) writeLoop(ctx context.Context) error {
 		if idle {
 			err = c.writer.Park(ctx)
 		} else {
-			err = c.write(batch, large)
+			err = c.writeBatch(batch, large)
 			c.ep.bufs.put(batch)
 			c.ep.bufs.put(large)
 		}
 		if err != nil {
-			c.fail(errors.Join(ErrConnLost, err))
+			c.closeWithError(errors.Join(ErrConnLost, err))
 			return nil
 		}
 	}
 }
 
-func (c *conn) write(batch, large []byte) error {
+func (c *conn) writeBatch(batch, large []byte) error {
 	for _, b := range [][]byte{batch, large} {
 		if len(b) == 0 {
 			continue
@@ -248,15 +252,15 @@ func (c *conn) write(batch, large []byte) error {
 		if _, err := c.raw.Write(b); err != nil {
 			return err
 		}
-		c.said.Store(int64(c.env.Now()))
-		c.ep.tally.sentBytes.Add(int64(len(b)))
+		c.lastWrite.Store(int64(c.env.Now()))
+		c.ep.counters.sentBytes.Add(int64(len(b)))
 		c.peer.bandwidth.sent.Add(int64(len(b)))
 	}
 	return nil
 }
 
-// send sends p as data of the stream, with the end of its direction if last.
-func (st *stream) send(ctx context.Context, p []byte, last bool) error {
+// sendBytes sends p in data frames. If last is set, the final frame ends this direction of the stream.
+func (st *stream) sendBytes(ctx context.Context, p []byte, last bool) error {
 	for {
 		n, err := st.waitCredit(ctx, len(p))
 		if err != nil {
@@ -270,7 +274,8 @@ func (st *stream) send(ctx context.Context, p []byte, last bool) error {
 	}
 }
 
-// sendFrom sends the content of r, then the end of the stream. Errors of r are returned as a bodyError.
+// sendFrom sends the contents of r and then ends this direction of the stream. Read errors are returned as a
+// *bodyError.
 func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 	for {
 		n, err := st.waitCredit(ctx, dataMax)
@@ -294,24 +299,24 @@ func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 	}
 }
 
-// bodyError is an error of the reader of a body, not of the connection.
+// bodyError distinguishes an error from a body's reader from an error of the connection.
 type bodyError struct{ err error }
 
 func (e *bodyError) Error() string { return "reading the body: " + e.err.Error() }
 func (e *bodyError) Unwrap() error { return e.err }
 
-// waitCredit waits until the stream may send some data and returns how much, at most want and one frame. Only
-// the one task that sends on the stream uses up its credit, so it is still there afterwards.
+// waitCredit blocks until the stream has send credit, and returns the number of bytes it may send, at most
+// want and dataMax. The credit stays available, because only the stream's single sending task consumes it.
 func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 	c := st.c
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	for {
-		if err := c.sendable(st); err != nil {
+		if err := c.checkSendable(st); err != nil {
 			return 0, err
 		}
-		if want == 0 || st.credit.left > 0 {
-			return int(min(int64(want), dataMax, st.credit.left)), nil
+		if want == 0 || st.credit.available > 0 {
+			return int(min(int64(want), dataMax, st.credit.available)), nil
 		}
 		if err := st.waitSend(ctx); err != nil {
 			return 0, err
@@ -319,10 +324,10 @@ func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 	}
 }
 
-// sendFrame queues a data frame whose payload is in place.
+// sendFrame queues a data frame. buf holds space for the header, followed by the payload.
 func (st *stream) sendFrame(ctx context.Context, buf []byte, last bool) error {
 	c := st.c
-	if err := c.reserve(ctx, st, len(buf)); err != nil {
+	if err := c.reserveQueueSpace(ctx, st, len(buf)); err != nil {
 		c.ep.bufs.put(buf)
 		return err
 	}
@@ -332,14 +337,14 @@ func (st *stream) sendFrame(ctx context.Context, buf []byte, last bool) error {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if err := c.sendable(st); err != nil {
-		if c.dead == nil {
-			c.queued -= len(buf)
-			c.grantRoom()
+	if err := c.checkSendable(st); err != nil {
+		if c.closeErr == nil {
+			c.queuedBytes -= len(buf)
+			c.grantQueueSpace()
 		}
 		return err
 	}
 	st.credit.take(len(buf) - headerSize)
-	c.pushData(st, seal(buf, kindData, flags, st.id))
+	c.pushData(st, finishFrame(buf, kindData, flags, st.id))
 	return nil
 }

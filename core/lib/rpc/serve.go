@@ -9,24 +9,25 @@ import (
 	"granary/core/rt"
 )
 
-// handler has the functions for one method.
+// handler holds the type-erased entry points of one method's handler.
 type handler struct {
 	info *methodInfo
 	task string
-	// run decodes a message, calls the handler and encodes its answer.
-	run func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (reply, error)
-	// local calls the handler with messages as they are.
+	// run decodes a request, calls the handler and encodes its response.
+	run func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error)
+	// local calls the handler without encoding, for calls from the local node.
 	local func(ctx context.Context, from rt.NodeID, req any, body io.Reader) (any, Body, error)
 }
 
-// reply is an encoded answer.
-type reply struct {
+// encodedResponse is a handler's encoded response message and its body.
+type encodedResponse struct {
 	msg  []byte
 	body Body
 }
 
-// onRequest handles the head of a call: it is started, kept until its message is complete, or refused.
-func (c *conn) onRequest(h header, b []byte) error {
+// onRequest handles the first frame of a request. It rejects the request, starts its handler, or keeps the
+// stream until the rest of the message arrives.
+func (c *conn) onRequest(h frameHeader, b []byte) error {
 	m, err := parseRequest(b)
 	if err != nil {
 		return err
@@ -36,65 +37,66 @@ func (c *conn) onRequest(h header, b []byte) error {
 	}
 	st := &stream{
 		c: c, id: h.stream, server: true,
-		credit: sendCredit{left: int64(c.theirs.window)}, recv: newRecvCredit(c.ep.cfg.window(c.class)),
+		credit: sendCredit{available: int64(c.peerHello.window)}, recv: newRecvCredit(c.ep.cfg.windowFor(c.class)),
 	}
-	complete, err := st.begin(m.size, m.part, h.flags)
+	complete, err := st.receiveHead(m.size, m.part, h.flags)
 	if err != nil {
 		return err
 	}
-	c.ep.observe(c.peer.id, m.now)
-	verdict := c.ep.admit(c.peer, st, m.method)
+	c.ep.mergeEnvelope(c.peer.id, m.envelope)
+	status := c.ep.admitRequest(c.peer, st, m.method)
 	c.lock.Lock()
-	if h.stream <= c.last {
-		err = fmt.Errorf("%w: stream %d opened after %d", errFrame, h.stream, c.last)
-	} else if c.dead != nil {
-		err = c.dead
+	if h.stream <= c.lastStreamID {
+		err = fmt.Errorf("%w: stream %d opened after %d", errFrame, h.stream, c.lastStreamID)
+	} else if c.closeErr != nil {
+		err = c.closeErr
 	}
-	c.last = max(c.last, h.stream)
-	if err != nil || verdict != statusOK {
+	c.lastStreamID = max(c.lastStreamID, h.stream)
+	if err != nil || status != statusOK {
 		if err == nil {
-			err = c.refuse(st, verdict)
+			err = c.rejectRequest(st, status)
 		}
 		c.lock.Unlock()
-		c.ep.release(st)
+		c.ep.releaseRequest(st)
 		return err
 	}
-	st.ctx, st.cancel = c.ep.within(m.left)
+	st.ctx, st.cancel = c.ep.handlerContext(m.timeout)
 	st.started = complete
 	c.streams[st.id] = st
-	c.endRest()
-	c.load.Add(1)
+	c.leaveIdle()
+	c.activeStreams.Add(1)
 	c.lock.Unlock()
 	if complete {
-		c.ep.start(st)
+		c.ep.startHandler(st)
 	}
 	return nil
 }
 
-// refuse answers a call without a handler. Later frames of it are dropped. Under lock.
-func (c *conn) refuse(st *stream, verdict status) error {
-	text := fault{text: verdict.kind().Error()}.bytes()
-	frame, _ := responseFrame(st.id, flagEnd, response{status: verdict, now: c.ep.envelope()}, text)
+// rejectRequest responds with an error status without running a handler. Later frames of the request are
+// discarded. The caller must hold c.lock.
+func (c *conn) rejectRequest(st *stream, status responseStatus) error {
+	text := wireError{text: status.errorKind().Error()}.encode()
+	frame, _ := responseFrame(st.id, flagEnd, responseHead{status: status, envelope: c.ep.currentEnvelope()}, text)
 	return c.pushControl(frame)
 }
 
-// start gives st, whose message is complete, to a task.
-func (ep *Endpoint) start(st *stream) {
+// startHandler starts a task to serve st, whose request message is complete.
+func (ep *Endpoint) startHandler(st *stream) {
 	ep.group.Go("rpc.serve", func(context.Context) error {
-		st.c.serve(st)
+		st.c.serveRequest(st)
 		return nil
 	})
 }
 
-// serve runs the handler of a call whose message is complete, and sends its answer.
-func (c *conn) serve(st *stream) {
-	var in *body
+// serveRequest runs the handler for a complete request message and sends its response.
+func (c *conn) serveRequest(st *stream) {
+	var in *bodyReader
 	var r io.Reader = noBody{}
 	if st.hasBody {
-		in = &body{st: st, ctx: st.ctx}
+		in = &bodyReader{st: st, ctx: st.ctx}
 		r = in
 	}
-	var out reply
+	var out encodedResponse
 	err := rt.Guard(c.env, st.handler.task, func() (err error) {
 		out, err = st.handler.run(st.ctx, c.peer.id, st.msg, r)
 		return err
@@ -106,25 +108,26 @@ func (c *conn) serve(st *stream) {
 	_ = rt.Guard(c.env, st.handler.task, func() error {
 		defer out.body.close()
 		if !errors.Is(err, ErrUnanswered) {
-			c.answer(st, out, err)
+			c.sendResponse(st, out, err)
 		}
 		return nil
 	})
 	st.cancel()
-	c.finish(st)
+	c.finishRequest(st)
 }
 
-// answer sends the result of the handler. If that fails half-way, the caller gets an error.
-func (c *conn) answer(st *stream, out reply, err error) {
+// sendResponse sends the handler's result. If the body fails partway, it resets the stream so that the caller
+// gets an error.
+func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 	if err == nil && len(out.msg) > MessageMax {
 		err = fmt.Errorf("%w: answer of %d bytes, at most %d", ErrTooLarge, len(out.msg), MessageMax)
 	}
-	head := response{now: c.ep.envelope()}
+	head := responseHead{envelope: c.ep.currentEnvelope()}
 	if err != nil {
 		head.status = statusError
-		out = reply{msg: faultOf(err).bytes()}
+		out = encodedResponse{msg: handlerWireError(err).encode()}
 	}
-	flags := out.body.flags()
+	flags := out.body.headFlags()
 	frame, rest := responseFrame(st.id, flags, head, out.msg)
 	if c.sendHead(st.ctx, st, frame) != nil {
 		return // the caller has cancelled
@@ -134,42 +137,43 @@ func (c *conn) answer(st *stream, out reply, err error) {
 		return
 	}
 	c.lock.Lock()
-	if st.noSend == nil && c.dead == nil {
-		err = c.pushControl(faultOf(err).frame(st.id))
+	if st.sendErr == nil && c.closeErr == nil {
+		err = c.pushControl(handlerWireError(err).resetFrame(st.id))
 	} else {
 		err = nil
 	}
 	c.lock.Unlock()
-	c.settle(err, false)
+	c.closeIfNeeded(err, false)
 }
 
-// faultOf converts a handler's error to its wire form. For a panic the peer learns only that there was one.
-func faultOf(err error) fault {
+// handlerWireError converts a handler's error to its wire form. A panic is reported as ErrInternal, without
+// details.
+func handlerWireError(err error) wireError {
 	if p := (*rt.PanicError)(nil); errors.As(err, &p) {
 		err = ErrInternal
 	}
-	return toFault(err)
+	return toWireError(err)
 }
 
-// sendHead queues the head of an answer.
+// sendHead queues the first frame of a response.
 func (c *conn) sendHead(ctx context.Context, st *stream, frame []byte) error {
-	if err := c.reserve(ctx, st, len(frame)); err != nil {
+	if err := c.reserveQueueSpace(ctx, st, len(frame)); err != nil {
 		return err
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if err := c.sendable(st); err != nil {
-		c.unreserve(len(frame))
+	if err := c.checkSendable(st); err != nil {
+		c.releaseQueueSpace(len(frame))
 		return err
 	}
 	c.pushHead(st, frame)
 	return nil
 }
 
-// sendRest sends the rest of the message, and the body.
+// sendRest sends the part of the message that did not fit into the first frame, followed by the body.
 func (st *stream) sendRest(ctx context.Context, rest []byte, b Body) error {
 	if len(rest) > 0 {
-		if err := st.send(ctx, rest, !b.present); err != nil {
+		if err := st.sendBytes(ctx, rest, !b.present); err != nil {
 			return err
 		}
 	}
@@ -179,15 +183,15 @@ func (st *stream) sendRest(ctx context.Context, rest []byte, b Body) error {
 	case b.reader != nil:
 		return st.sendFrom(ctx, b.reader)
 	}
-	return st.send(ctx, b.bytes, true)
+	return st.sendBytes(ctx, b.bytes, true)
 }
 
-// finish removes a served call from the connection.
-func (c *conn) finish(st *stream) {
+// finishRequest removes a served request from the connection and releases its memory.
+func (c *conn) finishRequest(st *stream) {
 	c.lock.Lock()
-	done := c.forget(st)
-	st.discard()
+	done := c.removeStream(st)
+	st.discardUnread()
 	c.lock.Unlock()
-	c.ep.release(st)
-	c.settle(nil, done)
+	c.ep.releaseRequest(st)
+	c.closeIfNeeded(nil, done)
 }

@@ -9,70 +9,70 @@ import (
 	"granary/core/rt"
 )
 
-// stream is one call on one connection, at either end. All fields are protected by the connection's lock,
-// save those set before the stream is published.
+// stream is the state of one call at either end of a connection. Its fields are guarded by the connection's
+// lock, except for fields set before the stream is published.
 type stream struct {
 	c      *conn
 	id     uint32
 	server bool
 
-	// Sending. One task at a time sends on a stream.
-	credit  sendCredit
-	queued  int  // data frames of it in the queue
-	need    int  // room it waits for in conn.room
-	granted bool // the room was given
-	sent    bool // the writer has taken a frame of it
-	noSend  error
-	sendW   rt.Waiter
+	// Send state. Only one task at a time sends on a stream.
+	credit      sendCredit
+	queued      int  // number of this stream's data frames in the queue
+	spaceNeeded int  // bytes requested while in conn.spaceWaiters
+	granted     bool // the requested queue space was granted
+	sent        bool // the writer has dequeued a frame of this stream
+	sendErr     error
+	sendWaiter  rt.Waiter
 
-	// Receiving: first the message, then the body.
+	// Receive state. The message arrives first, then the body.
 	recv       recvCredit
-	assembling bool // the message is not complete
-	answered   bool // caller: the message is complete
-	status     status
+	assembling bool // the message is still incomplete
+	answered   bool // caller only: the response message is complete
+	status     responseStatus
 	size       int
 	msg        []byte
 	hasBody    bool
-	chunks     [][]byte // of the body, arrived and not read
-	ended      bool     // all has arrived
-	closed     bool     // nobody reads any more
-	noRecv     error
-	recvW      rt.Waiter
+	chunks     [][]byte // received body data not yet read
+	ended      bool     // the final frame has arrived
+	closed     bool     // the reader has closed the body
+	recvErr    error
+	recvWaiter rt.Waiter
 
-	// The handler's side only.
+	// State used only on the serving side.
 	handler  *handler
 	ctx      context.Context
 	cancel   context.CancelFunc
-	started  bool // given to a task, which will finish it
+	started  bool // a handler task owns the stream and will finish it
 	reserved int64
-	released bool // under the endpoint's lock
+	released bool // guarded by the endpoint's lock
 }
 
-// stop ends both directions. Under lock.
+// stop fails both directions of the stream with err. The caller must hold the connection's lock.
 func (st *stream) stop(err error) {
-	if st.noSend == nil {
-		st.noSend = err
+	if st.sendErr == nil {
+		st.sendErr = err
 	}
-	if st.noRecv == nil && !st.ended {
-		st.noRecv = err
+	if st.recvErr == nil && !st.ended {
+		st.recvErr = err
 	}
 }
 
-// wake wakes the stream's waiting tasks.
+// wake wakes the tasks waiting to send or receive on the stream.
 func (st *stream) wake() {
-	if st.sendW != nil {
-		st.sendW.Unpark()
+	if st.sendWaiter != nil {
+		st.sendWaiter.Unpark()
 	}
-	if st.recvW != nil {
-		st.recvW.Unpark()
+	if st.recvWaiter != nil {
+		st.recvWaiter.Unpark()
 	}
 }
 
-// waitSend and waitRecv release the lock, wait for an event of the stream, and acquire the lock again. There
-// may be spurious wake-ups: callers check again.
-func (st *stream) waitSend(ctx context.Context) error { return st.wait(ctx, &st.sendW) }
+// waitSend and waitRecv release the connection's lock, wait for an event on the stream, and reacquire the
+// lock. Wake-ups may be spurious, so callers must recheck their condition.
+func (st *stream) waitSend(ctx context.Context) error { return st.wait(ctx, &st.sendWaiter) }
 
-func (st *stream) waitRecv(ctx context.Context) error { return st.wait(ctx, &st.recvW) }
+func (st *stream) waitRecv(ctx context.Context) error { return st.wait(ctx, &st.recvWaiter) }
 
 func (st *stream) wait(ctx context.Context, at *rt.Waiter) error {
 	if *at == nil {
@@ -85,8 +85,8 @@ func (st *stream) wait(ctx context.Context, at *rt.Waiter) error {
 	return err
 }
 
-// begin takes the head of the message that arrives on the stream. It reports whether the message is complete.
-func (st *stream) begin(size uint32, part []byte, flags uint8) (complete bool, err error) {
+// receiveHead processes the first frame of an incoming message and reports whether the message is complete.
+func (st *stream) receiveHead(size uint32, part []byte, flags uint8) (complete bool, err error) {
 	if size > MessageMax {
 		return false, fmt.Errorf("%w: message of %d bytes, at most %d", errFrame, size, MessageMax)
 	}
@@ -101,12 +101,13 @@ func (st *stream) begin(size uint32, part []byte, flags uint8) (complete bool, e
 	return !st.assembling, nil
 }
 
-// data takes a data frame. It reports whether the message became complete with it, and what credit to grant.
-func (st *stream) data(p []byte, end bool) (complete bool, grant uint32, err error) {
+// receiveData processes a data frame. It reports whether the frame completed the message, and how much credit
+// to grant.
+func (st *stream) receiveData(p []byte, end bool) (complete bool, grant uint32, err error) {
 	if st.ended {
 		return false, 0, fmt.Errorf("%w: data after the end", errFrame)
 	}
-	if err := st.recv.arrived(len(p)); err != nil {
+	if err := st.recv.recordReceived(len(p)); err != nil {
 		return false, 0, err
 	}
 	st.ended = end
@@ -122,21 +123,21 @@ func (st *stream) data(p []byte, end bool) (complete bool, grant uint32, err err
 	case st.closed:
 		st.c.ep.bufs.put(p)
 	case len(p) > 0:
-		st.buffer(p)
+		st.bufferChunk(p)
 		p = nil
 	}
 	switch {
 	case end && st.assembling, !end && complete && !st.hasBody, !complete && !st.assembling && !st.hasBody:
 		return false, 0, fmt.Errorf("%w: the data does not fit its message", errFrame)
 	case !end:
-		grant = st.recv.consumed(len(p))
+		grant = st.recv.recordConsumed(len(p))
 	}
 	return complete, grant, nil
 }
 
-// buffer stores a part of the body. It joins it to the previous one if there is room, so that tiny frames
-// cost only their size.
-func (st *stream) buffer(p []byte) {
+// bufferChunk buffers received body data. If possible it appends the data to the previous chunk, so that tiny
+// frames use no more memory than their size.
+func (st *stream) bufferChunk(p []byte) {
 	if n := len(st.chunks); n > 0 {
 		if last := st.chunks[n-1]; cap(last)-len(last) >= len(p) {
 			st.chunks[n-1] = append(last, p...)
@@ -147,26 +148,27 @@ func (st *stream) buffer(p []byte) {
 	st.chunks = append(st.chunks, p)
 }
 
-// discard drops unread data. Under lock.
-func (st *stream) discard() {
+// discardUnread drops the buffered body data and marks the body closed. The caller must hold the connection's
+// lock.
+func (st *stream) discardUnread() {
 	for _, p := range st.chunks {
 		st.c.ep.bufs.put(p)
 	}
 	st.chunks, st.closed = nil, true
 }
 
-// body reads the body of a stream. One task at a time.
-type body struct {
+// bodyReader reads the incoming body of a stream. Only one task at a time may read it.
+type bodyReader struct {
 	st  *stream
 	ctx context.Context
-	cur []byte // being read
-	all []byte // its buffer
+	cur []byte // unread part of the current chunk
+	buf []byte // the whole chunk, to be returned to the pool
 
 	closed atomic.Bool
 }
 
-// Read waits for data. It returns io.EOF only when the other side has ended the body in order.
-func (b *body) Read(p []byte) (int, error) {
+// Read blocks until data is available. It returns io.EOF only if the peer ended the body cleanly.
+func (b *bodyReader) Read(p []byte) (int, error) {
 	switch {
 	case b.closed.Load():
 		return 0, ErrBodyEnded
@@ -174,18 +176,18 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, nil
 	}
 	if len(b.cur) == 0 {
-		if err := b.next(); err != nil {
+		if err := b.nextChunk(); err != nil {
 			return 0, err
 		}
 	}
 	n := copy(p, b.cur)
 	b.cur = b.cur[n:]
-	b.used(n)
+	b.returnCredit(n)
 	return n, nil
 }
 
-// next makes the oldest buffered part the current one.
-func (b *body) next() error {
+// nextChunk makes the oldest buffered chunk current, waiting for data if necessary.
+func (b *bodyReader) nextChunk() error {
 	st := b.st
 	st.c.lock.Lock()
 	defer st.c.lock.Unlock()
@@ -194,15 +196,15 @@ func (b *body) next() error {
 		case st.closed:
 			return ErrBodyEnded
 		case len(st.chunks) > 0:
-			b.all = st.chunks[0]
-			b.cur = b.all
+			b.buf = st.chunks[0]
+			b.cur = b.buf
 			st.chunks[0] = nil
 			st.chunks = st.chunks[1:]
 			return nil
 		case st.ended:
 			return io.EOF
-		case st.noRecv != nil:
-			return st.noRecv
+		case st.recvErr != nil:
+			return st.recvErr
 		}
 		if err := st.waitRecv(b.ctx); err != nil {
 			return err
@@ -210,54 +212,55 @@ func (b *body) next() error {
 	}
 }
 
-// used grants the sender credit for n bytes that were read.
-func (b *body) used(n int) {
+// returnCredit grants the sender credit for n bytes that have been read.
+func (b *bodyReader) returnCredit(n int) {
 	st := b.st
 	c := st.c
 	if len(b.cur) == 0 {
-		c.ep.bufs.put(b.all)
-		b.all = nil
+		c.ep.bufs.put(b.buf)
+		b.buf = nil
 	}
 	c.lock.Lock()
 	var err error
-	if !st.ended && !st.closed && st.noRecv == nil {
-		if more := st.recv.consumed(n); more > 0 {
+	if !st.ended && !st.closed && st.recvErr == nil {
+		if more := st.recv.recordConsumed(n); more > 0 {
 			err = c.pushControl(creditFrame(st.id, more))
 		}
 	}
 	c.lock.Unlock()
 	if err != nil {
-		c.fail(err)
+		c.closeWithError(err)
 	}
 }
 
-// Close drops unread data. On the caller's side it cancels the call if the body has not ended.
-func (b *body) Close() error {
+// Close discards unread data. On the calling side, it cancels the call if the body has not ended.
+func (b *bodyReader) Close() error {
 	st := b.st
 	c := st.c
 	if b.closed.Swap(true) {
 		return nil
 	}
 	c.lock.Lock()
-	st.discard()
+	st.discardUnread()
 	st.wake()
 	var err error
 	done := false
-	if !st.server && !st.ended && st.noRecv == nil && c.dead == nil {
-		err = c.pushControl(fault{code: codeCanceled}.frame(st.id))
-		done = c.forget(st)
+	if !st.server && !st.ended && st.recvErr == nil && c.closeErr == nil {
+		err = c.pushControl(wireError{code: codeCanceled}.resetFrame(st.id))
+		done = c.removeStream(st)
 	}
 	c.lock.Unlock()
-	c.settle(err, done)
+	c.closeIfNeeded(err, done)
 	return nil
 }
 
-// settle closes a connection whose peer does not read, or that is retired and idle.
-func (c *conn) settle(err error, done bool) {
+// closeIfNeeded closes the connection if err is not nil, which means that the peer has stopped reading, or if
+// done reports that a retired connection has finished its last call.
+func (c *conn) closeIfNeeded(err error, done bool) {
 	switch {
 	case err != nil:
-		c.fail(err)
+		c.closeWithError(err)
 	case done:
-		c.fail(errRetired)
+		c.closeWithError(errRetired)
 	}
 }

@@ -7,46 +7,48 @@ import (
 	"granary/core/rt"
 )
 
-// Class separates small messages from bulk data, each on connections of its own, so that a block never
-// delays a row.
+// Class is a traffic class. Small messages and bulk data use separate connections, so that a block transfer
+// never delays a metadata request.
 type Class uint8
 
 // The traffic classes.
 const (
-	Meta Class = iota // rows, pings, anything small
+	Meta Class = iota // rows, pings and other small messages
 	Bulk              // block bodies
 )
 
-// Identity is the Ed25519 seed of a node. Its key, and so the NodeID, follows from it, and the node proves it
-// in each connection. The zero Identity is the transport's own.
+// Identity is a node's Ed25519 seed, from which its key pair and NodeID are derived. The node authenticates
+// with it on every connection. The zero Identity stands for the transport's own.
 type Identity struct{ Seed [32]byte }
 
-// Target says where to connect, and which peer must answer.
+// Target specifies the address to dial and the peer expected at that address.
 type Target struct {
 	Addr  string    // host:port in production, an opaque name in the simulator
-	Peer  rt.NodeID // the key the other end must prove
+	Peer  rt.NodeID // the key with which the other end must authenticate
 	Class Class
-	As    *Identity // nil: the transport's own identity; else a join token's
-	// Parallel says that the connection will carry short bursts between rests, which should be sent at once.
-	// It is only a hint.
+	As    *Identity // a join token's identity, or nil for the transport's own
+	// Parallel hints that the connection will carry short bursts between idle periods, and that each burst
+	// should be sent without delay.
 	Parallel bool
 }
 
 // Transport opens and accepts authenticated, ordered, reliable byte streams between nodes. It does not
 // interpret their content. Safe for concurrent use.
 type Transport interface {
-	// Self is the transport's own identity.
+	// Self returns the node ID with which the transport authenticates by default.
 	Self() rt.NodeID
-	// Addr is the address other nodes may dial by default.
+	// Addr returns the default address at which other nodes can dial this node.
 	Addr() string
-	// Dial connects to t and proves both identities. Errors: ErrUnreachable, ErrIdentity (the other end
-	// proved another key, or refused ours), ctx's error.
+	// Dial connects to t and authenticates both ends.
+	//
+	// Errors: ErrUnreachable; ErrIdentity if the other end presented the wrong key or rejected ours; ctx's
+	// error.
 	Dial(ctx context.Context, t Target) (Conn, error)
-	// Accept waits for the next connection whose key passes the admission function. It returns ErrClosed
-	// after Close.
+	// Accept blocks until a peer that passes the admission function connects. After Close it returns
+	// ErrClosed.
 	Accept(ctx context.Context) (Conn, error)
-	// Admit sets the function that decides, inside the handshake, whether a key may connect. Before the
-	// first call nobody may. It must not wait.
+	// Admit sets the admission function, which decides during the handshake whether a key may connect and
+	// must not block. Until Admit is called, all connections are rejected.
 	Admit(func(peer rt.NodeID) bool)
 	// Close closes the listener and every connection.
 	Close() error
@@ -56,15 +58,16 @@ type Transport interface {
 type Conn interface {
 	Peer() rt.NodeID
 	Class() Class
-	// Read waits until at least one byte is there. io.EOF after the other end closed in order.
+	// Read blocks until at least one byte is available. It returns io.EOF after the other end has closed
+	// cleanly.
 	Read(p []byte) (int, error)
-	// Write waits until all of p is accepted for sending, not until it has arrived.
+	// Write blocks until all of p has been accepted for sending, which does not imply delivery.
 	Write(p []byte) (int, error)
-	// Close ends the stream in both directions and makes waiting Reads and Writes return.
+	// Close closes both directions of the stream and unblocks pending Reads and Writes.
 	Close() error
 }
 
-// Kinds of transport errors, for errors.Is.
+// Transport error kinds, for use with errors.Is.
 var (
 	ErrUnreachable = errors.New("peer unreachable")
 	ErrIdentity    = errors.New("peer identity refused")

@@ -7,20 +7,20 @@ import (
 	"granary/core/rt"
 )
 
-// CallWide makes calls to one peer in parallel, each on a lane of its own as far as there are free ones. It
-// passes every answer to take, in order of arrival, until all have arrived or take returns enough. The
-// remaining calls are then forgotten, not cancelled, so their handlers should end soon, for example with
-// ErrUnanswered. It does not wait for lanes to be opened.
+// CallParallel makes several calls to one peer concurrently, spread over its open parallel connections; it
+// does not wait for more to be opened. It passes each response to take in arrival order, until all have
+// arrived or take reports enough. The remaining calls are then dropped without being cancelled, so their
+// handlers should return soon, for example with ErrUnanswered.
 //
-// Errors: the first one, an *Error or that of take; ErrUnsent if there is no lane or a message is too long
-// for one. All other calls are cancelled then.
-func (m Method[Req, Resp]) CallWide(ctx context.Context, ep *Endpoint, to rt.NodeID, reqs []*Req,
+// Errors: the first *Error or error from take; ErrUnsent if no parallel connection is open or a message is
+// too large for one. After an error, all other calls are cancelled.
+func (m Method[Req, Resp]) CallParallel(ctx context.Context, ep *Endpoint, to rt.NodeID, reqs []*Req,
 	take func(i int, resp *Resp) (enough bool, err error)) error {
 	start := ep.env.Now()
-	w := &wideCall{ep: ep, info: m.info, waiter: ep.env.NewWaiter(), streams: make([]*stream, len(reqs))}
-	err := w.open(ctx, to, func(i int) ([]byte, error) { return codec.Marshal(reqs[i]) })
+	w := &parallelCall{ep: ep, info: m.info, waiter: ep.env.NewWaiter(), streams: make([]*stream, len(reqs))}
+	err := w.sendRequests(ctx, to, func(i int) ([]byte, error) { return codec.Marshal(reqs[i]) })
 	if err == nil {
-		err = w.gather(ctx, func(i int, msg []byte) (bool, error) {
+		err = w.gatherResponses(ctx, func(i int, msg []byte) (bool, error) {
 			resp := new(Resp)
 			if err := codec.Unmarshal(msg, resp); err != nil {
 				return false, &Error{Method: m.info.name, Peer: to, Kind: ErrUnknown, Cause: err}
@@ -29,30 +29,30 @@ func (m Method[Req, Resp]) CallWide(ctx context.Context, ep *Endpoint, to rt.Nod
 		})
 	}
 	if err != nil {
-		w.abandon()
+		w.cancelPending()
 	} else {
-		w.forget()
+		w.detachPending()
 	}
-	ep.tally.called(ep, m.info, start, err)
+	ep.counters.recordCall(ep, m.info, start, err)
 	return err
 }
 
-// wideCall has the calls of a CallWide. One task waits for all of them.
-type wideCall struct {
-	ep      *Endpoint
-	info    *methodInfo
-	peer    *peer
-	waiter  rt.Waiter // of every stream
-	streams []*stream // by call; nil: not sent, or answered
-	left    int       // streams that are not nil
-	acted   bool      // an answer has arrived
+// parallelCall tracks the calls of one CallParallel. A single task waits for all of them.
+type parallelCall struct {
+	ep          *Endpoint
+	info        *methodInfo
+	peer        *peer
+	waiter      rt.Waiter // shared by all streams
+	streams     []*stream // indexed by call; nil if unsent or answered
+	pending     int       // number of non-nil streams
+	anyAnswered bool      // at least one response has arrived
 }
 
-// open sends every call; msg encodes one.
-func (w *wideCall) open(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
+// sendRequests sends every request, using msg to encode each.
+func (w *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
 	var lanes []*conn
-	if w.peer, lanes = w.ep.leastBusy(to); len(lanes) == 0 {
-		return w.failed(errNoParallel)
+	if w.peer, lanes = w.ep.parallelConnsByLoad(to); len(lanes) == 0 {
+		return w.abortWithError(errNoParallel)
 	}
 	for i := range w.streams {
 		m, err := msg(i)
@@ -60,95 +60,99 @@ func (w *wideCall) open(ctx context.Context, to rt.NodeID, msg func(i int) ([]by
 			err = ErrTooLarge
 		}
 		if err != nil {
-			return w.failed(err)
+			return w.abortWithError(err)
 		}
 		st := lanes[i%len(lanes)].newStream()
-		st.sendW = w.waiter
-		if _, err := st.c.open(ctx, st, outgoing{info: w.info, msg: m}); err != nil {
-			return w.failed(err)
+		st.sendWaiter = w.waiter
+		if _, err := st.c.openStream(ctx, st, outgoingCall{info: w.info, msg: m}); err != nil {
+			return w.abortWithError(err)
 		}
 		w.streams[i] = st
-		w.left++
+		w.pending++
 	}
 	return nil
 }
 
-// gather passes answers to take until all have arrived or take returns enough. If a lane dies, it fails at
-// once.
-func (w *wideCall) gather(ctx context.Context, take func(i int, msg []byte) (bool, error)) error {
-	for w.left > 0 {
-		before := w.left
+// gatherResponses passes responses to take until all have arrived or take reports enough. It fails as soon as
+// any of the connections fails.
+func (w *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg []byte) (bool, error)) error {
+	for w.pending > 0 {
+		before := w.pending
 		for i, st := range w.streams {
 			if st == nil {
 				continue
 			}
-			over, err := st.outcome()
+			answered, err := st.pollResponse()
 			switch {
 			case err != nil:
-				return w.failed(err)
-			case !over:
+				return w.abortWithError(err)
+			case !answered:
 				continue
 			}
-			w.streams[i], w.acted = nil, true
-			w.left--
-			if err := w.ep.verdict(w.info, w.peer, st); err != nil {
+			w.streams[i], w.anyAnswered = nil, true
+			w.pending--
+			if err := w.ep.responseError(w.info, w.peer, st); err != nil {
 				return err
 			}
 			if enough, err := take(i, st.msg); enough || err != nil {
 				return err
 			}
 		}
-		if w.left == before {
+		if w.pending == before {
 			if err := w.waiter.Park(ctx); err != nil {
-				return w.failed(err)
+				return w.abortWithError(err)
 			}
 		}
 	}
 	return nil
 }
 
-// outcome reports whether the answer is complete, or why it will never be.
-func (st *stream) outcome() (answered bool, err error) {
+// pollResponse reports whether the response is complete, or returns the error that prevents its completion.
+func (st *stream) pollResponse() (answered bool, err error) {
 	st.c.lock.Lock()
 	defer st.c.lock.Unlock()
 	if st.answered {
 		return true, nil
 	}
-	return false, st.noRecv
+	return false, st.recvErr
 }
 
-// failed ends the calls and returns their error.
-func (w *wideCall) failed(cause error) error { return w.ep.failed(w.info, w.peer, w.abandon(), cause) }
+// abortWithError cancels the pending calls and returns the *Error for the whole operation.
+func (w *parallelCall) abortWithError(cause error) error {
+	return w.ep.callError(w.info, w.peer, w.cancelPending(), cause)
+}
 
-// abandon cancels the calls without an answer, and returns the kind of error for all of them together.
-func (w *wideCall) abandon() (kind error) {
+// cancelPending cancels the unanswered calls. It returns ErrUnknown if the peer may have executed any call,
+// and ErrUnsent otherwise.
+func (w *parallelCall) cancelPending() (kind error) {
 	kind = ErrUnsent
-	if w.acted {
+	if w.anyAnswered {
 		kind = ErrUnknown
 	}
 	for i, st := range w.streams {
 		if st != nil {
-			if st.c.abandon(st) == ErrUnknown {
+			if st.c.cancelCall(st) == ErrUnknown {
 				kind = ErrUnknown
 			}
 			w.streams[i] = nil
 		}
 	}
-	w.left = 0
+	w.pending = 0
 	return kind
 }
 
-// forget stops waiting for the calls without an answer, without telling the peer. Late answers are dropped.
-func (w *wideCall) forget() {
+// detachPending stops waiting for the unanswered calls without notifying the peer. Late responses are
+// discarded.
+func (w *parallelCall) detachPending() {
 	for i, st := range w.streams {
 		if st == nil {
 			continue
 		}
 		st.c.lock.Lock()
-		done := st.c.dead == nil && st.c.forget(st)
+		done := st.c.closeErr == nil && st.c.removeStream(st)
 		st.c.lock.Unlock()
-		st.c.settle(nil, done)
+		st.c.closeIfNeeded(nil, done)
 		w.streams[i] = nil
 	}
-	w.left = 0
+	w.pending = 0
 }

@@ -10,27 +10,30 @@ import (
 )
 
 const (
-	// summaryBatch is how many summaries are asked for at a time. A sender can make each take half a MiB.
-	summaryBatch = 100
-	// A FETCH reads up to aheadMessages at the same time, and stops when they have aheadBytes together.
-	aheadMessages = 32
-	aheadBytes    = 2 << 20
-	// aheadMax is the most that is read ahead of one message, in bytes. More is streamed.
-	aheadMax = 1 << 20
+	// summaryBatchSize is the number of summaries requested at a time. A hostile sender can make each summary
+	// as large as half a MiB.
+	summaryBatchSize = 100
+	// A FETCH prefetches up to prefetchMessages messages concurrently, and stops adding messages once they
+	// total prefetchBytes.
+	prefetchMessages = 32
+	prefetchBytes    = 2 << 20
+	// prefetchMessageMax is the most bytes prefetched from one message. Larger ranges are streamed.
+	prefetchMessageMax = 1 << 20
 )
 
-// content is what is in memory of a message.
-type content struct {
-	index   int // in the selection
-	blob    mail.BlobID
-	summary *mail.Summary
-	ahead   extent
-	bytes   []byte // those of ahead; nil if they were not read
-	err     error  // why the message cannot be read
+// messageContent holds a message's summary and any of its bytes that have been prefetched.
+type messageContent struct {
+	index      int // index in the selected mailbox
+	blob       mail.BlobID
+	summary    *mail.Summary
+	prefetched byteRange
+	bytes      []byte // content of the prefetched range; nil if not read
+	err        error  // non-nil if the message cannot be read
 }
 
-// contents returns the messages with some indexes, with their summaries. Cost: one round trip at most.
-func (s *session) contents(indexes []int) ([]content, error) {
+// loadSummaries returns a messageContent with the summary of each message in indexes. Cost: at most one round
+// trip.
+func (s *session) loadSummaries(indexes []int) ([]messageContent, error) {
 	blobs := make([]mail.BlobID, len(indexes))
 	for k, i := range indexes {
 		blobs[k] = s.box.messages.At(i).Blob
@@ -39,45 +42,47 @@ func (s *session) contents(indexes []int) ([]content, error) {
 	if err != nil {
 		return nil, err
 	}
-	list := make([]content, len(indexes))
+	list := make([]messageContent, len(indexes))
 	for k, i := range indexes {
-		if list[k] = (content{index: i, blob: blobs[k], summary: summaries[k]}); summaries[k] == nil {
+		if list[k] = (messageContent{index: i, blob: blobs[k], summary: summaries[k]}); summaries[k] == nil {
 			list[k].err = errExpunged
 		}
 	}
 	return list, nil
 }
 
-// held returns a range of the message if it is in memory.
-func (c *content) held(e extent) ([]byte, bool) {
+// bufferedBytes returns a byte range of the message if the summary's header or the prefetched bytes contain
+// it.
+func (c *messageContent) bufferedBytes(e byteRange) ([]byte, bool) {
 	switch {
 	case e.n == 0:
 		return nil, true
 	case e.end() <= int64(len(c.summary.Header)):
 		return c.summary.Header[e.offset:e.end()], true
-	case e.offset >= c.ahead.offset && e.end() <= c.ahead.offset+int64(len(c.bytes)):
-		return c.bytes[e.offset-c.ahead.offset:][:e.n], true
+	case e.offset >= c.prefetched.offset && e.end() <= c.prefetched.offset+int64(len(c.bytes)):
+		return c.bytes[e.offset-c.prefetched.offset:][:e.n], true
 	}
 	return nil, false
 }
 
-// load reads a range of a message into memory.
-func (s *session) load(ctx context.Context, summary *mail.Summary, e extent) ([]byte, error) {
+// readRange reads a byte range of a message into memory.
+func (s *session) readRange(ctx context.Context, summary *mail.Summary, e byteRange) ([]byte, error) {
 	b := bytes.NewBuffer(make([]byte, 0, e.n))
 	err := s.account.Read(ctx, summary, e.offset, e.n, b)
 	return b.Bytes(), err
 }
 
-// readAhead reads what the items need of the first few messages, at the same time. It returns their number.
-func (f *fetch) readAhead(s *session, list []content) (n int) {
-	var reads []*content
-	for bytes := int64(0); n < len(list) && len(reads) < aheadMessages && bytes < aheadBytes; n++ {
+// prefetchContent concurrently reads the bytes that the FETCH items need from the first n messages of list,
+// and returns n.
+func (f *fetchCommand) prefetchContent(s *session, list []messageContent) (n int) {
+	var reads []*messageContent
+	for bytes := int64(0); n < len(list) && len(reads) < prefetchMessages && bytes < prefetchBytes; n++ {
 		c := &list[n]
 		if c.err != nil || c.bytes != nil {
 			continue
 		}
-		if c.ahead = f.hull(c.summary); 0 < c.ahead.n && c.ahead.n <= aheadMax {
-			reads, bytes = append(reads, c), bytes+c.ahead.n
+		if c.prefetched = f.coveringRange(c.summary); 0 < c.prefetched.n && c.prefetched.n <= prefetchMessageMax {
+			reads, bytes = append(reads, c), bytes+c.prefetched.n
 		}
 	}
 	if len(reads) == 0 {
@@ -85,59 +90,62 @@ func (f *fetch) readAhead(s *session, list []content) (n int) {
 	}
 	read := func(ctx context.Context, i int) error {
 		c := reads[i]
-		c.bytes, c.err = s.load(ctx, c.summary, c.ahead)
+		c.bytes, c.err = s.readRange(ctx, c.summary, c.prefetched)
 		return nil
 	}
-	if err := rt.Each(s.ctx, s.env, "imap fetch", len(reads), len(reads), read); err != nil { // a panic
+	// only a panic causes an error here
+	if err := rt.Each(s.ctx, s.env, "imap fetch", len(reads), len(reads), read); err != nil {
 		list[0].err = errors.Join(errUnavailable, err)
 	}
 	return n
 }
 
-// hull returns the least range of a message that has all that the items need beyond its summary.
-func (f *fetch) hull(summary *mail.Summary) extent {
+// coveringRange returns the smallest byte range of a message that covers every requested section not
+// available from the summary.
+func (f *fetchCommand) coveringRange(summary *mail.Summary) byteRange {
 	from, to := summary.Size, int64(0)
 	for _, it := range f.items {
 		if it.section == nil {
 			continue
 		}
-		if e := it.section.source(summary.Root); e.n > 0 && e.end() > int64(len(summary.Header)) {
+		if e := it.section.sourceRange(summary.Root); e.n > 0 && e.end() > int64(len(summary.Header)) {
 			from, to = min(from, e.offset), max(to, e.end())
 		}
 	}
-	return extent{from, max(0, to-from)}
+	return byteRange{from, max(0, to-from)}
 }
 
-// pipelined is contents for one message. Some clients send a FETCH for each message, and do not wait for the
-// answers. So it also reads ahead for the commands that have arrived, and keeps that for them.
-func (f *fetch) pipelined(s *session, index int) ([]content, error) {
-	if len(s.ahead) == 0 || s.ahead[0].blob != s.box.messages.At(index).Blob {
-		list, err := s.contents(append([]int{index}, s.upcoming()...))
+// loadPipelined is like loadSummaries for a single message. Some clients pipeline one FETCH per message, so
+// it also prefetches the messages of the FETCH commands that are already buffered, and keeps them in the
+// session.
+func (f *fetchCommand) loadPipelined(s *session, index int) ([]messageContent, error) {
+	if len(s.prefetched) == 0 || s.prefetched[0].blob != s.box.messages.At(index).Blob {
+		list, err := s.loadSummaries(append([]int{index}, s.peekPipelinedFetches()...))
 		if err != nil {
 			return nil, err
 		}
-		s.ahead = list[:f.readAhead(s, list)]
+		s.prefetched = list[:f.prefetchContent(s, list)]
 	}
-	c := s.ahead[0]
-	c.index, s.ahead[0], s.ahead = index, content{}, s.ahead[1:]
-	return []content{c}, nil
+	c := s.prefetched[0]
+	c.index, s.prefetched[0], s.prefetched = index, messageContent{}, s.prefetched[1:]
+	return []messageContent{c}, nil
 }
 
-// upcoming returns the messages of the next commands in the buffer, as long as each is a FETCH of one.
-// It is a guess: an expunge may come between.
-func (s *session) upcoming() (indexes []int) {
-	buffered, _ := s.in.Peek(s.in.Buffered()) // It neither waits nor fails.
+// peekPipelinedFetches returns the message indexes of the consecutive single-message FETCH commands at the
+// start of the input buffer. The result is only a hint, because an expunge may renumber the messages first.
+func (s *session) peekPipelinedFetches() (indexes []int) {
+	buffered, _ := s.in.Peek(s.in.Buffered()) // cannot block or fail
 	for line := range bytes.Lines(buffered) {
 		p := &parser{rest: line, enabled: s.enabled}
-		p.tag()
+		p.readTag()
 		uid := p.accept(" UID")
 		p.expect(" FETCH ")
-		set := p.set(uid)
-		if p.space(); p.err != nil || !set.single() || len(indexes) == summaryBatch-1 {
+		set := p.readSequenceSet(uid)
+		if p.skipSpace(); p.err != nil || !set.isSingle() || len(indexes) == summaryBatchSize-1 {
 			break
 		}
-		some, _ := s.box.resolve(set) // The command itself will tell the error.
-		indexes = append(indexes, some...)
+		resolved, _ := s.box.resolveSet(set) // the error is reported when the command runs
+		indexes = append(indexes, resolved...)
 	}
 	return indexes
 }

@@ -7,34 +7,34 @@ import (
 	"granary/core/mail"
 )
 
-// appendMax is how many messages one APPEND may have (RFC 3502).
+// appendMax is the maximum number of messages in one APPEND command (MULTIAPPEND, RFC 3502).
 const appendMax = 1000
 
-// message reads the flags, the date and the bytes of a new message.
-func (p *parser) message() (m mail.NewMessage) {
-	if p.at(" (") {
-		m.Flags = p.space().flags()
+// readMessage parses the optional flags, the optional date and the literal of a message to append.
+func (p *parser) readMessage() (m mail.NewMessage) {
+	if p.hasPrefix(" (") {
+		m.Flags = p.skipSpace().readFlags()
 	}
-	if p.at(` "`) {
-		m.Date = p.space().time(dateTimeLayout)
+	if p.hasPrefix(` "`) {
+		m.Date = p.skipSpace().readTime(dateTimeLayout)
 	}
-	wrapped := p.space().accept("UTF8 (") // RFC 6855
+	wrapped := p.skipSpace().accept("UTF8 (") // RFC 6855
 	binary := p.accept("~")
-	if m.Bytes = p.literal(); wrapped {
+	if m.Bytes = p.readLiteral(); wrapped {
 		p.expect(")")
 	}
 	switch {
 	case len(m.Bytes) == 0:
-		p.refuse(no("", "The message is empty."))
+		p.fail(statusNo("", "The message is empty."))
 	case binary && bytes.IndexByte(m.Bytes, 0) >= 0:
-		p.refuse(no("UNKNOWN-CTE", "Binary parts are not stored. Encode them as base64."))
-	case !binary || wrapped: // In a binary part LF is data.
+		p.fail(statusNo("UNKNOWN-CTE", "Binary parts are not stored. Encode them as base64."))
+	case !binary || wrapped: // in a binary literal, a bare LF is data and must be preserved
 		m.Bytes = withCRLF(m.Bytes)
 	}
 	return m
 }
 
-// withCRLF returns a message in which all lines end with CRLF, as clients expect when they fetch it.
+// withCRLF converts bare LF line endings to CRLF, which clients expect when they fetch the message.
 func withCRLF(message []byte) []byte {
 	bare := bytes.Count(message, []byte("\n")) - bytes.Count(message, []byte("\r\n"))
 	if bare == 0 {
@@ -51,78 +51,80 @@ func withCRLF(message []byte) []byte {
 }
 
 func parseAppend(p *parser) action {
-	name := p.space().mailbox()
-	list := []mail.NewMessage{p.message()}
+	name := p.skipSpace().readMailboxName()
+	list := []mail.NewMessage{p.readMessage()}
 	for len(p.rest) > 1 {
-		if list = append(list, p.message()); len(list) > appendMax {
-			p.refuse(no("LIMIT", fmt.Sprintf("A command may have %d messages.", appendMax)))
+		if list = append(list, p.readMessage()); len(list) > appendMax {
+			p.fail(statusNo("LIMIT", fmt.Sprintf("A command may have %d messages.", appendMax)))
 		}
 	}
 	return func(s *session) (err error) {
-		s.command.code, err = s.append(name, list...)
+		s.command.code, err = s.appendMessages(name, list...)
 		return err
 	}
 }
 
-// append adds messages to a mailbox, and returns the response code that has their UIDs.
-func (s *session) append(name string, list ...mail.NewMessage) (code string, err error) {
+// appendMessages adds messages to the named mailbox and returns the APPENDUID response code.
+func (s *session) appendMessages(name string, list ...mail.NewMessage) (code string, err error) {
 	info, uids, err := s.account.Append(s.ctx, name, list...)
 	if err != nil {
-		return "", tryCreate(err)
+		return "", withTryCreate(err)
 	}
-	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, setOf(uids)), s.showAdded(info, uids)
+	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, setOf(uids)), s.syncAppended(info, uids)
 }
 
-// showAdded makes sure that the client learns of messages that it has added to the selected mailbox.
-func (s *session) showAdded(to mail.Info, uids []mail.UID) error {
+// syncAppended ensures that messages which the client has added to its selected mailbox are in the view, so
+// that the command reports them.
+func (s *session) syncAppended(to mail.MailboxInfo, uids []mail.UID) error {
 	if s.box == nil || s.box.id != to.ID {
 		return nil
 	}
 	if _, shown := s.box.View().Messages.Find(uids[len(uids)-1]); shown {
 		return nil
 	}
-	return s.sync()
+	return s.syncMailbox()
 }
 
-// parseReplace reads REPLACE (RFC 8508).
+// parseReplace parses the REPLACE command (RFC 8508).
 func parseReplace(p *parser) action {
-	old := p.space().set(p.uid)
-	if !old.single() {
-		p.refuse(bad("REPLACE takes one message."))
+	old := p.skipSpace().readSequenceSet(p.uid)
+	if !old.isSingle() {
+		p.fail(statusBad("REPLACE takes one message."))
 	}
-	name, message := p.space().mailbox(), p.message()
+	name, message := p.skipSpace().readMailboxName(), p.readMessage()
 	return func(s *session) error {
-		list, uids, err := s.current(old)
+		list, uids, err := s.currentMessages(old)
 		if err != nil {
 			return err
 		}
 		if len(list) == 0 {
-			return no("", "No message has this UID.")
+			return statusNo("", "No message has this UID.")
 		}
-		code, err := s.append(name, message)
+		code, err := s.appendMessages(name, message)
 		if err != nil {
 			return err
 		}
-		s.out.line("* OK [%s] The new message is stored.", code)
+		s.out.writeLine("* OK [%s] The new message is stored.", code)
 		_, err = s.box.Expunge(s.ctx, uids)
 		return selectedError(err)
 	}
 }
 
-// current returns the messages of a set with their newest flags, and their UIDs. A message that was expunged
-// meanwhile is an error if a sequence number names it. Else it is left out, as all unknown UIDs are.
-func (s *session) current(set set) (list []mail.Message, uids mail.UIDSet, err error) {
-	indexes, err := s.box.resolve(set)
+// currentMessages returns the messages in a sequence set, with their latest flags, and their UIDs. A message
+// that has since been expunged is an error if it is addressed by sequence number. If it is addressed by UID
+// it is omitted, like any unknown UID.
+func (s *session) currentMessages(set sequenceSet) (list []mail.Message, uids mail.UIDSet, err error) {
+	indexes, err := s.box.resolveSet(set)
 	if err != nil {
 		return nil, nil, err
 	}
-	v, err := s.newest()
+	v, err := s.latestView()
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, i := range indexes {
 		if at, exists := v.Messages.Find(s.box.messages.At(i).UID); exists {
-			list, uids = append(list, *v.Messages.At(at)), uids.Add(v.Messages.At(at).UID)
+			list, uids = append(list, *v.Messages.At(at)), uids.AddVersion(v.Messages.At(at).UID)
 		} else if !set.uid {
 			return nil, nil, errExpunged
 		}
@@ -130,16 +132,16 @@ func (s *session) current(set set) (list []mail.Message, uids mail.UIDSet, err e
 	return list, uids, nil
 }
 
-// parseCopy reads COPY, or MOVE (RFC 6851).
+// parseCopy returns the parser for COPY, or for MOVE (RFC 6851) if move is true.
 func parseCopy(move bool) func(*parser) action {
 	return func(p *parser) action {
-		set, name := p.space().set(p.uid), p.space().mailbox()
+		set, name := p.skipSpace().readSequenceSet(p.uid), p.skipSpace().readMailboxName()
 		return func(s *session) error {
-			list, from, err := s.current(set)
+			list, from, err := s.currentMessages(set)
 			if err != nil || len(list) == 0 {
 				return err
 			}
-			var info mail.Info
+			var info mail.MailboxInfo
 			var to []mail.UID
 			if move {
 				info, to, err = s.account.Move(s.ctx, s.box.Mailbox, name, list)
@@ -147,14 +149,14 @@ func parseCopy(move bool) func(*parser) action {
 				info, to, err = s.account.Copy(s.ctx, name, list)
 			}
 			if err != nil {
-				return tryCreate(err)
+				return withTryCreate(err)
 			}
 			if code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, setOf(to)); move {
-				s.out.line("* OK [%s] Moved.", code) // before the expunges
+				s.out.writeLine("* OK [%s] Moved.", code) // must precede the EXPUNGE responses
 			} else {
 				s.command.code = code
 			}
-			return s.showAdded(info, to)
+			return s.syncAppended(info, to)
 		}
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// offered are the capabilities of every session. They are told before the login too, since some clients
-// ask only once.
-const offered = "IMAP4rev1 IMAP4rev2 BINARY CHILDREN COMPRESS=DEFLATE CONDSTORE CREATE-SPECIAL-USE ENABLE " +
+// baseCapabilities lists the capabilities of every session. They are also advertised before login, because
+// some clients ask only once.
+const baseCapabilities = "IMAP4rev1 IMAP4rev2 BINARY CHILDREN COMPRESS=DEFLATE CONDSTORE CREATE-SPECIAL-USE ENABLE " +
 	"ESEARCH ID IDLE LIST-EXTENDED LIST-STATUS LITERAL+ MOVE MULTIAPPEND NAMESPACE OBJECTID PARTIAL " +
 	"PREVIEW QRESYNC QUOTA QUOTA=RES-STORAGE REPLACE SASL-IR SEARCHRES SPECIAL-USE STATUS=SIZE UIDBATCHES " +
 	"UIDONLY UIDPLUS UNSELECT UTF8=ACCEPT"
 
-func (s *session) capabilities() string {
-	list := fmt.Sprintf("%s APPENDLIMIT=%d", offered, s.messageMax)
+func (s *session) capabilityList() string {
+	list := fmt.Sprintf("%s APPENDLIMIT=%d", baseCapabilities, s.messageMax)
 	if s.account != nil {
 		return list
 	}
@@ -26,29 +26,30 @@ func (s *session) capabilities() string {
 	return list + " LOGINDISABLED"
 }
 
-func (s *session) capability() error {
-	s.out.line("* CAPABILITY %s", s.capabilities())
+func (s *session) runCapability() error {
+	s.out.writeLine("* CAPABILITY %s", s.capabilityList())
 	return nil
 }
 
-// extensions is a set of the extensions that change responses, so that a client must enable them.
-type extensions uint8
+// extensionSet is a bit set of the IMAP extensions that change the server's responses and that a client must
+// therefore enable.
+type extensionSet uint8
 
 const (
-	condStore extensions = 1 << iota
+	condStore extensionSet = 1 << iota
 	qresync
 	utf8Names
 	rev2
 	uidOnly
 )
 
-// has reports whether any of some extensions is in the set.
-func (e extensions) has(some extensions) bool { return e&some != 0 }
+// hasAny reports whether e contains at least one of the extensions in other.
+func (e extensionSet) hasAny(other extensionSet) bool { return e&other != 0 }
 
-// enables says what each argument of ENABLE turns on.
-var enables = []struct {
+// enableArguments maps each argument of the ENABLE command to the extensions that it enables.
+var enableArguments = []struct {
 	name string
-	set  extensions
+	set  extensionSet
 }{
 	{"CONDSTORE", condStore},
 	{"QRESYNC", qresync | condStore},
@@ -57,63 +58,64 @@ var enables = []struct {
 	{"UIDONLY", uidOnly},
 }
 
-// parseEnable reads ENABLE (RFC 5161), which ignores names that it does not know.
+// parseEnable parses the ENABLE command (RFC 5161). Unknown extension names are ignored.
 func parseEnable(p *parser) action {
-	var set extensions
+	var set extensionSet
 	names := ""
 	for more := true; more; more = len(p.rest) > 1 {
-		word := p.space().word()
-		for _, e := range enables {
+		word := p.skipSpace().readWord()
+		for _, e := range enableArguments {
 			if strings.EqualFold(word, e.name) && !strings.Contains(names, e.name) {
 				set, names = set|e.set, names+" "+e.name
 			}
 		}
 	}
 	return func(s *session) error {
-		s.enable(set)
-		s.out.line("* ENABLED%s", names)
+		s.enableExtensions(set)
+		s.out.writeLine("* ENABLED%s", names)
 		return nil
 	}
 }
 
-// enable turns extensions on. A client that begins to use CONDSTORE learns where the selected mailbox stands.
-func (s *session) enable(set extensions) {
-	if s.box != nil && set.has(condStore) && !s.enabled.has(condStore) {
-		s.out.line("* OK [HIGHESTMODSEQ %d] Highest.", s.box.modSeq)
+// enableExtensions enables extensions for the session. When CONDSTORE is first enabled with a mailbox
+// selected, it sends that mailbox's HIGHESTMODSEQ.
+func (s *session) enableExtensions(set extensionSet) {
+	if s.box != nil && set.hasAny(condStore) && !s.enabled.hasAny(condStore) {
+		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest.", s.box.modSeq)
 	}
 	s.enabled |= set
 }
 
-// parseID reads ID (RFC 2971). The server has no use for what the client says.
+// parseID parses the ID command (RFC 2971). The client's parameters are ignored.
 func parseID(p *parser) action {
-	if !p.space().accept("NIL") {
-		p.list(func() {
-			if p.string(); !p.space().accept("NIL") {
-				p.string()
+	if !p.skipSpace().accept("NIL") {
+		p.readList(func() {
+			if p.readString(); !p.skipSpace().accept("NIL") {
+				p.readString()
 			}
 		})
 	}
 	return func(s *session) error {
 		version := ""
 		if s.account != nil && s.options.Version != "" {
-			version = ` "version" ` + quoted(s.options.Version, false)
+			version = ` "version" ` + formatString(s.options.Version, false)
 		}
-		s.out.line(`* ID ("name" "granary"%s)`, version)
+		s.out.writeLine(`* ID ("name" "granary"%s)`, version)
 		return nil
 	}
 }
 
-// parseCompress reads COMPRESS (RFC 4978).
+// parseCompress parses the COMPRESS command (RFC 4978).
 func parseCompress(p *parser) action {
 	p.expect(" DEFLATE")
 	return func(s *session) error {
 		if s.compressed {
-			return no("COMPRESSIONACTIVE", "Compression is on already.")
+			return statusNo("COMPRESSIONACTIVE", "Compression is on already.")
 		}
-		s.command.then = func() error {
-			ahead := make([]byte, s.in.Buffered())
-			_, err := s.in.Read(ahead)
-			s.conn.Compress(ahead)
+		s.command.afterResponse = func() error {
+			buffered := make([]byte, s.in.Buffered())
+			_, err := s.in.Read(buffered)
+			s.conn.Compress(buffered)
 			s.compressed = true
 			return err
 		}
@@ -121,7 +123,7 @@ func parseCompress(p *parser) action {
 	}
 }
 
-func (s *session) namespace() error {
-	s.out.line(`* NAMESPACE (("" "/")) NIL NIL`)
+func (s *session) runNamespace() error {
+	s.out.writeLine(`* NAMESPACE (("" "/")) NIL NIL`)
 	return nil
 }

@@ -31,7 +31,7 @@ func newCluster(t testing.TB) *cluster {
 }
 
 func openCluster(t testing.TB) *cluster {
-	w, err := world.NewMail(world.Sites(1, roundTrip))
+	w, err := world.NewMail(world.ThreeZones(1, roundTrip))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,139 +2,143 @@ package imap
 
 import "strings"
 
-// action carries out a command. It writes untagged responses; its error is the tagged one.
+// action executes a parsed command. It writes the untagged responses, and its error determines the tagged
+// response.
 type action func(s *session) error
 
-// state is a set of the states of a session (RFC 9051 §3).
-type state uint8
+// stateSet is a bit set of IMAP connection states (RFC 9051 §3).
+type stateSet uint8
 
 const (
-	anonymous state = 1 << iota
+	notAuthenticated stateSet = 1 << iota
 	authenticated
 	selected
 
 	loggedIn = authenticated | selected
-	always   = anonymous | loggedIn
+	anyState = notAuthenticated | loggedIn
 )
 
-// traits are properties of a command.
-type traits uint8
+// commandFlags is a bit set of the properties of an IMAP command.
+type commandFlags uint8
 
 const (
-	byUID    traits = 1 << iota // it has a form with UID before it
-	numbered                    // without UID, no EXPUNGE may be sent while it runs (RFC 9051 §7.5.1)
-	writes                      // it changes the selected mailbox
-	messages                    // its literals are messages
-	selects                     // after its NO no mailbox is selected
+	hasUIDForm      commandFlags = 1 << iota // may be prefixed with UID
+	freezesSeqNums                           // without UID, it forbids EXPUNGE responses (RFC 9051 §7.5.1)
+	writesMailbox                            // modifies the selected mailbox
+	carriesMessages                          // its literals are message contents
+	selectsMailbox                           // deselects the current mailbox, even if it fails with NO
 )
 
-// verb describes a command.
-type verb struct {
-	states state
-	traits traits
-	// parse reads the arguments. It changes nothing but the parser.
+// commandSpec defines an IMAP command: the states in which it is valid, its properties and its parser.
+type commandSpec struct {
+	states stateSet
+	flags  commandFlags
+	// parse parses the command's arguments. It has no side effects outside the parser.
 	parse func(p *parser) action
 }
 
-var verbs = map[string]verb{
-	"CAPABILITY":   {always, 0, plain((*session).capability)},
-	"ID":           {always, 0, parseID},
-	"LOGOUT":       {always, 0, plain(func(*session) error { return errLogout })},
-	"NOOP":         {always, 0, plain((*session).sync)},
-	"AUTHENTICATE": {anonymous, 0, parseAuthenticate},
-	"LOGIN":        {anonymous, 0, parseLogin},
-	"STARTTLS":     {anonymous, 0, plain((*session).startTLS)},
+var commandSpecs = map[string]commandSpec{
+	"CAPABILITY":   {anyState, 0, noArguments((*session).runCapability)},
+	"ID":           {anyState, 0, parseID},
+	"LOGOUT":       {anyState, 0, noArguments(func(*session) error { return errLogout })},
+	"NOOP":         {anyState, 0, noArguments((*session).syncMailbox)},
+	"AUTHENTICATE": {notAuthenticated, 0, parseAuthenticate},
+	"LOGIN":        {notAuthenticated, 0, parseLogin},
+	"STARTTLS":     {notAuthenticated, 0, noArguments((*session).startTLS)},
 
-	"APPEND":       {loggedIn, messages, parseAppend},
+	"APPEND":       {loggedIn, carriesMessages, parseAppend},
 	"COMPRESS":     {loggedIn, 0, parseCompress},
 	"CREATE":       {loggedIn, 0, parseCreate},
 	"DELETE":       {loggedIn, 0, parseDelete},
 	"ENABLE":       {loggedIn, 0, parseEnable},
-	"EXAMINE":      {loggedIn, selects, parseSelect(true)},
+	"EXAMINE":      {loggedIn, selectsMailbox, parseSelect(true)},
 	"GETQUOTA":     {loggedIn, 0, parseGetQuota},
 	"GETQUOTAROOT": {loggedIn, 0, parseGetQuotaRoot},
-	"IDLE":         {loggedIn, 0, plain((*session).idle)},
+	"IDLE":         {loggedIn, 0, noArguments((*session).runIdle)},
 	"LIST":         {loggedIn, 0, parseList},
 	"LSUB":         {loggedIn, 0, parseLsub},
-	"NAMESPACE":    {loggedIn, 0, plain((*session).namespace)},
+	"NAMESPACE":    {loggedIn, 0, noArguments((*session).runNamespace)},
 	"RENAME":       {loggedIn, 0, parseRename},
-	"SELECT":       {loggedIn, selects, parseSelect(false)},
+	"SELECT":       {loggedIn, selectsMailbox, parseSelect(false)},
 	"SETQUOTA":     {loggedIn, 0, parseSetQuota},
 	"STATUS":       {loggedIn, 0, parseStatus},
 	"SUBSCRIBE":    {loggedIn, 0, parseSubscribe(true)},
 	"UNSUBSCRIBE":  {loggedIn, 0, parseSubscribe(false)},
 
-	"CHECK":      {selected, 0, plain((*session).sync)},
-	"CLOSE":      {selected, 0, plain((*session).closeMailbox)},
-	"COPY":       {selected, byUID, parseCopy(false)},
-	"EXPUNGE":    {selected, byUID, parseExpunge},
-	"FETCH":      {selected, byUID | numbered, parseFetch},
-	"MOVE":       {selected, byUID | writes, parseCopy(true)},
-	"REPLACE":    {selected, byUID | writes | messages, parseReplace},
-	"SEARCH":     {selected, byUID | numbered, parseSearch},
-	"STORE":      {selected, byUID | numbered | writes, parseStore},
-	"UIDBATCHES": {selected, 0, parseBatches},
-	"UNSELECT":   {selected, 0, plain(func(s *session) error { s.unselect(); return nil })},
+	"CHECK":      {selected, 0, noArguments((*session).syncMailbox)},
+	"CLOSE":      {selected, 0, noArguments((*session).closeMailbox)},
+	"COPY":       {selected, hasUIDForm, parseCopy(false)},
+	"EXPUNGE":    {selected, hasUIDForm, parseExpunge},
+	"FETCH":      {selected, hasUIDForm | freezesSeqNums, parseFetch},
+	"MOVE":       {selected, hasUIDForm | writesMailbox, parseCopy(true)},
+	"REPLACE":    {selected, hasUIDForm | writesMailbox | carriesMessages, parseReplace},
+	"SEARCH":     {selected, hasUIDForm | freezesSeqNums, parseSearch},
+	"STORE":      {selected, hasUIDForm | freezesSeqNums | writesMailbox, parseStore},
+	"UIDBATCHES": {selected, 0, parseUIDBatches},
+	"UNSELECT":   {selected, 0, noArguments(func(s *session) error { s.unselectMailbox(); return nil })},
 }
 
-// plain is the parser of a command without arguments.
-func plain(a action) func(*parser) action { return func(*parser) action { return a } }
+// noArguments returns the parser for a command that takes no arguments.
+func noArguments(a action) func(*parser) action { return func(*parser) action { return a } }
 
-// command is a command that was parsed, and what its tagged response will say.
+// command is a parsed IMAP command, together with the data for its tagged response.
 type command struct {
-	verb
-	tag  string // * if it has none
-	name string // without UID
+	commandSpec
+	tag  string // "*" if the tag is missing or malformed
+	name string // without the UID prefix
 	uid  bool
 	run  action
-	// wrong is not nil if the command must not run. It is the response then.
-	wrong *status
-	// keepNumbers says that sequence numbers must not change while the command runs.
-	keepNumbers bool
-	// code is the response code of its OK.
+	// rejection, if not nil, is sent as the tagged response instead of running the command.
+	rejection *statusResponse
+	// freezeSeqNums is true if message sequence numbers must not change while the command runs.
+	freezeSeqNums bool
+	// code is the response code for the tagged OK.
 	code string
-	// then is called after the OK was sent; may be nil. Its error ends the session.
-	then func() error
+	// afterResponse, if not nil, is called after the tagged OK has been sent. An error ends the session.
+	afterResponse func() error
 }
 
-// head reads the tag and the name of a command.
-func (p *parser) head() *command {
-	c := &command{tag: p.tag()}
-	if p.err != nil || len(p.rest) > 0 && !p.at(" ") {
+// readCommandName parses the tag, the optional UID prefix and the name of a command.
+func (p *parser) readCommandName() *command {
+	c := &command{tag: p.readTag()}
+	if p.err != nil || len(p.rest) > 0 && !p.hasPrefix(" ") {
 		c.tag = "*"
 	}
-	c.uid = p.space().accept("UID ")
-	c.name = p.word()
-	c.verb, p.uid = verbs[c.name], c.uid
-	if c.parse == nil || c.uid && c.traits&byUID == 0 {
-		p.unknown("command", c.name)
+	c.uid = p.skipSpace().accept("UID ")
+	c.name = p.readWord()
+	c.commandSpec, p.uid = commandSpecs[c.name], c.uid
+	if c.parse == nil || c.uid && c.flags&hasUIDForm == 0 {
+		p.failUnknown("command", c.name)
 	}
-	c.keepNumbers = p.err != nil || c.traits&numbered != 0 && !c.uid
+	c.freezeSeqNums = p.err != nil || c.flags&freezesSeqNums != 0 && !c.uid
 	return c
 }
 
-// hasMessages reports whether the literals of a request are messages.
-func (r *request) hasMessages() bool { return (&parser{rest: r.text}).head().traits&messages != 0 }
+// hasMessages reports whether the request is a command whose literals are message contents, such as APPEND.
+func (r *request) hasMessages() bool {
+	return (&parser{rest: r.text}).readCommandName().flags&carriesMessages != 0
+}
 
-// parse returns the command of a request.
-func parse(r *request, in state, enabled extensions) *command {
+// parseCommand parses a request in the given connection state. A syntax or state error is recorded in the
+// command's rejection field.
+func parseCommand(r *request, in stateSet, enabled extensionSet) *command {
 	p := &parser{rest: r.text, literals: r.literals, enabled: enabled}
-	c := p.head()
+	c := p.readCommandName()
 	switch {
 	case p.err != nil:
-	case c.states&in != 0 && r.refused != nil:
-		p.refuse(r.refused)
+	case c.states&in != 0 && r.rejection != nil:
+		p.fail(r.rejection)
 	case c.states&in != 0:
 		if c.run = c.parse(p); strings.TrimLeft(string(p.rest), " ") != "" {
-			p.expected("the end of the command")
+			p.failExpected("the end of the command")
 		}
-	case in == anonymous:
-		p.refuse(bad("Log in first."))
-	case c.states == anonymous:
-		p.refuse(bad("Already logged in."))
+	case in == notAuthenticated:
+		p.fail(statusBad("Log in first."))
+	case c.states == notAuthenticated:
+		p.fail(statusBad("Already logged in."))
 	default:
-		p.refuse(bad("No mailbox is selected."))
+		p.fail(statusBad("No mailbox is selected."))
 	}
-	c.wrong = p.err
+	c.rejection = p.err
 	return c
 }

@@ -1,35 +1,36 @@
-// Package imap serves IMAP4rev1 (RFC 3501) and IMAP4rev2 (RFC 9051) over the mailboxes of package mail.
-// Sockets, TLS and compression are the caller's, behind [Conn].
+// Package imap implements an IMAP4rev1 (RFC 3501) and IMAP4rev2 (RFC 9051) server on top of package mail. The
+// caller provides sockets, TLS and compression through [Conn].
 //
-// A session reads a whole command with its literals, parses it into an action, and runs that. The parser
-// changes nothing, so a wrong command has no effect. Commands run one at a time, in their order.
+// A session reads a complete command including its literals, parses it, and then executes it. Parsing has no
+// side effects, so a malformed command changes nothing. Commands run one at a time, in order.
 //
-// The contract with clients:
+// The server guarantees to clients:
 //
-//  1. A session never shows a new message below a UIDNEXT that it has told.
-//  2. Sequence numbers change only when a command allows it. Until then expunged messages can be fetched.
-//  3. SELECT, EXAMINE, NOOP, CHECK and STATUS see all that any server has acknowledged before. So do EXPUNGE
-//     and CLOSE before they remove a message. Other commands see what this server has heard, and every change
-//     of their own session.
-//  4. A client with QRESYNC is never told a HIGHESTMODSEQ above an expunge that is withheld.
-//  5. A session ends with BYE when its password is removed, or another session deletes its mailbox.
-//  6. NO [UNAVAILABLE] means that the command may have happened or not.
+//  1. A session never reports a new message with a UID below a UIDNEXT that it has already reported.
+//  2. Sequence numbers change only during commands that permit it. Until then, expunged messages can still be
+//     fetched.
+//  3. SELECT, EXAMINE, NOOP, CHECK and STATUS observe every write that any server acknowledged earlier, as do
+//     EXPUNGE and CLOSE before they remove a message. Other commands observe this server's cached state,
+//     which includes all of the session's own changes.
+//  4. A QRESYNC client never receives a HIGHESTMODSEQ above an expunge that has not been reported to it yet.
+//  5. A session ends with BYE when its password is revoked or another session deletes its selected mailbox.
+//  6. NO [UNAVAILABLE] means that the outcome of the command is unknown.
 //
-// Memory: sessions share the list of messages of a view. A session copies it only while it withholds an
-// expunge. Between commands it has one buffer, of 4 KiB. FETCH holds up to 100 summaries and a few MiB of
-// messages. Large literals count against a budget of the server, of which each user has a share.
+// Memory: sessions share a view's message list, and a session copies it only while it withholds an expunge.
+// Between commands, a session holds one 4 KiB buffer. FETCH holds up to 100 summaries and a few MiB of
+// message content. Large literals count against a server-wide budget, of which each user gets a share.
 //
-// Round trips: FETCH asks for summaries in batches, and reads 32 messages at the same time. It also does so
-// for a client that sends many FETCH commands of one message each, without waiting.
+// Round trips: FETCH requests summaries in batches and reads 32 messages concurrently. It does the same for a
+// client that pipelines many single-message FETCH commands.
 //
-// Where the standards leave a choice, the answers are those of Dovecot 2.3. These differences are meant:
+// Where the standards allow a choice, responses match Dovecot 2.3, with these intentional differences:
 //
-//   - No message has \Recent.
-//   - INTERNALDATE keeps the zone that APPEND gave it.
-//   - FETCH and SEARCH tell of changes before their results, not after them.
-//   - A conditional STORE tells the state of each of its messages, also of those that it left.
-//   - A mailbox name in UTF-8 is understood before the client has enabled that.
-//   - STORE after EXAMINE is refused, not ignored.
-//   - A session that deletes its own mailbox goes on, with none selected.
-//   - SELECT tells the first unseen message only if that is among the first 1,000.
+//   - No message has the \Recent flag.
+//   - INTERNALDATE keeps the time zone given to APPEND.
+//   - FETCH and SEARCH report mailbox changes before their results instead of after them.
+//   - A conditional STORE reports the state of every addressed message, including unchanged messages.
+//   - UTF-8 mailbox names are accepted even before the client enables UTF-8.
+//   - STORE after EXAMINE is rejected instead of ignored.
+//   - A session that deletes its own selected mailbox continues with no mailbox selected.
+//   - SELECT reports the first unseen message only if it is among the first 1,000.
 package imap

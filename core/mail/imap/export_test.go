@@ -10,7 +10,7 @@ import (
 var Samples = samples
 
 // SearchOneAtATime leaves a server memory for the search of one message.
-func (s *Server) SearchOneAtATime() { s.searches = rt.NewSemaphore(s.env, 1) }
+func (s *Server) SearchOneAtATime() { s.searchMemory = rt.NewSemaphore(s.env, 1) }
 
 // LiveBytes returns the size of the heap without garbage.
 func LiveBytes() int64 {

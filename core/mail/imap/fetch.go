@@ -7,63 +7,63 @@ import (
 	"granary/core/mail"
 )
 
-// fetch is the command FETCH.
-type fetch struct {
-	set          set
-	items        []item
+// fetchCommand holds the arguments and the progress of a FETCH command.
+type fetchCommand struct {
+	set          sequenceSet
+	items        []fetchItem
 	changedSince uint64
 	vanished     bool
-	page         page
-	// marked are the messages on which this command has set \Seen.
-	marked mail.UIDSet
+	partial      partialRange
+	// markedSeen holds the UIDs on which this command has implicitly set \Seen.
+	markedSeen mail.UIDSet
 }
 
 func parseFetch(p *parser) action {
-	f := &fetch{set: p.space().set(p.uid), items: p.space().items()}
+	f := &fetchCommand{set: p.skipSpace().readSequenceSet(p.uid), items: p.skipSpace().readFetchItems()}
 	conditional := false
-	p.options(func(name string) bool {
+	p.readOptionsIfAny(func(name string) bool {
 		switch {
 		case name == "CHANGEDSINCE":
-			f.changedSince, conditional = p.space().number(63), true
-			f.add("MODSEQ")
+			f.changedSince, conditional = p.skipSpace().readNumber(63), true
+			f.addItem("MODSEQ")
 		case name == "VANISHED":
 			f.vanished = true
 		case name == "PARTIAL" && p.uid:
-			f.page = p.space().page()
+			f.partial = p.skipSpace().readPartialRange()
 		default:
 			return false
 		}
 		return true
 	})
-	if f.vanished && !(p.uid && conditional && p.enabled.has(qresync)) {
-		p.refuse(bad("VANISHED needs ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
+	if f.vanished && !(p.uid && conditional && p.enabled.hasAny(qresync)) {
+		p.fail(statusBad("VANISHED needs ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
 	}
-	if p.uid && !f.has("UID") && !p.enabled.has(uidOnly) {
-		f.items = slices.Insert(f.items, 0, item{name: "UID"})
+	if p.uid && !f.hasItem("UID") && !p.enabled.hasAny(uidOnly) {
+		f.items = slices.Insert(f.items, 0, fetchItem{name: "UID"})
 	}
-	// Short items come first: some clients want the UID and the flags before a body.
+	// Send the items that need no summary first, because some clients expect the UID and flags before a body.
 	short := slices.DeleteFunc(slices.Clone(f.items), needsSummary)
-	f.items = append(short, slices.DeleteFunc(f.items, func(it item) bool { return !needsSummary(it) })...)
+	f.items = append(short, slices.DeleteFunc(f.items, func(it fetchItem) bool { return !needsSummary(it) })...)
 	return f.run
 }
 
-func needsSummary(it item) bool { return !slices.Contains(inView, it.name) }
+func needsSummary(it fetchItem) bool { return !slices.Contains(viewItems, it.name) }
 
-func (f *fetch) has(name string) bool {
-	return slices.ContainsFunc(f.items, func(it item) bool { return it.name == name })
+func (f *fetchCommand) hasItem(name string) bool {
+	return slices.ContainsFunc(f.items, func(it fetchItem) bool { return it.name == name })
 }
 
-func (f *fetch) add(name string) {
-	if !f.has(name) {
-		f.items = append(f.items, item{name: name})
+func (f *fetchCommand) addItem(name string) {
+	if !f.hasItem(name) {
+		f.items = append(f.items, fetchItem{name: name})
 	}
 }
 
-func (f *fetch) run(s *session) error {
-	if f.has("MODSEQ") {
-		s.enable(condStore)
+func (f *fetchCommand) run(s *session) error {
+	if f.hasItem("MODSEQ") {
+		s.enableExtensions(condStore)
 	}
-	indexes, err := f.choose(s)
+	indexes, err := f.selectMessages(s)
 	if err != nil {
 		return err
 	}
@@ -72,66 +72,68 @@ func (f *fetch) run(s *session) error {
 	}
 	if !slices.ContainsFunc(f.items, needsSummary) {
 		for _, i := range indexes {
-			err = cmp.Or(err, f.tell(s, &content{index: i}))
+			err = cmp.Or(err, f.sendMessage(s, &messageContent{index: i}))
 		}
 		return err
 	}
-	if err = f.stream(s, indexes); err != nil { // The client may have missed some of the new flags.
+	if err = f.streamMessages(s, indexes); err != nil { // the client may not have received all of the new \Seen flags
 		for _, i := range indexes {
-			if f.marked.Has(s.box.messages.At(i).UID) {
-				s.tellFlags(i, true)
+			if f.markedSeen.Has(s.box.messages.At(i).UID) {
+				s.sendFlagUpdate(i, true)
 			}
 		}
 	}
 	return err
 }
 
-// choose returns the indexes of the messages to tell of.
-func (f *fetch) choose(s *session) ([]int, error) {
-	if err := s.refresh(); err != nil {
+// selectMessages returns the indexes of the messages to fetch, after applying PARTIAL and CHANGEDSINCE. It
+// also sends the VANISHED response, if requested.
+func (f *fetchCommand) selectMessages(s *session) ([]int, error) {
+	if err := s.sendUpdates(); err != nil {
 		return nil, err
 	}
 	b := s.box
-	indexes, err := b.resolve(f.set)
+	indexes, err := b.resolveSet(f.set)
 	if f.vanished && f.set.saved {
-		s.tellVanished(b.saved, f.changedSince)
-	} else if f.vanished { // Here * is above the last message, since the last may be among them.
-		s.tellVanished(f.set.numbers(b.uidNext), f.changedSince)
+		s.sendVanishedEarlier(b.saved, f.changedSince)
+	} else if f.vanished { // here * means UIDNEXT, because the highest UID may have vanished
+		s.sendVanishedEarlier(f.set.expandStar(b.uidNext), f.changedSince)
 	}
 	unchanged := func(i int) bool { return b.messages.At(i).ModSeq <= f.changedSince && f.changedSince > 0 }
-	return slices.DeleteFunc(f.page.of(indexes), unchanged), err
+	return slices.DeleteFunc(f.partial.applyTo(indexes), unchanged), err
 }
 
-// markSeen sets \Seen on messages, if the command reads their text. The indexes stay valid.
-func (f *fetch) markSeen(s *session, indexes []int) error {
+// markSeen sets \Seen on the messages if a requested item reads their body without PEEK. The indexes remain
+// valid.
+func (f *fetchCommand) markSeen(s *session, indexes []int) error {
 	b := s.box
-	marks := func(it item) bool { return it.section != nil && it.section.marksSeen }
+	marks := func(it fetchItem) bool { return it.section != nil && it.section.marksSeen }
 	if b.readOnly || !slices.ContainsFunc(f.items, marks) {
 		return nil
 	}
 	for _, i := range indexes {
 		if m := b.messages.At(i); !m.Flags.Has(mail.Seen) {
-			f.marked = f.marked.Add(m.UID)
+			f.markedSeen = f.markedSeen.AddVersion(m.UID)
 		}
 	}
-	if len(f.marked) == 0 {
+	if len(f.markedSeen) == 0 {
 		return nil
 	}
-	v, err := b.Store(s.ctx, f.marked, mail.Add, mail.Seen)
+	v, err := b.Store(s.ctx, f.markedSeen, mail.AddFlags, mail.Seen)
 	if err == nil {
-		s.updateInPlace(v, f.marked)
+		s.advanceViewInPlace(v, f.markedSeen)
 	}
 	return selectedError(err)
 }
 
-// stream tells of messages whose summaries are needed. It goes on after a message that cannot be read, and
-// returns the error of the first such one.
-func (f *fetch) stream(s *session, indexes []int) (first error) {
-	contents := s.contents
+// streamMessages sends the FETCH responses for items that need summaries. It continues past unreadable
+// messages and returns the first such error.
+func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error) {
+	contents := s.loadSummaries
 	if len(indexes) == 1 {
-		contents = func(one []int) ([]content, error) { return f.pipelined(s, one[0]) }
+		contents = func(one []int) ([]messageContent, error) { return f.loadPipelined(s, one[0]) }
 	}
-	for batch := range slices.Chunk(indexes, summaryBatch) {
+	for batch := range slices.Chunk(indexes, summaryBatchSize) {
 		list, err := contents(batch)
 		if err != nil {
 			return err
@@ -140,43 +142,44 @@ func (f *fetch) stream(s *session, indexes []int) (first error) {
 			if err := s.checkPassword(); err != nil {
 				return err
 			}
-			n := f.readAhead(s, list)
+			n := f.prefetchContent(s, list)
 			for i := range n {
 				err := list[i].err
 				if err == nil {
-					err = f.tell(s, &list[i])
+					err = f.sendMessage(s, &list[i])
 				}
 				if s.out.err != nil || err != nil && statusOf(err).code == errUnavailable.code {
 					return err
 				}
-				first, list[i] = cmp.Or(first, err), content{}
+				firstErr, list[i] = cmp.Or(firstErr, err), messageContent{}
 			}
 			list = list[n:]
 		}
 	}
-	return first
+	return firstErr
 }
 
-// tell sends the response for one message. After an error it has the items before the one that failed.
-func (f *fetch) tell(s *session, c *content) error {
-	r, m := response{session: s, index: c.index}, s.box.messages.At(c.index)
-	defer r.end()
-	marked := f.marked.Has(m.UID)
-	if marked && s.enabled.has(condStore|rev2) && !s.enabled.has(uidOnly) && !f.has("UID") {
-		r.uid(m)
+// sendMessage sends the FETCH response for one message. On error, the response contains the items before the
+// failed item.
+func (f *fetchCommand) sendMessage(s *session, c *messageContent) error {
+	r, m := fetchResponse{session: s, index: c.index}, s.box.messages.At(c.index)
+	defer r.endResponse()
+	marked := f.markedSeen.Has(m.UID)
+	if marked && s.enabled.hasAny(condStore|rev2) && !s.enabled.hasAny(uidOnly) && !f.hasItem("UID") {
+		r.writeUID(m)
 	}
 	for _, it := range f.items {
 		if marked && needsSummary(it) {
-			if marked = false; !f.has("FLAGS") {
-				r.flags(m)
+			if marked = false; !f.hasItem("FLAGS") {
+				r.writeFlags(m)
 			}
-			if s.enabled.has(condStore) && !f.has("MODSEQ") {
-				r.modSeq(m)
+			if s.enabled.hasAny(condStore) && !f.hasItem("MODSEQ") {
+				r.writeModSeq(m)
 			}
 		}
 		if it.section == nil {
-			r.attribute(it.name, m, c.summary)
-		} else if err := r.section(it, c); err != nil {
+			r.writeAttribute(it.name, m, c.summary)
+		} else if err := r.writeSection(it, c); err != nil {
 			return err
 		}
 	}

@@ -31,27 +31,27 @@ var samples = []string{
 }
 
 // parseAll reads and parses the commands in some bytes, as a session does.
-func parseAll(data []byte, in state, enabled extensions) (list []*command) {
+func parseAll(data []byte, in stateSet, enabled extensionSet) (list []*command) {
 	reader := bufio.NewReaderSize(bytes.NewReader(data), 64)
 	for {
-		r, err := readRequest(reader, anonymousMax, func(r *request, n, total int64, wait bool) error {
+		r, err := readRequest(reader, preAuthCommandMax, func(r *request, n, total int64, wait bool) error {
 			if total > 1000 && !r.hasMessages() || total > 2000 {
-				return no("LIMIT", "Too long.")
+				return statusNo("LIMIT", "Too long.")
 			}
 			return nil
 		})
 		if err != nil {
 			return list
 		}
-		list = append(list, parse(r, in, enabled))
+		list = append(list, parseCommand(r, in, enabled))
 	}
 }
 
 func TestEverySampleIsOneValidCommand(t *testing.T) {
 	for _, sample := range samples {
-		list := parseAll([]byte("a "+sample+"\r\n"), always, qresync)
-		if len(list) != 1 || list[0].wrong != nil {
-			t.Errorf("%q is %d commands; the first: %v", sample, len(list), list[0].wrong)
+		list := parseAll([]byte("a "+sample+"\r\n"), anyState, qresync)
+		if len(list) != 1 || list[0].rejection != nil {
+			t.Errorf("%q is %d commands; the first: %v", sample, len(list), list[0].rejection)
 		}
 	}
 }
@@ -64,10 +64,10 @@ func FuzzCommand(f *testing.F) {
 		f.Add([]byte("a "+sample+"\r\n"), uint8(qresync))
 	}
 	f.Fuzz(func(t *testing.T, data []byte, enabled uint8) {
-		for _, c := range parseAll(data, always, extensions(enabled)) {
+		for _, c := range parseAll(data, anyState, extensionSet(enabled)) {
 			text := c.tag + c.name
-			if c.wrong != nil {
-				text += c.wrong.Error()
+			if c.rejection != nil {
+				text += c.rejection.Error()
 			} else if c.run == nil {
 				t.Fatalf("%s has neither an action nor an error", c.name)
 			}

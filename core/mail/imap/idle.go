@@ -9,68 +9,72 @@ import (
 )
 
 const (
-	// keepAlive is how often an idle client gets a line, so that routers keep its connection.
-	keepAlive = 2 * time.Minute
-	// idleTimeout is how long IDLE lasts at most. A client that is gone is noticed by keepAlive.
+	// keepAliveInterval is the interval between the untagged OK responses sent during IDLE, which keep
+	// routers from dropping the connection.
+	keepAliveInterval = 2 * time.Minute
+	// idleTimeout is the maximum duration of an IDLE command. Keepalive writes detect a dead client much
+	// sooner.
 	idleTimeout = 24 * time.Hour
 )
 
-// idle is IDLE (RFC 2177). One task reads the client's DONE, while another one writes.
-func (s *session) idle() error {
-	s.out.line("+ idling")
+// runIdle implements the IDLE command (RFC 2177). The session's task waits for DONE while a second task sends
+// updates.
+func (s *session) runIdle() error {
+	s.out.writeLine("+ idling")
 	reading, stop := s.env.WithCancel(s.ctx)
 	defer stop()
 	writer := rt.NewGroup(s.env, s.ctx)
 	writer.Go("imap idle", func(ctx context.Context) error {
 		defer stop()
-		return s.watch(ctx)
+		return s.pushUpdates(ctx)
 	})
-	s.source.ctx, s.source.deadline = reading, s.env.Now()+idleTimeout
-	line, err := readLine(s.in, anonymousMax)
-	s.source.ctx = s.ctx
+	s.reader.ctx, s.reader.deadline = reading, s.env.Now()+idleTimeout
+	line, err := readLine(s.in, preAuthCommandMax)
+	s.reader.ctx = s.ctx
 	writer.Cancel()
 	switch failure := writer.Wait(); {
 	case failure != nil:
-		return hangUp{failure}
+		return connError{failure}
 	case err != nil:
-		return hangUp{err}
+		return connError{err}
 	case !bytes.EqualFold(line, []byte("DONE")):
-		return bad("Expected DONE.")
+		return statusBad("Expected DONE.")
 	}
 	return nil
 }
 
-// watch tells the client of changes, until ctx ends. An error ends the session.
-func (s *session) watch(ctx context.Context) error {
+// pushUpdates sends mailbox changes to an idling client until ctx is done. An error ends the session.
+func (s *session) pushUpdates(ctx context.Context) error {
 	for {
 		if s.box != nil {
-			if err := s.refresh(); err != nil {
+			if err := s.sendUpdates(); err != nil {
 				return err
 			}
-			s.tellModSeq(nil)
+			s.sendHighestModSeq(nil)
 		}
 		if err := s.out.flush(); err != nil {
 			return err
 		}
-		quiet := s.await(ctx)
+		timedOut := s.waitForChange(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err := s.checkPassword(); err != nil {
 			return err
 		}
-		if quiet {
-			s.out.line("* OK Still here.")
+		if timedOut {
+			s.out.writeLine("* OK Still here.")
 		}
 	}
 }
 
-// await waits until the selected mailbox changes or fails. It returns true if keepAlive passes first.
-func (s *session) await(ctx context.Context) (quiet bool) {
+// waitForChange blocks until the selected mailbox changes or fails. It returns true if keepAliveInterval
+// elapses first.
+func (s *session) waitForChange(ctx context.Context) (timedOut bool) {
 	if s.box == nil {
-		return s.env.Sleep(ctx, keepAlive) == nil
+		return s.env.Sleep(ctx, keepAliveInterval) == nil
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, keepAlive)
+	ctx, cancel := s.env.WithTimeout(ctx, keepAliveInterval)
 	defer cancel()
 	_, err := s.box.Wait(ctx, s.box.view)
 	return err != nil && ctx.Err() != nil

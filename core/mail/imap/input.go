@@ -14,59 +14,62 @@ import (
 	"granary/core/rt"
 )
 
-// Limits of a command with its literals, in bytes. Messages come on top.
+// Size limits for a command including its literals, in bytes. Message literals have a separate, additional
+// limit.
 const (
-	anonymousMax = 8 << 10 // before the login
-	commandMax   = 1 << 20
-	// uncounted is how much a session may hold without asking the server's budget.
-	uncounted = 64 << 10
-	// literalCost is what a literal counts beyond its bytes.
-	literalCost = 64
+	preAuthCommandMax = 8 << 10 // before login
+	commandMax        = 1 << 20
+	// unreservedMax is the memory that a session may use without reserving it from the server's budget.
+	unreservedMax = 64 << 10
+	// literalOverhead is the fixed cost that each literal adds to a command's size.
+	literalOverhead = 64
 )
 
-// Limits of time.
+// Timeouts for client input.
 const (
-	loginTimeout   = 3 * time.Minute  // from the greeting to the login
-	commandTimeout = 31 * time.Minute // RFC 9051 §5.4 asks for 30 at least
-	// A command with literals must arrive within literalTimeout, and a second for every literalRate bytes.
+	loginTimeout   = 3 * time.Minute  // from the greeting until a successful login
+	commandTimeout = 31 * time.Minute // RFC 9051 §5.4 requires at least 30 minutes
+	// A command with literals must arrive within literalTimeout, plus one second for every literalRate bytes.
 	literalTimeout = 2 * time.Minute
 	literalRate    = 16 << 10
 )
 
-// source reads from a connection until a deadline.
-type source struct {
+// deadlineReader adapts a Conn to an io.Reader whose reads fail after a deadline.
+type deadlineReader struct {
 	env      rt.Env
 	conn     Conn
 	ctx      context.Context
-	deadline time.Duration // on the clock of Env.Now
+	deadline time.Duration // relative to Env.Now
 }
 
 // Read implements io.Reader.
-func (s *source) Read(p []byte) (int, error) {
+func (s *deadlineReader) Read(p []byte) (int, error) {
 	ctx, cancel := s.env.WithTimeout(s.ctx, s.deadline-s.env.Now())
 	defer cancel()
 	n, err := s.conn.Read(ctx, p)
 	if err != nil && s.env.Now() >= s.deadline {
-		err = bye("", "The client was silent for too long.")
+		err = statusBye("", "The client was silent for too long.")
 	}
 	return n, err
 }
 
-// request is a command as it was sent.
+// request is an unparsed command as received from the client.
 type request struct {
-	// text has its lines, separated by "\n". Each line but the last ends with the size of a literal.
+	// text holds the command's lines, joined by "
+	// ". Every line except the last ends with a literal's size.
 	text     []byte
 	literals [][]byte
-	// refused is not nil if a literal was not accepted. Then only the first line counts.
-	refused *status
+	// rejection is non-nil if a literal was rejected, in which case only the first line is meaningful.
+	rejection *statusResponse
 }
 
-// admission decides about a literal of n bytes, with which those of a request have total bytes. The client
-// waits for a go-ahead if wait is true. A NO refuses the literal; other errors end the connection.
-type admission func(r *request, n, total int64, wait bool) error
+// admitFunc decides whether to accept a literal of n bytes that brings the request's literals to total bytes.
+// wait is true for a synchronizing literal, where the client awaits a continuation request. A NO status
+// rejects the literal, and any other error closes the connection.
+type admitFunc func(r *request, n, total int64, wait bool) error
 
-// readRequest reads a command whose lines have up to limit bytes together.
-func readRequest(in *bufio.Reader, limit int, admit admission) (*request, error) {
+// readRequest reads one command and its literals. limit bounds the total length of its lines in bytes.
+func readRequest(in *bufio.Reader, limit int, admit admitFunc) (*request, error) {
 	r := &request{}
 	for total := int64(0); ; r.text = append(r.text, '\n') {
 		line, err := readLine(in, limit-len(r.text))
@@ -75,18 +78,18 @@ func readRequest(in *bufio.Reader, limit int, admit admission) (*request, error)
 		if err != nil || !ok {
 			return r, err
 		}
-		if total += n + literalCost; r.refused == nil {
+		if total += n + literalOverhead; r.rejection == nil {
 			err := admit(r, n, total, wait)
-			if refusal, ok := errors.AsType[*status](err); ok && refusal.kind == "NO" {
-				r.refused = refusal
+			if refusal, ok := errors.AsType[*statusResponse](err); ok && refusal.kind == "NO" {
+				r.rejection = refusal
 			} else if err != nil {
 				return r, err
 			}
 		}
 		switch {
-		case r.refused != nil && wait:
+		case r.rejection != nil && wait:
 			return r, nil
-		case r.refused != nil: // The bytes come anyway, and must not be taken for commands.
+		case r.rejection != nil: // the client sends the literal regardless; do not parse it as commands
 			_, err = io.CopyN(io.Discard, in, n)
 		default:
 			literal := make([]byte, n)
@@ -99,7 +102,7 @@ func readRequest(in *bufio.Reader, limit int, admit admission) (*request, error)
 	}
 }
 
-// readLine returns a line of up to limit bytes, without its end.
+// readLine reads a line of at most limit bytes and strips the line ending.
 func readLine(in *bufio.Reader, limit int) (line []byte, err error) {
 	for {
 		piece, err := in.ReadSlice('\n')
@@ -112,7 +115,8 @@ func readLine(in *bufio.Reader, limit int) (line []byte, err error) {
 	}
 }
 
-// literalSize returns the size at the end of a line, {n} or {n+}, and whether the client now waits.
+// literalSize parses a trailing {n} or {n+}. wait is true for {n}, where the client awaits a continuation
+// request.
 func literalSize(line []byte) (n int64, wait, ok bool) {
 	line, ok = bytes.CutSuffix(line, []byte("}"))
 	open := bytes.LastIndexByte(line, '{')
@@ -120,49 +124,51 @@ func literalSize(line []byte) (n int64, wait, ok bool) {
 		return 0, false, false
 	}
 	digits, plus := bytes.CutSuffix(line[open+1:], []byte("+"))
-	size, err := strconv.ParseUint(string(digits), 10, 40) // the greatest value, if it is out of range
+	size, err := strconv.ParseUint(string(digits), 10, 40) // saturates if the number is out of range
 	return int64(size), !plus, err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// read returns the next command of the client.
-func (s *session) read() (*request, error) {
+// readNextRequest reads the client's next command, with the limits for the session's state.
+func (s *session) readNextRequest() (*request, error) {
 	if s.account == nil {
-		return readRequest(s.in, anonymousMax, s.admit)
+		return readRequest(s.in, preAuthCommandMax, s.admitLiteral)
 	}
-	s.source.deadline = s.env.Now() + commandTimeout
-	return readRequest(s.in, commandMax, s.admit)
+	s.reader.deadline = s.env.Now() + commandTimeout
+	return readRequest(s.in, commandMax, s.admitLiteral)
 }
 
-// admit is the admission of a session.
-func (s *session) admit(r *request, n, total int64, wait bool) error {
+// admitLiteral is the session's admitFunc. It enforces the size limits, reserves memory, extends the read
+// deadline and sends the continuation request.
+func (s *session) admitLiteral(r *request, n, total int64, wait bool) error {
 	switch {
-	case s.account == nil && total > anonymousMax:
+	case s.account == nil && total > preAuthCommandMax:
 		return errTooLong
 	case s.account == nil:
 	case total > commandMax && !r.hasMessages():
-		return no("LIMIT", fmt.Sprintf("A command may have %d bytes.", commandMax))
+		return statusNo("LIMIT", fmt.Sprintf("A command may have %d bytes.", commandMax))
 	case n > s.messageMax || total > s.messageMax+commandMax:
-		return no("TOOBIG", fmt.Sprintf("The messages of a command may have %d bytes.", s.messageMax))
+		return statusNo("TOOBIG", fmt.Sprintf("The messages of a command may have %d bytes.", s.messageMax))
 	default:
-		if err := s.reserve(total); err != nil {
+		if err := s.reserveMemory(total); err != nil {
 			return err
 		}
 		if len(r.literals) == 0 {
-			s.source.deadline = s.env.Now() + literalTimeout
+			s.reader.deadline = s.env.Now() + literalTimeout
 		}
-		s.source.deadline += time.Duration(n) * (time.Second / literalRate)
+		s.reader.deadline += time.Duration(n) * (time.Second / literalRate)
 	}
 	if wait {
-		s.out.line("+ OK")
+		s.out.writeLine("+ OK")
 		return s.out.flush()
 	}
 	return nil
 }
 
-// reserve makes sure that the session may hold n bytes, until release.
-func (s *session) reserve(n int64) error {
-	if more := n - uncounted - s.reserved; more > 0 {
-		if !s.transfers.TryShare(limit.Client{Credential: s.user}, more) {
+// reserveMemory reserves enough of the transfer budget for the session to hold n bytes until releaseMemory.
+// It fails instead of waiting.
+func (s *session) reserveMemory(n int64) error {
+	if more := n - unreservedMax - s.reserved; more > 0 {
+		if !s.transferMemory.TryAcquireShare(limit.Client{Credential: s.user}, more) {
 			return errMemory
 		}
 		s.reserved += more
@@ -170,10 +176,10 @@ func (s *session) reserve(n int64) error {
 	return nil
 }
 
-// release gives back the memory of reserve.
-func (s *session) release() {
+// releaseMemory returns the session's reservation to the transfer budget.
+func (s *session) releaseMemory() {
 	if s.reserved > 0 {
-		s.transfers.Release(limit.Client{Credential: s.user}, s.reserved)
+		s.transferMemory.Release(limit.Client{Credential: s.user}, s.reserved)
 		s.reserved = 0
 	}
 }

@@ -9,102 +9,103 @@ import (
 	"granary/core/mail/mime"
 )
 
-// itemsMax is how many items a FETCH may have; fieldsMax how many header fields an item may name.
+// itemsMax is the maximum number of data items in a FETCH, and fieldsMax is the maximum number of header
+// field names in one item.
 const (
 	itemsMax  = 100
 	fieldsMax = 1000
 )
 
-// item is something that FETCH tells of each message.
-type item struct {
-	name    string   // as in the response
-	section *section // nil if the item is no piece of the message
+// fetchItem is a message data item requested by FETCH, such as FLAGS or BODY[TEXT].
+type fetchItem struct {
+	name    string   // as it appears in the response
+	section *section // nil unless the item is derived from the message's bytes
 }
 
-// inView are the items that need no summary.
-var inView = []string{"UID", "FLAGS", "MODSEQ", "INTERNALDATE", "RFC822.SIZE", "EMAILID", "THREADID"}
+// viewItems lists the FETCH items that can be answered from the mailbox view, without a summary.
+var viewItems = []string{"UID", "FLAGS", "MODSEQ", "INTERNALDATE", "RFC822.SIZE", "EMAILID", "THREADID"}
 
-// macros stand for several items.
-var macros = map[string]string{
+// fetchMacros maps each FETCH macro to the items that it expands to.
+var fetchMacros = map[string]string{
 	"FAST": "FLAGS INTERNALDATE RFC822.SIZE",
 	"ALL":  "FLAGS INTERNALDATE RFC822.SIZE ENVELOPE",
 	"FULL": "FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODY",
 }
 
-// form is what is sent of a section.
-type form uint8
+// sectionForm is the representation in which a message section is returned.
+type sectionForm uint8
 
 const (
-	raw          form = iota // its bytes
-	envelope                 // ENVELOPE, of a header
-	withFields               // HEADER.FIELDS
-	otherFields              // HEADER.FIELDS.NOT
-	decoded                  // BINARY
-	decodedCount             // BINARY.SIZE
+	formRaw        sectionForm = iota // the unmodified bytes
+	formEnvelope                      // ENVELOPE, computed from a header
+	formFields                        // HEADER.FIELDS
+	formFieldsNot                     // HEADER.FIELDS.NOT
+	formBinary                        // BINARY
+	formBinarySize                    // BINARY.SIZE
 )
 
-// section names a piece of a message (RFC 9051 §6.4.5).
+// section identifies a part of a message in a FETCH item (RFC 9051 §6.4.5).
 type section struct {
 	path      []int
 	specifier mime.Specifier
-	form      form
+	form      sectionForm
 	fields    []string
-	// offset and n choose bytes of the result.
+	// offset and n select a partial range of the result.
 	offset, n int64
 	marksSeen bool
 }
 
-// items reads the items of a FETCH.
-func (p *parser) items() (items []item) {
+// readFetchItems parses the data items of a FETCH command.
+func (p *parser) readFetchItems() (items []fetchItem) {
 	count := 0
 	read := func() {
-		for _, it := range p.item() {
-			if i := slices.IndexFunc(items, func(o item) bool { return o.name == it.name }); i < 0 ||
-				it.section != nil && it.section.form != envelope {
+		for _, it := range p.readFetchItem() {
+			if i := slices.IndexFunc(items, func(o fetchItem) bool { return o.name == it.name }); i < 0 ||
+				it.section != nil && it.section.form != formEnvelope {
 				items = append(items, it)
 			}
 		}
 		if count++; count > itemsMax {
-			p.refuse(no("LIMIT", fmt.Sprintf("A FETCH may have %d items.", itemsMax)))
+			p.fail(statusNo("LIMIT", fmt.Sprintf("A FETCH may have %d items.", itemsMax)))
 		}
 	}
-	if p.at("(") {
-		p.list(read)
+	if p.hasPrefix("(") {
+		p.readList(read)
 	} else {
 		read()
 	}
 	if len(items) == 0 {
-		p.refuse(bad("FETCH needs an item."))
+		p.fail(statusBad("FETCH needs an item."))
 	}
 	return items
 }
 
-// item reads an item or a macro.
-func (p *parser) item() (items []item) {
-	name := strings.ToUpper(p.span("an item", func(c byte) bool { return isAtom(c) && c != '[' }))
+// readFetchItem parses one FETCH data item, or a macro that expands to several.
+func (p *parser) readFetchItem() (items []fetchItem) {
+	name := strings.ToUpper(p.readWhile("an item", func(c byte) bool { return isAtom(c) && c != '[' }))
 	switch {
 	case p.accept("["):
-		return []item{p.sectionItem(name)}
-	case macros[name] != "":
-		name = macros[name]
-	case name == "PREVIEW": // Every summary has its preview, so LAZY changes nothing (RFC 8970).
+		return []fetchItem{p.readSectionItem(name)}
+	case fetchMacros[name] != "":
+		name = fetchMacros[name]
+	case name == "PREVIEW": // previews are precomputed, so LAZY has no effect (RFC 8970)
 		p.accept(" (LAZY)")
 	}
 	for name := range strings.FieldsSeq(name) {
-		it, all := item{name: name}, int64(math.MaxInt64)
+		it, all := fetchItem{name: name}, int64(math.MaxInt64)
 		switch name {
 		case "ENVELOPE":
-			it.section = &section{specifier: mime.Header, form: envelope}
+			it.section = &section{specifier: mime.SectionHeader, form: formEnvelope}
 		case "RFC822":
 			it.section = &section{n: all, marksSeen: true}
 		case "RFC822.HEADER":
-			it.section = &section{specifier: mime.Header, n: all}
+			it.section = &section{specifier: mime.SectionHeader, n: all}
 		case "RFC822.TEXT":
-			it.section = &section{specifier: mime.Text, n: all, marksSeen: true}
+			it.section = &section{specifier: mime.SectionText, n: all, marksSeen: true}
 		case "BODY", "BODYSTRUCTURE", "PREVIEW":
 		default:
-			if !slices.Contains(inView, name) {
-				p.unknown("item", name)
+			if !slices.Contains(viewItems, name) {
+				p.failUnknown("item", name)
 			}
 		}
 		items = append(items, it)
@@ -112,91 +113,93 @@ func (p *parser) item() (items []item) {
 	return items
 }
 
-// sectionItem reads an item such as BODY.PEEK[1.TEXT]<0.100>, from after the bracket.
-func (p *parser) sectionItem(name string) item {
+// readSectionItem parses the rest of an item such as BODY.PEEK[1.TEXT]<0.100>, after the opening bracket.
+func (p *parser) readSectionItem(name string) fetchItem {
 	base, peek := strings.CutSuffix(name, ".PEEK")
 	c := &section{n: math.MaxInt64, marksSeen: !peek}
 	switch {
 	case base == "BINARY":
-		c.form = decoded
+		c.form = formBinary
 	case name == "BINARY.SIZE":
-		c.form, c.marksSeen = decodedCount, false
+		c.form, c.marksSeen = formBinarySize, false
 	case base != "BODY":
-		p.unknown("item", name)
+		p.failUnknown("item", name)
 	}
 	var label []string
-	more := !p.at("]")
+	more := !p.hasPrefix("]")
 	for ; more && p.atDigit(); more = p.accept(".") {
-		n := p.positive()
+		n := p.readNonZero()
 		c.path, label = append(c.path, int(min(n, math.MaxInt32))), append(label, fmt.Sprint(n))
 	}
-	if more && c.form == raw {
-		label = append(label, p.specifier(c))
+	if more && c.form == formRaw {
+		label = append(label, p.readSpecifier(c))
 	} else if more {
-		p.expected("the number of a part")
+		p.failExpected("the number of a part")
 	}
 	p.expect("]")
 	name = base + "[" + strings.Join(label, ".") + "]"
-	if c.form != decodedCount && p.accept("<") {
-		c.offset = int64(p.number(63))
+	if c.form != formBinarySize && p.accept("<") {
+		c.offset = int64(p.readNumber(63))
 		p.expect(".")
-		if c.n = int64(p.number(63)); c.n == 0 {
-			p.refuse(bad("Expected a length above 0."))
+		if c.n = int64(p.readNumber(63)); c.n == 0 {
+			p.fail(statusBad("Expected a length above 0."))
 		}
 		p.expect(">")
 		name += fmt.Sprintf("<%d>", c.offset)
 	}
-	return item{name, c}
+	return fetchItem{name, c}
 }
 
-// specifier reads what follows the part numbers of a section, and returns it as the response has it.
-func (p *parser) specifier(c *section) string {
-	word := p.word()
-	switch c.specifier = mime.Header; {
+// readSpecifier parses the section text that follows the part numbers, such as HEADER.FIELDS (TO), and
+// returns its spelling for the response.
+func (p *parser) readSpecifier(c *section) string {
+	word := p.readWord()
+	switch c.specifier = mime.SectionHeader; {
 	case word == "HEADER":
 	case word == "TEXT":
-		c.specifier = mime.Text
+		c.specifier = mime.SectionText
 	case word == "MIME" && len(c.path) > 0:
-		c.specifier = mime.MIME
+		c.specifier = mime.SectionMIME
 	case word == "HEADER.FIELDS" || word == "HEADER.FIELDS.NOT":
-		if c.form = withFields; word != "HEADER.FIELDS" {
-			c.form = otherFields
+		if c.form = formFields; word != "HEADER.FIELDS" {
+			c.form = formFieldsNot
 		}
 		var names []string
-		p.space().list(func() {
-			name := strings.ToUpper(p.astring())
-			c.fields, names = append(c.fields, name), append(names, astring(name, false))
+		p.skipSpace().readList(func() {
+			name := strings.ToUpper(p.readAstring())
+			c.fields, names = append(c.fields, name), append(names, formatAstring(name, false))
 		})
 		if len(names) == 0 || len(names) > fieldsMax {
-			p.refuse(bad("%s takes 1 to %d names.", word, fieldsMax))
+			p.fail(statusBad("%s takes 1 to %d names.", word, fieldsMax))
 		}
 		return word + " (" + strings.Join(names, " ") + ")"
 	default:
-		p.unknown("section", word)
+		p.failUnknown("section", word)
 	}
 	return word
 }
 
-// extent is a range of the bytes of a message.
-type extent struct{ offset, n int64 }
+// byteRange is a range of n bytes at an offset within a message.
+type byteRange struct{ offset, n int64 }
 
-func (e extent) end() int64 { return e.offset + e.n }
+func (e byteRange) end() int64 { return e.offset + e.n }
 
-// cut returns the range that the client wants of a result with some bytes.
-func (c *section) cut(size int64) extent {
+// clampRange returns the partial range that the client requested, clamped to a result of size bytes.
+func (c *section) clampRange(size int64) byteRange {
 	offset := min(c.offset, size)
-	return extent{offset, min(c.n, size-offset)}
+	return byteRange{offset, min(c.n, size-offset)}
 }
 
-// source returns the bytes of a message that the section is made from; none if there is no such part.
-func (c *section) source(root *mime.Part) extent {
+// sourceRange returns the range of message bytes from which the section is computed. It is empty if the part
+// does not exist.
+func (c *section) sourceRange(root *mime.Part) byteRange {
 	offset, n, ok := root.Section(c.path, c.specifier)
 	switch {
 	case !ok:
-		return extent{}
-	case c.form == raw:
-		part := c.cut(n)
-		return extent{offset + part.offset, part.n}
+		return byteRange{}
+	case c.form == formRaw:
+		part := c.clampRange(n)
+		return byteRange{offset + part.offset, part.n}
 	}
-	return extent{offset, n}
+	return byteRange{offset, n}
 }

@@ -10,158 +10,161 @@ import (
 	"granary/core/mail/mime"
 )
 
-// keysMax is how many keys a SEARCH may have. So it bounds their nesting too.
+// keysMax is the maximum number of keys in a SEARCH, which also bounds their nesting depth.
 const keysMax = 2000
 
-// verdict is a truth value of Kleene's logic: AND is the minimum, OR the maximum.
-type verdict uint8
+// matchResult is the result of a search key in Kleene's three-valued logic, where AND is the minimum and OR
+// is the maximum.
+type matchResult uint8
 
 const (
-	never   verdict = iota
-	perhaps         // more of the message must be read
-	surely
+	noMatch   matchResult = iota
+	undecided             // more of the message must be loaded to decide
+	definiteMatch
 )
 
-func verdictOf(b bool) verdict {
+func resultOf(b bool) matchResult {
 	if b {
-		return surely
+		return definiteMatch
 	}
-	return never
+	return noMatch
 }
 
-// candidate is what a search knows of a message so far.
-type candidate struct {
-	box   *selection
+// searchCandidate is a message being tested by SEARCH, with as much of its content as has been loaded.
+type searchCandidate struct {
+	box   *selectedMailbox
 	index int
-	// hasHeader says that header is known.
+	// hasHeader is true once header has been loaded.
 	hasHeader bool
 	header    []byte
-	// text is the whole message, and root its structure; nil until it is read.
+	// text is the complete message and root is its MIME structure. Both are nil until the message is loaded.
 	text []byte
 	root *mime.Part
-	// found says which needles the message has, once a key has asked for one of them.
+	// found caches which of keyParser.needles occur in the message. It is computed on first use.
 	found [2][]bool
 }
 
-func (c *candidate) message() *mail.Message { return c.box.messages.At(c.index) }
+func (c *searchCandidate) message() *mail.Message { return c.box.messages.At(c.index) }
 
-// key is a search key (RFC 9051 §6.4.4).
-type key func(c *candidate) verdict
+// searchKey is a compiled SEARCH criterion (RFC 9051 §6.4.4).
+type searchKey func(c *searchCandidate) matchResult
 
-// keyParser reads search keys, and notes what they use.
+// keyParser parses search keys and records which features they use.
 type keyParser struct {
 	*parser
-	charset  string // of texts
-	count    int
-	modSeq   bool
-	numbered bool // by sequence numbers
-	// needles are the texts of the keys BODY, and those of TEXT. One pass over a message looks for all.
+	charset     string // charset of the search strings
+	count       int
+	usesModSeq  bool
+	usesSeqNums bool // a key refers to sequence numbers
+	// needles holds the search strings of the BODY keys at index 0 and of the TEXT keys at index 1. One pass
+	// over a message searches for all strings of a kind.
 	needles [2][]string
 }
 
-// searched reads a text to search for, and returns it folded.
-func (p *keyParser) searched() string {
-	text, _ := mime.FromCharset(p.space().astring(), p.charset) // parseSearch refuses an unknown charset
+// readSearchString parses a search string and returns it in case-folded form.
+func (p *keyParser) readSearchString() string {
+	text, _ := mime.FromCharset(p.skipSpace().readAstring(), p.charset) // parseSearch rejects an unknown charset
 	if text = mime.Fold(text); len(text) > mime.NeedleMax {
-		p.refuse(no("LIMIT", fmt.Sprintf("A text to search for may have %d bytes.", mime.NeedleMax)))
+		p.fail(statusNo("LIMIT", fmt.Sprintf("A text to search for may have %d bytes.", mime.NeedleMax)))
 	}
 	return text
 }
 
-// keys reads one or more keys, all of which a message must match.
-func (p *keyParser) keys() key {
-	keys := []key{p.key()}
+// readKeys parses one or more search keys and returns their conjunction.
+func (p *keyParser) readKeys() searchKey {
+	keys := []searchKey{p.readKey()}
 	for len(p.rest) > 1 && p.accept(" ") {
-		keys = append(keys, p.key())
+		keys = append(keys, p.readKey())
 	}
-	return func(c *candidate) verdict {
-		v := surely
-		for i := 0; i < len(keys) && v != never; i++ {
+	return func(c *searchCandidate) matchResult {
+		v := definiteMatch
+		for i := 0; i < len(keys) && v != noMatch; i++ {
 			v = min(v, keys[i](c))
 		}
 		return v
 	}
 }
 
-func (p *keyParser) key() key {
+func (p *keyParser) readKey() searchKey {
 	if p.count++; p.count > keysMax {
-		p.refuse(no("LIMIT", fmt.Sprintf("A SEARCH may have %d keys.", keysMax)))
+		p.fail(statusNo("LIMIT", fmt.Sprintf("A SEARCH may have %d keys.", keysMax)))
 	}
 	switch {
 	case p.accept("("):
 		defer p.expect(")")
-		return p.keys()
-	case p.atDigit() || p.at("*") || p.at("$"):
-		p.numbered = p.numbered || !p.at("$")
-		return inSet(p.set(false))
+		return p.readKeys()
+	case p.atDigit() || p.hasPrefix("*") || p.hasPrefix("$"):
+		p.usesSeqNums = p.usesSeqNums || !p.hasPrefix("$")
+		return sequenceSetKey(p.readSequenceSet(false))
 	}
-	switch word := p.word(); word {
+	switch word := p.readWord(); word {
 	case "NOT":
-		p.space()
-		return not(p.key())
+		p.skipSpace()
+		return notKey(p.readKey())
 	case "OR":
-		p.space()
-		a := p.key()
-		p.space()
-		return or(a, p.key())
+		p.skipSpace()
+		a := p.readKey()
+		p.skipSpace()
+		return orKey(a, p.readKey())
 	case "UID":
-		return inSet(p.space().set(true))
+		return sequenceSetKey(p.skipSpace().readSequenceSet(true))
 	case "BCC", "CC", "FROM", "SUBJECT", "TO":
-		return inField(word, p.searched())
+		return headerFieldKey(word, p.readSearchString())
 	case "HEADER":
-		return inField(p.space().astring(), p.searched())
+		return headerFieldKey(p.skipSpace().readAstring(), p.readSearchString())
 	case "BODY":
-		return p.inText(0, p.searched())
+		return p.fullTextKey(0, p.readSearchString())
 	case "TEXT":
-		return p.inText(1, p.searched())
+		return p.fullTextKey(1, p.readSearchString())
 	case "SENTBEFORE", "SENTON", "SENTSINCE":
-		return sent(p.day(strings.TrimPrefix(word, "SENT")))
+		return sentDateKey(p.readDateTest(strings.TrimPrefix(word, "SENT")))
 	default:
-		test := p.attributeKey(word)
-		return func(c *candidate) verdict { return verdictOf(test(c.message())) }
+		test := p.readAttributeKey(word)
+		return func(c *searchCandidate) matchResult { return resultOf(test(c.message())) }
 	}
 }
 
-// attributeKey reads the arguments of a key that needs only what a view has.
-func (p *keyParser) attributeKey(word string) func(*mail.Message) bool {
+// readAttributeKey parses the arguments of a search key that can be evaluated from the mailbox view alone.
+func (p *keyParser) readAttributeKey(word string) func(*mail.Message) bool {
 	switch word {
-	case "ALL", "OLD", "NEW", "RECENT": // No message has \Recent.
+	case "ALL", "OLD", "NEW", "RECENT": // no message has the \Recent flag
 		return func(*mail.Message) bool { return word == "ALL" || word == "OLD" }
 	case "BEFORE", "ON", "SINCE":
-		test := p.day(word)
+		test := p.readDateTest(word)
 		return func(m *mail.Message) bool { return test(m.Date()) }
 	case "LARGER":
-		n := p.space().number(63)
+		n := p.skipSpace().readNumber(63)
 		return func(m *mail.Message) bool { return uint64(m.Size) > n }
 	case "SMALLER":
-		n := p.space().number(63)
+		n := p.skipSpace().readNumber(63)
 		return func(m *mail.Message) bool { return uint64(m.Size) < n }
 	case "MODSEQ":
-		if p.space().at(`"`) { // The name and the type of a flag. All flags of a message share one ModSeq.
-			p.string()
-			p.space().word()
-			p.space()
+		if p.skipSpace().hasPrefix(`"`) { // skip the entry name and type; all flags of a message share one ModSeq
+			p.readString()
+			p.skipSpace().readWord()
+			p.skipSpace()
 		}
-		n := p.number(63)
-		p.modSeq = true
+		n := p.readNumber(63)
+		p.usesModSeq = true
 		return func(m *mail.Message) bool { return m.ModSeq >= n }
 	case "EMAILID", "THREADID":
-		id := p.space().astring()
+		id := p.skipSpace().readAstring()
 		return func(m *mail.Message) bool { return word == "EMAILID" && emailID(m.Blob) == id }
 	}
-	name, without := strings.CutPrefix(word, "UN")
+	name, negated := strings.CutPrefix(word, "UN")
 	flag := `\` + name
 	if name == "KEYWORD" {
-		flag = p.space().astring()
+		flag = p.skipSpace().readAstring()
 	} else if !systemFlags.Has(flag) {
-		p.unknown("search key", word)
+		p.failUnknown("search key", word)
 	}
-	return func(m *mail.Message) bool { return m.Flags.Has(flag) != without }
+	return func(m *mail.Message) bool { return m.Flags.Has(flag) != negated }
 }
 
-// day reads the date after BEFORE, ON or SINCE. The test ignores the time of day and the zone.
-func (p *keyParser) day(relation string) func(time.Time) bool {
-	day := p.space().time(dateLayout)
+// readDateTest parses the date after BEFORE, ON or SINCE. The returned test ignores the time of day and the
+// time zone.
+func (p *keyParser) readDateTest(relation string) func(time.Time) bool {
+	day := p.skipSpace().readTime(dateLayout)
 	return func(t time.Time) bool {
 		y, m, d := t.Date()
 		order := time.Date(y, m, d, 0, 0, 0, 0, time.UTC).Compare(day)
@@ -170,81 +173,84 @@ func (p *keyParser) day(relation string) func(time.Time) bool {
 	}
 }
 
-func not(k key) key { return func(c *candidate) verdict { return surely - k(c) } }
+func notKey(k searchKey) searchKey {
+	return func(c *searchCandidate) matchResult { return definiteMatch - k(c) }
+}
 
-func or(a, b key) key {
-	return func(c *candidate) verdict {
-		if v := a(c); v != surely {
+func orKey(a, b searchKey) searchKey {
+	return func(c *searchCandidate) matchResult {
+		if v := a(c); v != definiteMatch {
 			return max(v, b(c))
 		}
-		return surely
+		return definiteMatch
 	}
 }
 
-func inSet(s set) key {
-	return func(c *candidate) verdict {
+func sequenceSetKey(s sequenceSet) searchKey {
+	return func(c *searchCandidate) matchResult {
 		switch {
 		case s.saved:
-			return verdictOf(c.box.saved.Has(c.message().UID))
+			return resultOf(c.box.saved.Has(c.message().UID))
 		case s.uid:
-			return verdictOf(s.has(c.message().UID, c.box.last(true)))
+			return resultOf(s.containsNumber(c.message().UID, c.box.starValue(true)))
 		}
-		return verdictOf(s.has(mail.UID(c.index+1), c.box.last(false)))
+		return resultOf(s.containsNumber(mail.UID(c.index+1), c.box.starValue(false)))
 	}
 }
 
-// sent tests the field Date. Without one, a message is older than all others.
-func sent(test func(time.Time) bool) key {
-	return func(c *candidate) verdict {
+// sentDateKey returns a search key that tests the Date header field. A message without that field counts as
+// older than all others.
+func sentDateKey(test func(time.Time) bool) searchKey {
+	return func(c *searchCandidate) matchResult {
 		if !c.hasHeader {
-			return perhaps
+			return undecided
 		}
 		t, _ := mime.SentDate(c.header)
-		return verdictOf(test(t))
+		return resultOf(test(t))
 	}
 }
 
-func inField(name, text string) key {
-	return func(c *candidate) verdict {
+func headerFieldKey(name, text string) searchKey {
+	return func(c *searchCandidate) matchResult {
 		if !c.hasHeader {
-			return perhaps
+			return undecided
 		}
 		for field := range mime.Fields(c.header) {
 			if !field.Is(name) {
 				continue
 			}
-			for piece := range mime.Folded(field.Text()) {
+			for piece := range mime.FoldChunks(field.Text()) {
 				if strings.Contains(piece, text) {
-					return surely
+					return definiteMatch
 				}
 			}
 		}
-		return never
+		return noMatch
 	}
 }
 
-// inText returns the key for a text of one of the two kinds of needles.
-func (p *keyParser) inText(kind int, text string) key {
+// fullTextKey registers a search string and returns its search key. kind is 0 for BODY and 1 for TEXT.
+func (p *keyParser) fullTextKey(kind int, text string) searchKey {
 	i := len(p.needles[kind])
 	p.needles[kind] = append(p.needles[kind], text)
-	return func(c *candidate) verdict {
+	return func(c *searchCandidate) matchResult {
 		switch {
 		case text == "":
-			return surely
+			return definiteMatch
 		case c.root == nil:
-			return perhaps
+			return undecided
 		case c.found[kind] == nil:
-			c.found[kind] = lookFor(p.needles[kind], mime.Texts(c.text, c.root, kind == 1))
+			c.found[kind] = findNeedles(p.needles[kind], mime.SearchTexts(c.text, c.root, kind == 1))
 		}
-		return verdictOf(c.found[kind][i])
+		return resultOf(c.found[kind][i])
 	}
 }
 
-// lookFor reports for each needle whether one of some texts has it.
-func lookFor(needles []string, texts iter.Seq[string]) []bool {
+// findNeedles reports, for each needle, whether it occurs in any of the texts after case folding.
+func findNeedles(needles []string, texts iter.Seq[string]) []bool {
 	found := make([]bool, len(needles))
 	for text := range texts {
-		for piece := range mime.Folded(text) {
+		for piece := range mime.FoldChunks(text) {
 			for i, needle := range needles {
 				found[i] = found[i] || strings.Contains(piece, needle)
 			}

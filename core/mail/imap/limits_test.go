@@ -25,7 +25,7 @@ func wantEnd(t *testing.T, responses, want string) {
 
 func literal(text string) string { return fmt.Sprintf("{%d+}\r\n%s", len(text), text) }
 
-// The time is the simulator's. Each command runs at a server that has read nothing of the messages yet.
+// Latency is measured in simulated time. Each command runs on a server with cold caches.
 func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
@@ -72,7 +72,7 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 	})
 }
 
-// TestRemovedPasswordEndsAFetch: a command that is running does not read on for a stolen password.
+// TestRemovedPasswordEndsAFetch checks that revoking a password stops a FETCH that is already in progress.
 func TestRemovedPasswordEndsAFetch(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
@@ -110,7 +110,7 @@ func (f *faulty) Do(r *http.Request) (*http.Response, error) {
 	return nil, errors.New("down")
 }
 
-// A message that is too large to be read ahead, with a header that is too large for its summary.
+// TestLargeMessage uses a message too large to prefetch, with a header too large for its summary.
 func TestLargeMessage(t *testing.T) {
 	c := newCluster(t)
 	config := c.MailConfig(c.Env, 0, c.Key)
@@ -190,7 +190,8 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// One user cannot take all memory for messages, nor keep any by sending or reading nothing.
+// TestSlowClients checks that one user cannot take the whole transfer budget, or hold memory indefinitely by
+// stalling.
 func TestSlowClients(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
@@ -223,7 +224,8 @@ func TestSlowClients(t *testing.T) {
 	})
 }
 
-// The summary of a short message can be large. A client that reads nothing makes the server hold few of them.
+// Even a short message can have a large summary, so the server must hold only a few for a client that stops
+// reading.
 func TestFetchHoldsFewSummaries(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
@@ -246,8 +248,8 @@ func TestFetchHoldsFewSummaries(t *testing.T) {
 	})
 }
 
-// The searches of one user do not keep another one waiting. The time is the simulator's.
-func TestSearchesTakeTurns(t *testing.T) {
+// One user's searches must not starve another user's. Latency is measured in simulated time.
+func TestSearchMemoryIsFairBetweenUsers(t *testing.T) {
 	c := newCluster(t)
 	c.servers[0].SearchOneAtATime()
 	c.do(t, func(ctx context.Context) {

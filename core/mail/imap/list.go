@@ -8,51 +8,51 @@ import (
 	"granary/core/mail"
 )
 
-// patternsMax is the length of all patterns of a command together, in bytes.
+// patternsMax is the maximum total length of the patterns in a LIST command, in bytes.
 const patternsMax = 4 << 10
 
-// listing is the command LIST (RFC 5258), or LSUB.
-type listing struct {
+// listCommand holds the arguments of a LIST (RFC 5258) or LSUB command.
+type listCommand struct {
 	lsub     bool
-	extended bool // it has options
+	extended bool // the command has selection or return options
 	patterns []string
-	// The options that choose mailboxes.
+	// Selection options.
 	onlySubscribed, onlySpecial, recursive bool
-	// The options that say what is told of them.
+	// Return options.
 	subscribed, children, special bool
 	status                        []string
 }
 
 func parseList(p *parser) action {
-	l := &listing{extended: p.at(" (")}
-	p.options(func(name string) bool {
+	l := &listCommand{extended: p.hasPrefix(" (")}
+	p.readOptionsIfAny(func(name string) bool {
 		option := map[string]*bool{"SUBSCRIBED": &l.onlySubscribed, "SPECIAL-USE": &l.onlySpecial,
 			"RECURSIVEMATCH": &l.recursive, "REMOTE": new(bool)}[name]
-		return turnOn(option)
+		return enableOption(option)
 	})
 	if l.recursive && !l.onlySubscribed && !l.onlySpecial {
-		p.refuse(bad("RECURSIVEMATCH needs another option."))
+		p.fail(statusBad("RECURSIVEMATCH needs another option."))
 	}
-	l.patterns = p.patterns()
+	l.patterns = p.readPatterns()
 	if p.accept(" RETURN ") {
 		l.extended = true
-		p.words(func(name string) bool {
+		p.readOptions(func(name string) bool {
 			if name == "STATUS" {
-				l.status = p.space().statusItems()
+				l.status = p.skipSpace().readStatusItems()
 				return true
 			}
-			return turnOn(map[string]*bool{"SUBSCRIBED": &l.subscribed, "CHILDREN": &l.children,
+			return enableOption(map[string]*bool{"SUBSCRIBED": &l.subscribed, "CHILDREN": &l.children,
 				"SPECIAL-USE": &l.special}[name])
 		})
 	}
-	all := !l.extended || p.enabled.has(rev2)
+	all := !l.extended || p.enabled.hasAny(rev2)
 	l.subscribed = l.subscribed || l.onlySubscribed
 	l.children, l.special = l.children || all, l.special || l.onlySpecial || all
 	return l.run
 }
 
-// turnOn sets an option, and reports whether there is one.
-func turnOn(option *bool) bool {
+// enableOption sets *option to true. It returns false for a nil pointer, which stands for an unknown option.
+func enableOption(option *bool) bool {
 	if option != nil {
 		*option = true
 	}
@@ -60,46 +60,47 @@ func turnOn(option *bool) bool {
 }
 
 func parseLsub(p *parser) action {
-	l := &listing{lsub: true, onlySubscribed: true, recursive: true, special: true, patterns: p.patterns()}
+	l := &listCommand{lsub: true, onlySubscribed: true, recursive: true, special: true, patterns: p.readPatterns()}
 	return l.run
 }
 
-// patterns reads a reference, and a pattern or a list of them. They stay in the client's encoding.
-func (p *parser) patterns() (patterns []string) {
-	reference, size := p.space().astring(), 0
+// readPatterns parses a reference name followed by a pattern or a list of patterns. The results remain in the
+// client's encoding.
+func (p *parser) readPatterns() (patterns []string) {
+	reference, size := p.skipSpace().readAstring(), 0
 	pattern := func() {
 		var text string
-		if p.at(`"`) || p.at("{") {
-			text = p.string()
+		if p.hasPrefix(`"`) || p.hasPrefix("{") {
+			text = p.readString()
 		} else {
-			text = p.span("a pattern", func(c byte) bool { return isAstring(c) || c == '*' || c == '%' })
+			text = p.readWhile("a pattern", func(c byte) bool { return isAstring(c) || c == '*' || c == '%' })
 		}
 		if size += len(reference) + len(text) + 1; size > patternsMax {
-			p.refuse(no("LIMIT", "The patterns are too long."))
+			p.fail(statusNo("LIMIT", "The patterns are too long."))
 		} else if text != "" {
-			patterns = append(patterns, withInbox(reference+text))
+			patterns = append(patterns, normalizeInbox(reference+text))
 		}
 	}
-	if p.space().at("(") {
-		p.list(pattern)
+	if p.skipSpace().hasPrefix("(") {
+		p.readList(pattern)
 	} else {
 		pattern()
 	}
 	return patterns
 }
 
-// withInbox returns a pattern in which INBOX, if it is the first level, is in upper case.
-func withInbox(pattern string) string {
+// normalizeInbox converts a leading INBOX component of a pattern to upper case.
+func normalizeInbox(pattern string) string {
 	if first, _, _ := strings.Cut(pattern, mail.Separator); strings.EqualFold(first, mail.Inbox) {
 		return mail.Inbox + pattern[len(first):]
 	}
 	return pattern
 }
 
-// matches reports whether a name fits a pattern, where * is any text and % any text within a level.
-// Cost: at most the product of their lengths.
-func matches(pattern, name string) bool {
-	fits := make([]bool, len(name)+1) // whether the pattern so far fits name[:i]
+// matchPattern reports whether a mailbox name matches a LIST pattern, in which * matches any text and %
+// matches any text within one hierarchy level. Cost: O(len(pattern) × len(name)).
+func matchPattern(pattern, name string) bool {
+	fits := make([]bool, len(name)+1) // fits[i]: the pattern so far matches name[:i]
 	fits[0] = true
 	for _, c := range []byte(pattern) {
 		if c == '*' || c == '%' {
@@ -118,68 +119,69 @@ func matches(pattern, name string) bool {
 	return fits[len(name)]
 }
 
-// entry is a name in the tree of mailboxes.
-type entry struct {
-	mail.Info
-	matched bool // by a pattern
-	chosen  bool // by the options
-	// These say what is below the name: a mailbox, a chosen name, and a chosen name that is not matched.
-	hasChildren, hasChosen, hasUnmatched bool
+// listEntry is a name in the mailbox hierarchy, annotated for a LIST response.
+type listEntry struct {
+	mail.MailboxInfo
+	matched  bool // the name matches a pattern
+	selected bool // the name satisfies the selection options
+	// These fields report whether some descendant is an existing mailbox, is selected, or is selected but not
+	// matched.
+	hasChildren, hasSelected, hasUnmatched bool
 }
 
-func (e *entry) exists() bool { return e.UIDValidity != 0 }
+func (e *listEntry) exists() bool { return e.UIDValidity != 0 }
 
-// entries returns the names that the command lists, in order.
-func (l *listing) entries(s *session, boxes []mail.Info) (list []*entry) {
-	tree := map[string]*entry{}
-	at := func(name string) *entry {
+// matchingEntries returns the entries that the command must list, sorted by name.
+func (l *listCommand) matchingEntries(s *session, boxes []mail.MailboxInfo) (list []*listEntry) {
+	tree := map[string]*listEntry{}
+	at := func(name string) *listEntry {
 		if tree[name] == nil {
-			encoded := s.encoded(name)
+			encoded := s.clientEncodedName(name)
 			matched := slices.ContainsFunc(l.patterns, func(pattern string) bool {
-				return matches(pattern, encoded) ||
-					name == mail.Inbox && matches(strings.ToUpper(pattern), name)
+				return matchPattern(pattern, encoded) ||
+					name == mail.Inbox && matchPattern(strings.ToUpper(pattern), name)
 			})
-			tree[name] = &entry{Info: mail.Info{Name: name}, matched: matched}
+			tree[name] = &listEntry{MailboxInfo: mail.MailboxInfo{Name: name}, matched: matched}
 		}
 		return tree[name]
 	}
 	for _, info := range boxes {
 		e := at(info.Name)
-		e.Info = info
-		e.chosen = (e.Subscribed || !l.onlySubscribed && e.exists()) && (e.Use != "" || !l.onlySpecial)
+		e.MailboxInfo = info
+		e.selected = (e.Subscribed || !l.onlySubscribed && e.exists()) && (e.SpecialUse != "" || !l.onlySpecial)
 		for i := range len(e.Name) {
 			if e.Name[i] == mail.Separator[0] {
 				parent := at(e.Name[:i])
 				parent.hasChildren = parent.hasChildren || e.exists()
-				parent.hasChosen = parent.hasChosen || e.chosen
-				parent.hasUnmatched = parent.hasUnmatched || e.chosen && !e.matched
+				parent.hasSelected = parent.hasSelected || e.selected
+				parent.hasUnmatched = parent.hasUnmatched || e.selected && !e.matched
 			}
 		}
 	}
 	all := !l.onlySubscribed && !l.onlySpecial
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
-		if e := tree[name]; e.matched && (e.chosen || all && e.hasChildren || l.recursive && e.hasUnmatched) {
+		if e := tree[name]; e.matched && (e.selected || all && e.hasChildren || l.recursive && e.hasUnmatched) {
 			list = append(list, e)
 		}
 	}
 	return list
 }
 
-func (l *listing) run(s *session) error {
+func (l *listCommand) run(s *session) error {
 	if len(l.patterns) == 0 {
 		if !l.lsub && !l.extended {
-			s.out.line(`* LIST (\Noselect) "/" ""`)
+			s.out.writeLine(`* LIST (\Noselect) "/" ""`)
 		}
 		return nil
 	}
-	hasStatus := func(e *entry) bool { return l.status != nil && e.chosen && e.exists() }
-	boxes, views, err := s.account.List(s.ctx, func(boxes []mail.Info) (wanted []mail.Info) {
+	hasStatus := func(e *listEntry) bool { return l.status != nil && e.selected && e.exists() }
+	boxes, views, err := s.account.List(s.ctx, func(boxes []mail.MailboxInfo) (wanted []mail.MailboxInfo) {
 		if l.status == nil {
 			return nil
 		}
-		for _, e := range l.entries(s, boxes) {
+		for _, e := range l.matchingEntries(s, boxes) {
 			if hasStatus(e) {
-				wanted = append(wanted, e.Info)
+				wanted = append(wanted, e.MailboxInfo)
 			}
 		}
 		return wanted
@@ -187,16 +189,17 @@ func (l *listing) run(s *session) error {
 	if err != nil {
 		return err
 	}
-	for _, e := range l.entries(s, boxes) {
-		s.out.line(`* %s (%s) "/" %s%s`, s.command.name, l.attributes(e), s.mailbox(e.Name), l.childInfo(e))
+	for _, e := range l.matchingEntries(s, boxes) {
+		s.out.writeLine(`* %s (%s) "/" %s%s`, s.command.name, l.formatAttributes(e), s.formatMailboxName(e.Name),
+			l.childInfo(e))
 		if hasStatus(e) {
-			s.tellStatus(e.Info, views[e.ID], l.status)
+			s.sendStatus(e.MailboxInfo, views[e.ID], l.status)
 		}
 	}
 	return nil
 }
 
-func (l *listing) attributes(e *entry) string {
+func (l *listCommand) formatAttributes(e *listEntry) string {
 	var list []string
 	add := func(attribute string, applies bool) {
 		if applies {
@@ -208,14 +211,15 @@ func (l *listing) attributes(e *entry) string {
 	add(`\Noselect`, l.lsub && !e.Subscribed || !l.lsub && !l.extended && !e.exists())
 	add(`\HasChildren`, l.children && e.hasChildren)
 	add(`\HasNoChildren`, l.children && !e.hasChildren)
-	add(e.Use, l.special && e.Use != "")
+	add(e.SpecialUse, l.special && e.SpecialUse != "")
 	return strings.Join(list, " ")
 }
 
-// childInfo says by which options names below an entry are chosen.
-func (l *listing) childInfo(e *entry) string {
+// childInfo returns the CHILDINFO item, which names the selection options that the entry's descendants
+// satisfy. It is empty if the item does not apply.
+func (l *listCommand) childInfo(e *listEntry) string {
 	switch {
-	case l.lsub || !l.recursive || !e.hasChosen:
+	case l.lsub || !l.recursive || !e.hasSelected:
 		return ""
 	case !l.onlySpecial:
 		return ` (CHILDINFO ("SUBSCRIBED"))`

@@ -8,63 +8,64 @@ import (
 	"granary/core/mail"
 )
 
-var errPrivacy = no("PRIVACYREQUIRED", "Passwords are accepted only over TLS.")
+var errPrivacy = statusNo("PRIVACYREQUIRED", "Passwords are accepted only over TLS.")
 
 func (s *session) startTLS() error {
 	if !s.conn.CanStartTLS() {
-		return bad("TLS is on already, or the server has no certificate.")
+		return statusBad("TLS is on already, or the server has no certificate.")
 	}
-	s.command.then = func() error {
-		s.in.Reset(&s.source) // Anybody on the way can have sent what came before the handshake.
-		ctx, cancel := s.env.WithTimeout(s.ctx, s.source.deadline-s.env.Now())
+	s.command.afterResponse = func() error {
+		s.in.Reset(&s.reader) // discard input buffered before the handshake, which an attacker may have injected
+		ctx, cancel := s.env.WithTimeout(s.ctx, s.reader.deadline-s.env.Now())
 		defer cancel()
 		return s.conn.StartTLS(ctx)
 	}
 	return nil
 }
 
-// secret reads the rest of a command that has a password. Its error quotes nothing.
-func (p *parser) secret(form string, read func()) {
+// readCredentials parses the rest of a command that contains a password. A syntax error describes the
+// expected form and never quotes the input.
+func (p *parser) readCredentials(form string, read func()) {
 	if read(); p.err != nil || len(p.rest) > 0 {
-		p.err = bad("Expected %s.", form)
+		p.err = statusBad("Expected %s.", form)
 	}
 }
 
 func parseLogin(p *parser) action {
 	var address, password string
-	p.secret("an address and a password", func() {
-		address, password = p.space().astring(), p.space().astring()
+	p.readCredentials("an address and a password", func() {
+		address, password = p.skipSpace().readAstring(), p.skipSpace().readAstring()
 	})
 	return func(s *session) error {
 		if !s.conn.Secure() {
 			return errPrivacy
 		}
-		return s.login(address, password)
+		return s.logIn(address, password)
 	}
 }
 
-// parseAuthenticate reads AUTHENTICATE, which may have an initial response (RFC 4959).
+// parseAuthenticate parses the AUTHENTICATE command, with an optional initial response (RFC 4959).
 func parseAuthenticate(p *parser) action {
 	var mechanism, response string
-	p.secret("a mechanism, and base64 or nothing", func() {
-		if mechanism = p.space().word(); p.accept(" ") {
-			response = p.astring()
+	p.readCredentials("a mechanism, and base64 or nothing", func() {
+		if mechanism = p.skipSpace().readWord(); p.accept(" ") {
+			response = p.readAstring()
 		}
 	})
 	return func(s *session) (err error) {
 		switch {
 		case mechanism != "PLAIN":
-			return no("", "The only mechanism is PLAIN.")
+			return statusNo("", "The only mechanism is PLAIN.")
 		case !s.conn.Secure():
 			return errPrivacy
 		case response == "":
-			s.out.line("+ ")
+			s.out.writeLine("+ ")
 			if err := s.out.flush(); err != nil {
 				return err
 			}
-			line, err := readLine(s.in, anonymousMax)
+			line, err := readLine(s.in, preAuthCommandMax)
 			if err != nil {
-				return hangUp{err}
+				return connError{err}
 			}
 			response = string(line)
 		}
@@ -72,40 +73,40 @@ func parseAuthenticate(p *parser) action {
 		if err != nil {
 			return err
 		}
-		return s.login(address, password)
+		return s.logIn(address, password)
 	}
 }
 
-// parsePlain reads a response of the mechanism PLAIN (RFC 4616).
+// parsePlain decodes a SASL PLAIN response (RFC 4616).
 func parsePlain(response string) (address, password string, err error) {
 	raw, err := base64.StdEncoding.DecodeString(response)
 	fields := strings.Split(string(raw), "\x00")
 	switch {
 	case response == "*":
-		return "", "", bad("The client gave up the login.")
+		return "", "", statusBad("The client gave up the login.")
 	case err != nil && response != "=":
-		return "", "", bad("The response is not base64.")
+		return "", "", statusBad("The response is not base64.")
 	case len(fields) != 3:
-		return "", "", no("AUTHENTICATIONFAILED", "PLAIN has three fields, separated by the byte 0.")
+		return "", "", statusNo("AUTHENTICATIONFAILED", "PLAIN has three fields, separated by the byte 0.")
 	case fields[0] != "" && !strings.EqualFold(fields[0], fields[1]):
-		return "", "", no("AUTHORIZATIONFAILED", "Nobody may log in for another user.")
+		return "", "", statusNo("AUTHORIZATIONFAILED", "Nobody may log in for another user.")
 	}
 	return fields[1], fields[2], nil
 }
 
-func (s *session) login(address, password string) error {
+func (s *session) logIn(address, password string) error {
 	account, err := s.options.Login(s.ctx, s.conn, address, password)
 	switch {
 	case errors.Is(err, mail.ErrPassword):
-		return no("AUTHENTICATIONFAILED", "The address or the password is wrong.")
-	case err != nil: // A stranger learns no more. The reason is for Options.Login to log.
-		return no("UNAVAILABLE", "No login is possible now. Try again later.")
+		return statusNo("AUTHENTICATIONFAILED", "The address or the password is wrong.")
+	case err != nil: // hide the cause from an unauthenticated client; Options.Login logs it
+		return statusNo("UNAVAILABLE", "No login is possible now. Try again later.")
 	}
-	if s.presence = s.enter(account.Address()); s.presence == nil {
+	if s.userState = s.addSession(account.Address()); s.userState == nil {
 		account.Close()
-		return bye("LIMIT", "The user has too many connections. Close one.")
+		return statusBye("LIMIT", "The user has too many connections. Close one.")
 	}
 	s.account, s.user, s.password = account, account.Address(), password
-	s.command.code = "CAPABILITY " + s.capabilities()
+	s.command.code = "CAPABILITY " + s.capabilityList()
 	return nil
 }

@@ -24,7 +24,7 @@ func (o *outage) Do(r *http.Request) (*http.Response, error) {
 	return o.Client.Do(r)
 }
 
-// After an outage a server hears of changes late. It must not expunge by the flags that it remembers.
+// After an outage, a server's cached flags may be stale, so it must not expunge based on them.
 func TestExpungeSparesWhatWasUndeleted(t *testing.T) {
 	c := newCluster(t)
 	config := c.MailConfig(c.Env, 1, c.Key)
@@ -53,8 +53,8 @@ func TestExpungeSparesWhatWasUndeleted(t *testing.T) {
 	})
 }
 
-// A client may send the command that uses $ before it has the answer to its search (RFC 5182 §2.1).
-func TestRefusedSearchSavesNothing(t *testing.T) {
+// A client may pipeline a command that uses $ before it receives the response to its SEARCH (RFC 5182 §2.1).
+func TestRejectedSearchClearsSavedResult(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
 		a := c.login(ctx, 0)
@@ -70,7 +70,7 @@ func TestRefusedSearchSavesNothing(t *testing.T) {
 	})
 }
 
-// In a binary part LF is data (RFC 3516).
+// A bare LF in a binary literal is data and must not be converted to CRLF (RFC 3516).
 func TestBinaryAppendKeepsItsBytes(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {

@@ -9,24 +9,25 @@ import (
 	"granary/core/mail"
 )
 
-// uses are the special uses that a new mailbox can have (RFC 6154). The others are virtual mailboxes.
-var uses = []string{`\Archive`, `\Drafts`, `\Junk`, `\Sent`, `\Trash`}
+// specialUses lists the special-use attributes that CREATE accepts (RFC 6154). The remaining attributes
+// denote virtual mailboxes.
+var specialUses = []string{`\Archive`, `\Drafts`, `\Junk`, `\Sent`, `\Trash`}
 
 func parseCreate(p *parser) action {
-	name, use := strings.TrimSuffix(p.space().mailbox(), mail.Separator), ""
+	name, use := strings.TrimSuffix(p.skipSpace().readMailboxName(), mail.Separator), ""
 	attribute := func() {
 		p.expect(`\`)
-		word := `\` + p.word()
-		i := slices.IndexFunc(uses, func(use string) bool { return strings.EqualFold(use, word) })
+		word := `\` + p.readWord()
+		i := slices.IndexFunc(specialUses, func(use string) bool { return strings.EqualFold(use, word) })
 		if i < 0 || use != "" {
-			p.refuse(no("USEATTR", "A mailbox can have one of the uses "+strings.Join(uses, " ")+"."))
+			p.fail(statusNo("USEATTR", "A mailbox can have one of the uses "+strings.Join(specialUses, " ")+"."))
 			return
 		}
-		use = uses[i]
+		use = specialUses[i]
 	}
-	p.options(func(option string) bool {
+	p.readOptionsIfAny(func(option string) bool {
 		if option == "USE" {
-			p.space().list(attribute)
+			p.skipSpace().readList(attribute)
 		}
 		return option == "USE"
 	})
@@ -38,73 +39,74 @@ func parseCreate(p *parser) action {
 }
 
 func parseDelete(p *parser) action {
-	name := p.space().mailbox()
+	name := p.skipSpace().readMailboxName()
 	return func(s *session) error {
 		if err := s.account.Delete(s.ctx, name); err != nil || s.box == nil {
 			return err
 		}
-		if _, err := s.newest(); errors.Is(err, errDeleted) { // This client knows why, and may go on.
-			s.unselect()
-			s.out.line("* OK [CLOSED] The selected mailbox is deleted.")
+		// the client deleted its own mailbox, so the session continues
+		if _, err := s.latestView(); errors.Is(err, errMailboxDeleted) {
+			s.unselectMailbox()
+			s.out.writeLine("* OK [CLOSED] The selected mailbox is deleted.")
 		}
 		return nil
 	}
 }
 
 func parseRename(p *parser) action {
-	from, to := p.space().mailbox(), p.space().mailbox()
+	from, to := p.skipSpace().readMailboxName(), p.skipSpace().readMailboxName()
 	return func(s *session) error { return s.account.Rename(s.ctx, from, to) }
 }
 
 func parseSubscribe(on bool) func(*parser) action {
 	return func(p *parser) action {
-		name := p.space().mailbox()
+		name := p.skipSpace().readMailboxName()
 		return func(s *session) error { return s.account.Subscribe(s.ctx, name, on) }
 	}
 }
 
-// statusItems are the items of STATUS, in the order of a response.
+// statusItems lists the supported STATUS items in response order.
 var statusItems = []string{"MESSAGES", "RECENT", "UIDNEXT", "UIDVALIDITY", "UNSEEN", "HIGHESTMODSEQ", "SIZE",
 	"DELETED", "DELETED-STORAGE", "MAILBOXID", "APPENDLIMIT"}
 
-func (p *parser) statusItems() []string {
+func (p *parser) readStatusItems() []string {
 	asked := map[string]bool{}
-	p.words(func(name string) bool {
+	p.readOptions(func(name string) bool {
 		asked[name] = true
 		return slices.Contains(statusItems, name)
 	})
 	if len(asked) == 0 {
-		p.refuse(bad("STATUS needs an item."))
+		p.fail(statusBad("STATUS needs an item."))
 	}
 	return slices.DeleteFunc(slices.Clone(statusItems), func(name string) bool { return !asked[name] })
 }
 
 func parseStatus(p *parser) action {
-	name, items := p.space().mailbox(), p.space().statusItems()
+	name, items := p.skipSpace().readMailboxName(), p.skipSpace().readStatusItems()
 	return func(s *session) error {
 		box, info, err := s.account.Open(s.ctx, name)
 		if err != nil {
 			return err
 		}
 		defer box.Close()
-		info.Name = name // Clients look for the name as they wrote it.
-		s.tellStatus(info, box.View(), items)
+		info.Name = name // clients expect the name exactly as they sent it
+		s.sendStatus(info, box.View(), items)
 		return nil
 	}
 }
 
-func (s *session) tellStatus(info mail.Info, v *mail.View, items []string) {
+func (s *session) sendStatus(info mail.MailboxInfo, v *mail.View, items []string) {
 	values := make([]string, len(items))
 	for i, item := range items {
 		values[i] = fmt.Sprint(item, " ", s.statusValue(info, v, item))
 	}
 	if slices.Contains(items, "HIGHESTMODSEQ") {
-		s.enable(condStore)
+		s.enableExtensions(condStore)
 	}
-	s.out.line("* STATUS %s (%s)", s.mailbox(info.Name), strings.Join(values, " "))
+	s.out.writeLine("* STATUS %s (%s)", s.formatMailboxName(info.Name), strings.Join(values, " "))
 }
 
-func (s *session) statusValue(info mail.Info, v *mail.View, item string) any {
+func (s *session) statusValue(info mail.MailboxInfo, v *mail.View, item string) any {
 	switch item {
 	case "MESSAGES":
 		return v.Messages.Len()
@@ -119,11 +121,11 @@ func (s *session) statusValue(info mail.Info, v *mail.View, item string) any {
 	case "SIZE":
 		return v.Bytes
 	case "DELETED":
-		n, _ := deleted(v)
+		n, _ := countDeleted(v)
 		return n
 	case "DELETED-STORAGE":
-		_, bytes := deleted(v)
-		return kibibytes(bytes)
+		_, bytes := countDeleted(v)
+		return toKiB(bytes)
 	case "MAILBOXID":
 		return "(" + mailboxID(info.ID) + ")"
 	case "APPENDLIMIT":
@@ -132,8 +134,8 @@ func (s *session) statusValue(info mail.Info, v *mail.View, item string) any {
 	return 0 // RECENT
 }
 
-// deleted returns the number and the size of the messages that have \Deleted.
-func deleted(v *mail.View) (n int, bytes int64) {
+// countDeleted returns the number and total size of the messages with the \Deleted flag.
+func countDeleted(v *mail.View) (n int, bytes int64) {
 	for _, m := range v.Messages.All() {
 		if m.Flags.Has(mail.Deleted) {
 			n, bytes = n+1, bytes+int64(m.Size)

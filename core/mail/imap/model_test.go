@@ -27,9 +27,9 @@ type cached struct {
 }
 
 var (
-	numbered = regexp.MustCompile(`^\* (\d+) (EXISTS|EXPUNGE|FETCH)`)
-	uidItem  = regexp.MustCompile(`UID (\d+)`)
-	flagItem = regexp.MustCompile(`FLAGS \(([^)]*)\)`)
+	freezesSeqNums = regexp.MustCompile(`^\* (\d+) (EXISTS|EXPUNGE|FETCH)`)
+	uidItem        = regexp.MustCompile(`UID (\d+)`)
+	flagItem       = regexp.MustCompile(`FLAGS \(([^)]*)\)`)
 	// keepsNumbers finds the commands during which sequence numbers must not change.
 	keepsNumbers = regexp.MustCompile(`^(FETCH|STORE|SEARCH)`)
 )
@@ -42,7 +42,7 @@ func atoi(text string) int {
 // run sends a command, and applies its responses.
 func (c *cache) run(command string) {
 	for line := range strings.Lines(c.ask(command)) {
-		m := numbered.FindStringSubmatch(line)
+		m := freezesSeqNums.FindStringSubmatch(line)
 		gone, vanished := strings.CutPrefix(strings.TrimSpace(line), "* VANISHED ")
 		switch {
 		case strings.HasPrefix(line, "t BAD") || strings.HasPrefix(line, "* BYE"),
@@ -100,9 +100,9 @@ func (c *cache) act(r *rand.Rand) {
 	i, flag := r.IntN(len(c.messages)), []string{mail.Seen, mail.Deleted, "work"}[r.IntN(3)]
 	m := &c.messages[i]
 	if r.IntN(4) == 0 { // A client works out what a silent STORE does.
-		op := mail.Add + mail.Op(r.IntN(2))
+		op := mail.AddFlags + mail.FlagOp(r.IntN(2))
 		m.flags = string(mail.Flags(m.flags).Apply(op, mail.Flags(flag)))
-		c.run(fmt.Sprintf("STORE %d %cFLAGS.SILENT %s", i+1, "+-"[op-mail.Add], flag))
+		c.run(fmt.Sprintf("STORE %d %cFLAGS.SILENT %s", i+1, "+-"[op-mail.AddFlags], flag))
 		return
 	}
 	commands := []string{
@@ -114,8 +114,9 @@ func (c *cache) act(r *rand.Rand) {
 	c.run(commands[r.IntN(len(commands))])
 }
 
-// Clients at three sites work at once, and never ask twice for flags. In the end each believes what is true.
-func TestClientsFollowTheMailbox(t *testing.T) {
+// Clients in three zones work concurrently and never refetch flags. At the end, every client's cache must
+// match the mailbox.
+func TestConcurrentClientsConverge(t *testing.T) {
 	c := newCluster(t)
 	c.do(t, func(ctx context.Context) {
 		var caches []*cache

@@ -8,14 +8,15 @@ import (
 	"unicode/utf8"
 )
 
-// utf7 is the base64 of modified UTF-7, the encoding of mailbox names in IMAP4rev1 (RFC 3501 §5.1.3).
-var utf7 = base64.NewEncoding("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+,").
+// utf7Base64 is the base64 variant of modified UTF-7, the encoding of mailbox names in IMAP4rev1 (RFC 3501
+// §5.1.3).
+var utf7Base64 = base64.NewEncoding("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+,").
 	WithPadding(base64.NoPadding)
 
-// encodeName returns a name in modified UTF-7.
+// encodeName converts a mailbox name from UTF-8 to modified UTF-7.
 func encodeName(name string) string {
 	var out, units []byte
-	for _, r := range name + " " { // The space ends the last run of base64.
+	for _, r := range name + " " { // the extra space flushes the last base64 run
 		if r < ' ' || r > '~' {
 			for _, unit := range utf16.AppendRune(nil, r) {
 				units = binary.BigEndian.AppendUint16(units, unit)
@@ -23,7 +24,7 @@ func encodeName(name string) string {
 			continue
 		}
 		if len(units) > 0 {
-			out, units = append(utf7.AppendEncode(append(out, '&'), units), '-'), units[:0]
+			out, units = append(utf7Base64.AppendEncode(append(out, '&'), units), '-'), units[:0]
 		}
 		if out = append(out, byte(r)); r == '&' {
 			out = append(out, '-')
@@ -32,7 +33,8 @@ func encodeName(name string) string {
 	return string(out[:len(out)-1])
 }
 
-// decodeName undoes encodeName. It refuses every text that encodeName would not write.
+// decodeName converts a mailbox name from modified UTF-7 to UTF-8. It accepts only the canonical encoding
+// that encodeName produces.
 func decodeName(text string) (string, bool) {
 	var name strings.Builder
 	for rest := text; rest != ""; {
@@ -41,7 +43,7 @@ func decodeName(text string) (string, bool) {
 		if run, rest, _ = strings.Cut(run, "-"); found && run == "" {
 			name.WriteByte('&')
 		}
-		raw, err := utf7.DecodeString(run)
+		raw, err := utf7Base64.DecodeString(run)
 		if err != nil {
 			return "", false
 		}
@@ -54,32 +56,33 @@ func decodeName(text string) (string, bool) {
 	return name.String(), encodeName(name.String()) == text
 }
 
-// mailbox reads the name of a mailbox, and returns it as UTF-8.
-func (p *parser) mailbox() string {
-	name := p.astring()
+// readMailboxName parses a mailbox name and returns it in UTF-8.
+func (p *parser) readMailboxName() string {
+	name := p.readAstring()
 	ok := utf8.ValidString(name)
 	switch {
-	case p.enabled.has(utf8Names):
+	case p.enabled.hasAny(utf8Names):
 	case strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf }):
-		name = strings.ReplaceAll(name, "&-", "&") // Some clients send UTF-8 as soon as it is offered.
+		name = strings.ReplaceAll(name, "&-", "&") // some clients send UTF-8 without enabling it
 	default:
 		name, ok = decodeName(name)
 	}
 	if !ok {
-		p.refuse(no("CANNOT", "The name must be in modified UTF-7, or in UTF-8 after ENABLE UTF8=ACCEPT."))
+		p.fail(statusNo("CANNOT", "The name must be in modified UTF-7, or in UTF-8 after ENABLE UTF8=ACCEPT."))
 	}
 	return name
 }
 
-// encoded returns the name of a mailbox in the client's encoding.
-func (s *session) encoded(name string) string {
-	if s.enabled.has(utf8Names) {
+// clientEncodedName converts a mailbox name to the client's encoding: UTF-8 if enabled, otherwise modified
+// UTF-7.
+func (s *session) clientEncodedName(name string) string {
+	if s.enabled.hasAny(utf8Names) {
 		return name
 	}
 	return encodeName(name)
 }
 
-// mailbox returns the name of a mailbox as it stands in a response.
-func (s *session) mailbox(name string) string {
-	return astring(s.encoded(name), s.enabled.has(utf8Names))
+// formatMailboxName encodes and quotes a mailbox name for a response.
+func (s *session) formatMailboxName(name string) string {
+	return formatAstring(s.clientEncodedName(name), s.enabled.hasAny(utf8Names))
 }

@@ -11,33 +11,34 @@ import (
 )
 
 const (
-	// bufferSize is how many bytes are sent at a time.
+	// bufferSize is the maximum number of bytes in one write to the client.
 	bufferSize = 32 << 10
-	// writeTimeout is how long a client may take to accept them.
+	// writeTimeout is how long one write to the client may take.
 	writeTimeout = 2 * time.Minute
 )
 
-// output buffers responses. Between bursts it holds no buffer. After an error it drops all that follows.
-type output struct {
+// responseWriter buffers responses to a client. It borrows a buffer from a pool only between a write and the
+// next flush. After an error, all further output is discarded.
+type responseWriter struct {
 	env    rt.Env
 	conn   Conn
 	ctx    context.Context
 	pool   rt.Pool
-	buffer *buffer
+	buffer *outputBuffer
 	err    error
 }
 
-// buffer has room for bufferSize bytes.
-type buffer struct {
+// outputBuffer is a pooled buffer of bufferSize bytes, of which the first n are in use.
+type outputBuffer struct {
 	bytes [bufferSize]byte
 	n     int
 }
 
-// put appends text or bytes to an output.
-func put[T string | []byte](o *output, p T) {
+// writeData appends a string or byte slice to o, flushing whenever the buffer fills.
+func writeData[T string | []byte](o *responseWriter, p T) {
 	for len(p) > 0 && o.err == nil {
 		if o.buffer == nil {
-			o.buffer = rt.Reuse[buffer](o.pool)
+			o.buffer = rt.Reuse[outputBuffer](o.pool)
 		}
 		n := copy(o.buffer.bytes[o.buffer.n:], p)
 		if p, o.buffer.n = p[n:], o.buffer.n+n; o.buffer.n == bufferSize {
@@ -47,29 +48,29 @@ func put[T string | []byte](o *output, p T) {
 }
 
 // Write implements io.Writer.
-func (o *output) Write(p []byte) (int, error) {
-	put(o, p)
+func (o *responseWriter) Write(p []byte) (int, error) {
+	writeData(o, p)
 	return len(p), o.err
 }
 
-func (o *output) text(pieces ...string) {
+func (o *responseWriter) writeText(pieces ...string) {
 	for _, piece := range pieces {
-		put(o, piece)
+		writeData(o, piece)
 	}
 }
 
-func (o *output) number(n uint64) {
+func (o *responseWriter) writeNumber(n uint64) {
 	var digits [20]byte
-	put(o, strconv.AppendUint(digits[:0], n, 10))
+	writeData(o, strconv.AppendUint(digits[:0], n, 10))
 }
 
-func (o *output) line(format string, args ...any) {
+func (o *responseWriter) writeLine(format string, args ...any) {
 	fmt.Fprintf(o, format, args...)
-	put(o, "\r\n")
+	writeData(o, "\r\n")
 }
 
-// flush sends what is in the buffer. It returns the first error of the output.
-func (o *output) flush() error {
+// flush sends the buffered output and returns the first error that the writer encountered.
+func (o *responseWriter) flush() error {
 	if o.buffer == nil {
 		return o.err
 	}
@@ -86,19 +87,20 @@ func (o *output) flush() error {
 
 var quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// quoted returns a text as an IMAP string. Only a client that has enabled utf8 gets UTF-8 within quotes.
-func quoted(text string, utf8 bool) string {
+// formatString formats text as an IMAP quoted string, or as a literal if it cannot be quoted. UTF-8 is
+// allowed inside quotes only if utf8 is true.
+func formatString(text string, utf8 bool) string {
 	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' && !utf8 }) {
 		return "{" + strconv.Itoa(len(text)) + "}\r\n" + text
 	}
 	return `"` + quoter.Replace(text) + `"`
 }
 
-// astring is quoted, but leaves an atom as it is.
-func astring(text string, utf8 bool) string {
+// formatAstring is like formatString but leaves a valid atom unquoted.
+func formatAstring(text string, utf8 bool) string {
 	special := func(r rune) bool { return r > '~' || !isAtom(byte(r)) }
 	if text == "" || strings.EqualFold(text, "NIL") || strings.ContainsFunc(text, special) {
-		return quoted(text, utf8)
+		return formatString(text, utf8)
 	}
 	return text
 }

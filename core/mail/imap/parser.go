@@ -9,73 +9,73 @@ import (
 	"granary/core/mail"
 )
 
-// parser reads the grammar of RFC 9051 §9 from a request. After the first error it is at the end of the text,
-// and its methods return zero values. So callers check err once.
+// parser parses a request according to the grammar of RFC 9051 §9. After the first error it behaves as if the
+// input were exhausted and its methods return zero values, so callers check err only once.
 type parser struct {
 	rest     []byte
 	literals [][]byte
-	enabled  extensions
-	// uid says that the command began with UID.
+	enabled  extensionSet
+	// uid is true if the command has the UID prefix.
 	uid bool
-	err *status
+	err *statusResponse
 }
 
-// refuse ends the parsing with a status, unless it has ended already.
-func (p *parser) refuse(s *status) {
+// fail stops parsing with the given status, unless an error has already been recorded.
+func (p *parser) fail(s *statusResponse) {
 	if p.err == nil {
 		p.err, p.rest = s, nil
 	}
 }
 
-// expected ends the parsing, and tells the client what should have come.
-func (p *parser) expected(what string) {
+// failExpected stops parsing with a BAD status that describes the expected input.
+func (p *parser) failExpected(description string) {
 	switch {
 	case p.err != nil:
 	case len(p.rest) == 0:
-		p.refuse(bad("Expected %s at the end of the command.", what))
+		p.fail(statusBad("Expected %s at the end of the command.", description))
 	default:
-		p.refuse(bad("Expected %s at %q.", what, p.rest[:min(len(p.rest), 20)]))
+		p.fail(statusBad("Expected %s at %q.", description, p.rest[:min(len(p.rest), 20)]))
 	}
 }
 
-// unknown ends the parsing at a word that has no meaning.
-func (p *parser) unknown(what, word string) { p.refuse(bad("Unknown %s: %s.", what, word)) }
+// failUnknown stops parsing with a BAD status for an unrecognized word of the given kind.
+func (p *parser) failUnknown(kind, word string) { p.fail(statusBad("Unknown %s: %s.", kind, word)) }
 
-// at reports whether a text comes next, in any case.
-func (p *parser) at(text string) bool {
+// hasPrefix reports whether the remaining input starts with text, ignoring case.
+func (p *parser) hasPrefix(text string) bool {
 	return len(p.rest) >= len(text) && strings.EqualFold(string(p.rest[:len(text)]), text)
 }
 
-// accept skips a text if it comes next.
+// accept consumes text if the input starts with it, and reports whether it did.
 func (p *parser) accept(text string) bool {
-	ok := p.at(text)
+	ok := p.hasPrefix(text)
 	if ok {
 		p.rest = p.rest[len(text):]
 	}
 	return ok
 }
 
-// expect skips a text that must come next.
+// expect consumes text, and fails if the input does not start with it.
 func (p *parser) expect(text string) {
 	if !p.accept(text) {
-		p.expected(strconv.Quote(text))
+		p.failExpected(strconv.Quote(text))
 	}
 }
 
-// space skips a space, and returns p for the argument after it.
-func (p *parser) space() *parser {
+// skipSpace consumes a mandatory space. It returns p so that reading the next argument can be chained.
+func (p *parser) skipSpace() *parser {
 	p.expect(" ")
 	return p
 }
 
-// span reads one or more bytes of a kind.
-func (p *parser) span(what string, is func(byte) bool) string {
+// readWhile consumes one or more bytes that satisfy the predicate.
+func (p *parser) readWhile(description string, is func(byte) bool) string {
 	n := 0
 	for n < len(p.rest) && is(p.rest[n]) {
 		n++
 	}
 	if n == 0 {
-		p.expected(what)
+		p.failExpected(description)
 		return ""
 	}
 	text := string(p.rest[:n])
@@ -86,49 +86,50 @@ func (p *parser) span(what string, is func(byte) bool) string {
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 func isAtom(c byte) bool  { return ' ' < c && c <= '~' && strings.IndexByte(`(){%*"\]`, c) < 0 }
 
-// isAstring also accepts UTF-8, which some clients send without quotes.
+// isAstring reports whether c may appear in an unquoted astring. It also accepts UTF-8, which some clients
+// send unquoted.
 func isAstring(c byte) bool { return isAtom(c) || c == ']' || c >= 0x80 }
 
 func (p *parser) atDigit() bool { return len(p.rest) > 0 && isDigit(p.rest[0]) }
 
-// tagMax is the length of the longest tag. The admission of each literal reads the tag again.
+// tagMax is the maximum length of a tag. It is small because the tag may be parsed again for every literal.
 const tagMax = 256
 
-func (p *parser) tag() string {
-	tag := p.span("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
+func (p *parser) readTag() string {
+	tag := p.readWhile("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
 	if len(tag) > tagMax {
-		p.refuse(bad("A tag may have %d bytes.", tagMax))
+		p.fail(statusBad("A tag may have %d bytes.", tagMax))
 	}
 	return tag
 }
 
-// word reads an atom, and returns it in upper case.
-func (p *parser) word() string { return strings.ToUpper(p.span("a word", isAtom)) }
+// readWord parses an atom and returns it in upper case.
+func (p *parser) readWord() string { return strings.ToUpper(p.readWhile("a word", isAtom)) }
 
-// number reads a number that fits into some bits.
-func (p *parser) number(bits int) uint64 {
-	digits := p.span("a number", isDigit)
+// readNumber parses an unsigned number that fits in the given number of bits.
+func (p *parser) readNumber(bits int) uint64 {
+	digits := p.readWhile("a number", isDigit)
 	n, err := strconv.ParseUint(digits, 10, bits)
 	if err != nil {
-		p.refuse(bad("The number %s is too large.", digits))
+		p.fail(statusBad("The number %s is too large.", digits))
 		return 0
 	}
 	return n
 }
 
-// positive reads a number from 1 to 2^32-1.
-func (p *parser) positive() uint32 {
-	n := p.number(32)
+// readNonZero parses an nz-number, from 1 to 2^32-1.
+func (p *parser) readNonZero() uint32 {
+	n := p.readNumber(32)
 	if n == 0 {
-		p.refuse(bad("Expected a number above 0."))
+		p.fail(statusBad("Expected a number above 0."))
 	}
 	return uint32(n)
 }
 
-// literal reads a literal. Its bytes are those of the request.
-func (p *parser) literal() []byte {
+// readLiteral parses a literal. The result aliases the request's memory.
+func (p *parser) readLiteral() []byte {
 	p.expect("{")
-	p.number(63)
+	p.readNumber(63)
 	p.accept("+")
 	if p.expect("}\n"); p.err != nil {
 		return nil
@@ -138,36 +139,36 @@ func (p *parser) literal() []byte {
 	return literal
 }
 
-// string reads a quoted string or a literal.
-func (p *parser) string() string {
+// readString parses a quoted string or a literal.
+func (p *parser) readString() string {
 	var text []byte
-	if p.at("{") {
-		text = p.literal()
+	if p.hasPrefix("{") {
+		text = p.readLiteral()
 	} else {
 		for p.expect(`"`); p.err == nil && !p.accept(`"`); {
-			if p.accept(`\`); len(p.rest) == 0 || p.at("\n") || p.at("\r") {
-				p.expected("the end of a string")
+			if p.accept(`\`); len(p.rest) == 0 || p.hasPrefix("\n") || p.hasPrefix("\r") {
+				p.failExpected("the end of a string")
 				break
 			}
 			text, p.rest = append(text, p.rest[0]), p.rest[1:]
 		}
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		p.refuse(bad("A string must not have the byte 0."))
+		p.fail(statusBad("A string must not have the byte 0."))
 	}
 	return string(text)
 }
 
-// astring reads a string or an atom.
-func (p *parser) astring() string {
-	if p.at(`"`) || p.at("{") {
-		return p.string()
+// readAstring parses a string or an atom.
+func (p *parser) readAstring() string {
+	if p.hasPrefix(`"`) || p.hasPrefix("{") {
+		return p.readString()
 	}
-	return p.span("a string", isAstring)
+	return p.readWhile("a string", isAstring)
 }
 
-// list reads a list in parentheses, and calls item for each of its elements.
-func (p *parser) list(item func()) {
+// readList parses a parenthesized list, calling item to parse each element.
+func (p *parser) readList(item func()) {
 	if p.expect("("); p.err != nil || p.accept(")") {
 		return
 	}
@@ -177,43 +178,44 @@ func (p *parser) list(item func()) {
 	p.expect(")")
 }
 
-// options reads a list if one comes next, after a space. It calls option with the word that begins each
-// element. That reads the rest of the element, or returns false if it does not know the word.
-func (p *parser) options(option func(name string) bool) {
-	if p.at(" (") {
-		p.space().words(option)
+// readOptionsIfAny parses an optional list of options that is preceded by a space. It calls option with the
+// first word of each element. option must parse the rest of the element, or return false if the word is
+// unknown.
+func (p *parser) readOptionsIfAny(option func(name string) bool) {
+	if p.hasPrefix(" (") {
+		p.skipSpace().readOptions(option)
 	}
 }
 
-// words is options for a list that must come next.
-func (p *parser) words(option func(name string) bool) {
-	p.list(func() {
-		if name := p.word(); !option(name) {
-			p.unknown("option", name)
+// readOptions is like readOptionsIfAny, but the list is mandatory and has no leading space.
+func (p *parser) readOptions(option func(name string) bool) {
+	p.readList(func() {
+		if name := p.readWord(); !option(name) {
+			p.failUnknown("option", name)
 		}
 	})
 }
 
-// flagsMax is how many flags a list may name.
+// flagsMax is the maximum number of flags in a flag list.
 const flagsMax = 256
 
-// flags reads flags, with or without parentheses.
-func (p *parser) flags() mail.Flags {
+// readFlags parses a flag list, with or without parentheses.
+func (p *parser) readFlags() mail.Flags {
 	var names []string
 	flag := func() {
 		name := ""
 		if p.accept(`\`) {
 			name = `\`
 		}
-		if name += p.span("a flag", isAtom); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
-			p.unknown("flag", name)
+		if name += p.readWhile("a flag", isAtom); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
+			p.failUnknown("flag", name)
 		}
 		if names = append(names, name); len(names) > flagsMax {
-			p.refuse(no("LIMIT", "The command names too many flags."))
+			p.fail(statusNo("LIMIT", "The command names too many flags."))
 		}
 	}
-	if p.at("(") {
-		p.list(flag)
+	if p.hasPrefix("(") {
+		p.readList(flag)
 	} else {
 		for flag(); p.accept(" "); {
 			flag()
@@ -222,18 +224,18 @@ func (p *parser) flags() mail.Flags {
 	return mail.FlagsOf(names...)
 }
 
-// The forms of dates.
+// Layouts of the IMAP date and date-time formats.
 const (
 	dateLayout     = "2-Jan-2006"
 	dateTimeLayout = "02-Jan-2006 15:04:05 -0700"
 )
 
-// time reads a date in a layout. The day may have one digit or two.
-func (p *parser) time(layout string) time.Time {
-	text := p.astring()
+// readTime parses a date in the given layout. The day may have one or two digits.
+func (p *parser) readTime(layout string) time.Time {
+	text := p.readAstring()
 	t, err := time.ParseInLocation(strings.TrimPrefix(layout, "0"), strings.TrimPrefix(text, " "), time.UTC)
 	if err != nil {
-		p.refuse(bad("The date %q is not of the form %q.", text, layout))
+		p.fail(statusBad("The date %q is not of the form %q.", text, layout))
 	}
 	return t
 }

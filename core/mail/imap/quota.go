@@ -1,50 +1,51 @@
 package imap
 
-// A user with a quota has one quota root (RFC 9208), whose name is empty. Other users have none.
+// A user with a quota has a single quota root (RFC 9208), named by the empty string. Other users have no
+// quota root.
 
-func kibibytes(bytes int64) int64 { return (bytes + 1023) / 1024 }
+func toKiB(bytes int64) int64 { return (bytes + 1023) / 1024 }
 
-func (s *session) tellQuota(used, quota int64) {
-	s.out.line(`* QUOTA "" (STORAGE %d %d)`, kibibytes(used), kibibytes(quota))
+func (s *session) sendQuota(used, quota int64) {
+	s.out.writeLine(`* QUOTA "" (STORAGE %d %d)`, toKiB(used), toKiB(quota))
 }
 
 func parseGetQuota(p *parser) action {
-	root := p.space().astring()
+	root := p.skipSpace().readAstring()
 	return func(s *session) error {
 		used, quota, err := s.account.Usage(s.ctx)
 		switch {
 		case err != nil:
 			return err
 		case root != "" || quota == 0:
-			return no("NONEXISTENT", "There is no such quota root.")
+			return statusNo("NONEXISTENT", "There is no such quota root.")
 		}
-		s.tellQuota(used, quota)
+		s.sendQuota(used, quota)
 		return nil
 	}
 }
 
 func parseGetQuotaRoot(p *parser) action {
-	name := p.space().mailbox()
+	name := p.skipSpace().readMailboxName()
 	return func(s *session) error {
 		used, quota, err := s.account.Usage(s.ctx)
 		switch {
 		case err != nil:
 			return err
 		case quota == 0:
-			s.out.line("* QUOTAROOT %s", s.mailbox(name))
+			s.out.writeLine("* QUOTAROOT %s", s.formatMailboxName(name))
 		default:
-			s.out.line(`* QUOTAROOT %s ""`, s.mailbox(name))
-			s.tellQuota(used, quota)
+			s.out.writeLine(`* QUOTAROOT %s ""`, s.formatMailboxName(name))
+			s.sendQuota(used, quota)
 		}
 		return nil
 	}
 }
 
 func parseSetQuota(p *parser) action {
-	p.space().astring()
-	p.space().words(func(string) bool {
-		p.space().number(63)
+	p.skipSpace().readAstring()
+	p.skipSpace().readOptions(func(string) bool {
+		p.skipSpace().readNumber(63)
 		return true
 	})
-	return func(*session) error { return no("NOPERM", "Only the operator sets quotas.") }
+	return func(*session) error { return statusNo("NOPERM", "Only the operator sets quotas.") }
 }

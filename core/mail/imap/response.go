@@ -8,149 +8,152 @@ import (
 	"granary/core/mail/mime"
 )
 
-// response writes the FETCH response for one message. It writes nothing if it gets no item.
-type response struct {
+// fetchResponse writes the FETCH response for one message. A response without items produces no output.
+type fetchResponse struct {
 	*session
-	index int
-	begun bool
+	index   int
+	started bool
 }
 
-// item begins an item; its value must follow.
-func (r *response) item(name string) *output {
+// beginItem writes an item's name, starting the response if necessary. The caller must write the value next.
+func (r *fetchResponse) beginItem(name string) *responseWriter {
 	out := &r.out
 	switch {
-	case r.begun:
-		out.text(" ")
-	case r.enabled.has(uidOnly):
-		out.text("* ")
-		out.number(uint64(r.box.messages.At(r.index).UID))
-		out.text(" UIDFETCH (")
+	case r.started:
+		out.writeText(" ")
+	case r.enabled.hasAny(uidOnly):
+		out.writeText("* ")
+		out.writeNumber(uint64(r.box.messages.At(r.index).UID))
+		out.writeText(" UIDFETCH (")
 	default:
-		out.text("* ")
-		out.number(uint64(r.index + 1))
-		out.text(" FETCH (")
+		out.writeText("* ")
+		out.writeNumber(uint64(r.index + 1))
+		out.writeText(" FETCH (")
 	}
-	r.begun = true
-	out.text(name, " ")
+	r.started = true
+	out.writeText(name, " ")
 	return out
 }
 
-func (r *response) end() {
-	if r.begun {
-		r.out.text(")\r\n")
+func (r *fetchResponse) endResponse() {
+	if r.started {
+		r.out.writeText(")\r\n")
 	}
 }
 
-func (r *response) uid(m *mail.Message)   { r.item("UID").number(uint64(m.UID)) }
-func (r *response) flags(m *mail.Message) { r.item("FLAGS").text("(", string(m.Flags), ")") }
-
-func (r *response) modSeq(m *mail.Message) {
-	r.item("MODSEQ").text("(")
-	r.out.number(m.ModSeq)
-	r.out.text(")")
+func (r *fetchResponse) writeUID(m *mail.Message) { r.beginItem("UID").writeNumber(uint64(m.UID)) }
+func (r *fetchResponse) writeFlags(m *mail.Message) {
+	r.beginItem("FLAGS").writeText("(", string(m.Flags), ")")
 }
 
-// attribute writes an item that is no section.
-func (r *response) attribute(name string, m *mail.Message, summary *mail.Summary) {
+func (r *fetchResponse) writeModSeq(m *mail.Message) {
+	r.beginItem("MODSEQ").writeText("(")
+	r.out.writeNumber(m.ModSeq)
+	r.out.writeText(")")
+}
+
+// writeAttribute writes a FETCH item that needs only the view and the summary.
+func (r *fetchResponse) writeAttribute(name string, m *mail.Message, summary *mail.Summary) {
 	switch name {
 	case "UID":
-		r.uid(m)
+		r.writeUID(m)
 	case "FLAGS":
-		r.flags(m)
+		r.writeFlags(m)
 	case "MODSEQ":
-		r.modSeq(m)
+		r.writeModSeq(m)
 	case "INTERNALDATE":
-		r.item(name).text(`"`, m.Date().Format(dateTimeLayout), `"`)
+		r.beginItem(name).writeText(`"`, m.Date().Format(dateTimeLayout), `"`)
 	case "RFC822.SIZE":
-		r.item(name).number(uint64(m.Size))
+		r.beginItem(name).writeNumber(uint64(m.Size))
 	case "EMAILID":
-		r.item(name).text("(", emailID(m.Blob), ")")
+		r.beginItem(name).writeText("(", emailID(m.Blob), ")")
 	case "THREADID":
-		r.item(name).text("NIL")
+		r.beginItem(name).writeText("NIL")
 	case "PREVIEW":
-		r.item(name).text(quoted(summary.Preview, r.enabled.has(utf8Names)))
+		r.beginItem(name).writeText(formatString(summary.Preview, r.enabled.hasAny(utf8Names)))
 	case "BODY", "BODYSTRUCTURE":
-		format := mime.Format{Extended: name == "BODYSTRUCTURE", Rev2: r.enabled.has(rev2)}
-		put(r.item(name), summary.Root.AppendStructure(nil, format))
+		format := mime.StructureOptions{Extended: name == "BODYSTRUCTURE", Rev2: r.enabled.hasAny(rev2)}
+		writeData(r.beginItem(name), summary.Root.AppendStructure(nil, format))
 	}
 }
 
-// section writes an item that is a piece of the message, or is made from one.
-func (r *response) section(it item, c *content) (err error) {
+// writeSection writes a FETCH item that consists of, or is derived from, the message's bytes.
+func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error) {
 	sec := it.section
-	source := sec.source(c.summary.Root)
-	data, held := c.held(source)
+	source := sec.sourceRange(c.summary.Root)
+	data, buffered := c.bufferedBytes(source)
 	switch {
-	case !held && sec.form == raw:
+	case !buffered && sec.form == formRaw:
 		return r.streamSection(it.name, c.summary, source)
-	case !held:
-		defer r.release()
-		if err := r.reserve(2 * source.n); err != nil { // with what is made of it
+	case !buffered:
+		defer r.releaseMemory()
+		if err := r.reserveMemory(2 * source.n); err != nil { // the source and the data derived from it
 			return err
 		}
-		if data, err = r.load(r.ctx, c.summary, source); err != nil {
+		if data, err = r.readRange(r.ctx, c.summary, source); err != nil {
 			return err
 		}
 	}
 	switch sec.form {
-	case envelope:
-		put(r.item(it.name), mime.AppendEnvelope(nil, data))
+	case formEnvelope:
+		writeData(r.beginItem(it.name), mime.AppendEnvelope(nil, data))
 		return nil
-	case withFields, otherFields:
+	case formFields, formFieldsNot:
 		if source.n > 0 {
-			data = mime.AppendFields(nil, data, sec.fields, sec.form == otherFields)
+			data = mime.AppendFields(nil, data, sec.fields, sec.form == formFieldsNot)
 		}
-	case decoded, decodedCount:
+	case formBinary, formBinarySize:
 		if data, err = c.summary.Root.Binary(sec.path, data); err != nil {
 			return err
 		}
 	}
-	if sec.form == decodedCount {
-		r.item(it.name).number(uint64(len(data)))
+	if sec.form == formBinarySize {
+		r.beginItem(it.name).writeNumber(uint64(len(data)))
 		return nil
 	}
-	if sec.form != raw {
-		part := sec.cut(int64(len(data)))
+	if sec.form != formRaw {
+		part := sec.clampRange(int64(len(data)))
 		data = data[part.offset:part.end()]
 	}
-	if sec.form == decoded && bytes.IndexByte(data, 0) >= 0 {
-		r.item(it.name).line("~{%d}", len(data))
-		put(&r.out, data)
+	if sec.form == formBinary && bytes.IndexByte(data, 0) >= 0 {
+		r.beginItem(it.name).writeLine("~{%d}", len(data))
+		writeData(&r.out, data)
 		return nil
 	}
-	r.item(it.name).line("{%d}", len(data))
-	putText(&r.out, data)
+	r.beginItem(it.name).writeLine("{%d}", len(data))
+	writeLiteralData(&r.out, data)
 	return nil
 }
 
-// putText writes bytes of a literal. That must not have the byte 0, so 0x80 stands for it, as in Dovecot.
-func putText(out *output, data []byte) {
+// writeLiteralData writes the content of a literal. NUL bytes are not allowed there, so they are replaced
+// with 0x80, as Dovecot does.
+func writeLiteralData(out *responseWriter, data []byte) {
 	for {
 		before, after, found := bytes.Cut(data, []byte{0})
-		if put(out, before); !found {
+		if writeData(out, before); !found {
 			return
 		}
-		put(out, "\x80")
+		writeData(out, "\x80")
 		data = after
 	}
 }
 
-// writerFunc is a function as an io.Writer.
+// writerFunc adapts a function to io.Writer.
 type writerFunc func(p []byte) error
 
 // Write implements io.Writer.
 func (w writerFunc) Write(p []byte) (int, error) { return len(p), w(p) }
 
-// streamSection writes a range of a message while it is read. The item begins with the first bytes. After
-// that an error cannot be told, and ends the connection.
-func (r *response) streamSection(name string, summary *mail.Summary, e extent) error {
+// streamSection streams a byte range of a message to the client. The item starts only when the first bytes
+// arrive. After that, a read error cannot be reported in the protocol and closes the connection.
+func (r *fetchResponse) streamSection(name string, summary *mail.Summary, e byteRange) error {
 	sent := int64(0)
 	err := r.account.Read(r.ctx, summary, e.offset, e.n, writerFunc(func(p []byte) error {
 		if sent == 0 && len(p) > 0 {
-			r.item(name).line("{%d}", e.n)
+			r.beginItem(name).writeLine("{%d}", e.n)
 		}
 		sent += int64(len(p))
-		putText(&r.out, p)
+		writeLiteralData(&r.out, p)
 		return r.out.err
 	}))
 	if 0 < sent && sent < e.n && r.out.err == nil {

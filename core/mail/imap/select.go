@@ -8,8 +8,9 @@ import (
 	"granary/core/mail"
 )
 
-// resync is what a client remembers of a mailbox (RFC 7162 §3.2.5).
-type resync struct {
+// qresyncParams is the client's cached mailbox state, as given in the QRESYNC parameter of SELECT (RFC 7162
+// §3.2.5).
+type qresyncParams struct {
 	uidValidity uint32
 	modSeq      uint64
 	known       mail.UIDSet
@@ -17,80 +18,81 @@ type resync struct {
 
 func parseSelect(readOnly bool) func(*parser) action {
 	return func(p *parser) action {
-		name := p.space().mailbox()
-		var enable extensions
-		var since resync
-		p.options(func(option string) bool {
+		name := p.skipSpace().readMailboxName()
+		var enable extensionSet
+		var since qresyncParams
+		p.readOptionsIfAny(func(option string) bool {
 			if enable = condStore; option == "QRESYNC" {
-				since = p.space().resync()
+				since = p.skipSpace().readQResyncParams()
 			}
 			return option == "QRESYNC" || option == "CONDSTORE"
 		})
 		return func(s *session) error {
-			s.enable(enable)
-			return s.open(name, readOnly, since)
+			s.enableExtensions(enable)
+			return s.selectMailbox(name, readOnly, since)
 		}
 	}
 }
 
-func (p *parser) resync() (r resync) {
-	if !p.enabled.has(qresync) {
-		p.refuse(bad("ENABLE QRESYNC first."))
+func (p *parser) readQResyncParams() (r qresyncParams) {
+	if !p.enabled.hasAny(qresync) {
+		p.fail(statusBad("ENABLE QRESYNC first."))
 	}
 	p.expect("(")
-	r.uidValidity, r.modSeq = p.positive(), p.space().number(63)
+	r.uidValidity, r.modSeq = p.readNonZero(), p.skipSpace().readNumber(63)
 	r.known = mail.UIDSet{{First: 1, Last: math.MaxUint32}}
-	if !p.at(" (") && p.accept(" ") {
-		known := p.set(true)
-		r.known = known.numbers(math.MaxUint32)
+	if !p.hasPrefix(" (") && p.accept(" ") {
+		known := p.readSequenceSet(true)
+		r.known = known.expandStar(math.MaxUint32)
 	}
-	if p.accept(" (") { // Pairs of sequence numbers and UIDs, with which a server may shorten its answer.
-		p.set(false)
-		p.space().set(true)
+	if p.accept(" (") { // ignore the optional sequence match data, which only lets a server shorten its response
+		p.readSequenceSet(false)
+		p.skipSpace().readSequenceSet(true)
 		p.expect(")")
 	}
 	p.expect(")")
 	return r
 }
 
-// unseenScan is how far SELECT looks for the first message without \Seen, which it need not tell.
-const unseenScan = 1000
+// unseenScanMax is the number of messages that SELECT scans for the optional UNSEEN response code.
+const unseenScanMax = 1000
 
-// open selects a mailbox. It walks the messages only if the client resynchronizes.
-func (s *session) open(name string, readOnly bool, since resync) error {
+// selectMailbox implements SELECT and EXAMINE. It scans all messages only if the client resynchronizes with
+// QRESYNC.
+func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams) error {
 	box, info, err := s.account.Open(s.ctx, name)
 	if err != nil {
 		return err
 	}
 	v := box.View()
-	s.box = &selection{Mailbox: box, id: info.ID, readOnly: readOnly,
+	s.box = &selectedMailbox{Mailbox: box, id: info.ID, readOnly: readOnly,
 		view: v, messages: v.Messages, uidNext: v.UIDNext, modSeq: v.HighestModSeq}
-	s.tellKeywords()
-	s.out.line("* %d EXISTS", v.Messages.Len())
-	if s.enabled.has(rev2) {
-		s.out.line(`* LIST () "/" %s`, s.mailbox(info.Name))
+	s.sendMailboxFlags()
+	s.out.writeLine("* %d EXISTS", v.Messages.Len())
+	if s.enabled.hasAny(rev2) {
+		s.out.writeLine(`* LIST () "/" %s`, s.formatMailboxName(info.Name))
 	} else {
-		s.out.line("* 0 RECENT")
+		s.out.writeLine("* 0 RECENT")
 	}
-	if v.Unseen > 0 && !s.enabled.has(rev2|uidOnly) {
-		for i := range min(v.Messages.Len(), unseenScan) {
+	if v.Unseen > 0 && !s.enabled.hasAny(rev2|uidOnly) {
+		for i := range min(v.Messages.Len(), unseenScanMax) {
 			if !v.Messages.At(i).Flags.Has(mail.Seen) {
-				s.out.line("* OK [UNSEEN %d] First unseen.", i+1)
+				s.out.writeLine("* OK [UNSEEN %d] First unseen.", i+1)
 				break
 			}
 		}
 	}
-	s.out.line("* OK [UIDVALIDITY %d] UIDs are valid.", info.UIDValidity)
-	s.out.line("* OK [UIDNEXT %d] Next UID.", v.UIDNext)
-	s.out.line("* OK [MAILBOXID (%s)] Mailbox ID.", mailboxID(info.ID))
-	if s.enabled.has(condStore) {
-		s.out.line("* OK [HIGHESTMODSEQ %d] Highest.", v.HighestModSeq)
+	s.out.writeLine("* OK [UIDVALIDITY %d] UIDs are valid.", info.UIDValidity)
+	s.out.writeLine("* OK [UIDNEXT %d] Next UID.", v.UIDNext)
+	s.out.writeLine("* OK [MAILBOXID (%s)] Mailbox ID.", mailboxID(info.ID))
+	if s.enabled.hasAny(condStore) {
+		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest.", v.HighestModSeq)
 	}
 	if since.uidValidity == info.UIDValidity && since.modSeq != v.HighestModSeq {
-		s.tellVanished(since.known, since.modSeq)
+		s.sendVanishedEarlier(since.known, since.modSeq)
 		for i, m := range v.Messages.All() {
 			if m.ModSeq > since.modSeq && since.known.Has(m.UID) {
-				s.tellFlags(i, true)
+				s.sendFlagUpdate(i, true)
 			}
 		}
 	}
@@ -100,60 +102,62 @@ func (s *session) open(name string, readOnly bool, since resync) error {
 	return nil
 }
 
-// tellVanished tells which of some UIDs were expunged after a ModSeq.
-func (s *session) tellVanished(uids mail.UIDSet, since uint64) {
-	if gone := intersect(s.box.view.Vanished(since), uids); len(gone) > 0 {
-		s.out.line("* VANISHED (EARLIER) %v", gone)
+// sendVanishedEarlier sends a VANISHED (EARLIER) response for the members of uids that were expunged after
+// the given ModSeq.
+func (s *session) sendVanishedEarlier(uids mail.UIDSet, since uint64) {
+	if vanished := intersectUIDs(s.box.view.Vanished(since), uids); len(vanished) > 0 {
+		s.out.writeLine("* VANISHED (EARLIER) %v", vanished)
 	}
 }
 
-// mailboxID and emailID return the identifiers of RFC 8474.
+// mailboxID and emailID format the MAILBOXID and EMAILID object identifiers of RFC 8474.
 func mailboxID(id mail.MailboxID) string { return fmt.Sprintf("F%016x", uint64(id)) }
 func emailID(blob mail.BlobID) string    { return fmt.Sprintf("M%x", blob[:]) }
 
-func (s *session) unselect() {
+func (s *session) unselectMailbox() {
 	if s.box != nil {
 		s.box.Close()
 		s.box = nil
 	}
 }
 
-// closeMailbox is CLOSE, which expunges and does not tell.
+// closeMailbox implements CLOSE, which expunges without sending EXPUNGE responses.
 func (s *session) closeMailbox() error {
-	if err := s.expunge(nil); err != nil && !errors.Is(err, errDeleted) {
+	if err := s.expungeDeleted(nil); err != nil && !errors.Is(err, errMailboxDeleted) {
 		return err
 	}
-	s.unselect()
+	s.unselectMailbox()
 	return nil
 }
 
-// Limits of UIDBATCHES. They are the least that its specification allows.
+// Limits of the UIDBATCHES command, set to the minimum that its specification requires a server to support.
 const (
-	batchMin   = 500
-	batchedMax = 100_000
+	uidBatchSizeMin  = 500
+	uidBatchTotalMax = 100_000
 )
 
-// parseBatches reads UIDBATCHES, which divides the mailbox into ranges of UIDs, from the newest message on.
-func parseBatches(p *parser) action {
-	size, first, last := int64(p.space().positive()), int64(1), int64(math.MaxUint32)
+// parseUIDBatches parses the UIDBATCHES command, which divides the mailbox into UID ranges, starting from the
+// newest message.
+func parseUIDBatches(p *parser) action {
+	size, first, last := int64(p.skipSpace().readNonZero()), int64(1), int64(math.MaxUint32)
 	if p.accept(" ") {
-		first = int64(p.positive())
+		first = int64(p.readNonZero())
 		p.expect(":")
-		switch last = int64(p.positive()); {
+		switch last = int64(p.readNonZero()); {
 		case first > last:
-			p.refuse(&status{"BAD", "CLIENTBUG", "The first batch is after the last."})
-		case size > 0 && last-first+1 > batchedMax/size:
-			p.refuse(no("TOOMANY", fmt.Sprintf("A range of batches may have %d messages.", batchedMax)))
+			p.fail(&statusResponse{"BAD", "CLIENTBUG", "The first batch is after the last."})
+		case size > 0 && last-first+1 > uidBatchTotalMax/size:
+			p.fail(statusNo("TOOMANY", fmt.Sprintf("A range of batches may have %d messages.", uidBatchTotalMax)))
 		}
 	}
-	if size < batchMin {
-		p.refuse(no("TOOFEW", fmt.Sprintf("A batch has at least %d messages.", batchMin)))
+	if size < uidBatchSizeMin {
+		p.fail(statusNo("TOOFEW", fmt.Sprintf("A batch has at least %d messages.", uidBatchSizeMin)))
 	}
 	return func(s *session) error {
-		if err := s.refresh(); err != nil {
+		if err := s.sendUpdates(); err != nil {
 			return err
 		}
-		s.out.text("* UIDBATCHES (TAG ", quoted(s.command.tag, false), ")")
+		s.out.writeText("* UIDBATCHES (TAG ", formatString(s.command.tag, false), ")")
 		list, separator := s.box.messages, " "
 		n := int64(list.Len())
 		for batch := first; batch <= min(last, (n+size-1)/size); batch++ {
@@ -164,7 +168,7 @@ func parseBatches(p *parser) action {
 			fmt.Fprintf(&s.out, "%s%d:%d", separator, list.At(int(end-1)).UID, low)
 			separator = ","
 		}
-		s.out.text("\r\n")
+		s.out.writeText("\r\n")
 		return nil
 	}
 }

@@ -11,30 +11,32 @@ import (
 
 var systemFlags = mail.FlagsOf(mail.Answered, mail.Flagged, mail.Deleted, mail.Seen, mail.Draft)
 
-// selection is the selected mailbox, as the client knows it.
-type selection struct {
+// selectedMailbox is the state of the selected mailbox as it has been reported to the client.
+type selectedMailbox struct {
 	*mail.Mailbox
 	id       mail.MailboxID
 	readOnly bool
 
-	// view is the newest view whose changes the client was told, but for those that are withheld.
+	// view is the latest view reported to the client, apart from any withheld expunges.
 	view *mail.View
-	// messages are in the order of their sequence numbers. Nearly always they are view.Messages.
-	messages mail.List
-	// withheld says that some of the messages are expunged, and the client could not be told yet.
+	// messages is indexed by sequence number minus one. It almost always equals view.Messages.
+	messages mail.MessageList
+	// withheld is true if messages contains expunged messages that could not be reported to the client yet.
 	withheld bool
-	// uidNext is the greatest UIDNext of all views so far. A new message below it is not shown.
+	// uidNext is the highest UIDNext of any view so far. A new message with a lower UID is hidden from the
+	// client.
 	uidNext mail.UID
-	// modSeq is the HighestModSeq of the newest view of which nothing is withheld.
+	// modSeq is the HighestModSeq of the latest view that was reported completely.
 	modSeq uint64
-	// vanished says that the client was told of an expunge, and not yet of the modSeq after it.
-	vanished bool
-	keywords []string    // that the client was told
-	saved    mail.UIDSet // $
+	// modSeqPending is true if an expunge has been reported but the resulting HIGHESTMODSEQ has not.
+	modSeqPending bool
+	keywords      []string    // keywords reported to the client
+	saved         mail.UIDSet // the saved search result, $ (RFC 5182)
 }
 
-// last returns the number that * stands for; 0 if there are no messages.
-func (b *selection) last(uid bool) mail.UID {
+// starValue returns the value of * in a sequence set: the last UID or sequence number, or 0 in an empty
+// mailbox.
+func (b *selectedMailbox) starValue(uid bool) mail.UID {
 	n := b.messages.Len()
 	if uid && n > 0 {
 		return b.messages.At(n - 1).UID
@@ -42,9 +44,9 @@ func (b *selection) last(uid bool) mail.UID {
 	return mail.UID(n)
 }
 
-// resolve returns the indexes of the messages in a set, ascending.
-func (b *selection) resolve(s set) (indexes []int, err error) {
-	numbers := s.numbers(b.last(s.uid))
+// resolveSet returns the indexes of the messages in a sequence set, in ascending order.
+func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
+	numbers := s.expandStar(b.starValue(s.uid))
 	if s.saved {
 		numbers = b.saved
 	}
@@ -56,8 +58,8 @@ func (b *selection) resolve(s set) (indexes []int, err error) {
 			if to, found = b.messages.Find(r.Last); found {
 				to++
 			}
-		} else if r.First == 0 || r.Last > b.last(false) {
-			return nil, bad("The mailbox has %d messages.", b.messages.Len())
+		} else if r.First == 0 || r.Last > b.starValue(false) {
+			return nil, statusBad("The mailbox has %d messages.", b.messages.Len())
 		}
 		for indexes = slices.Grow(indexes, to-from); from < to; from++ {
 			indexes = append(indexes, from)
@@ -66,53 +68,55 @@ func (b *selection) resolve(s set) (indexes []int, err error) {
 	return indexes, nil
 }
 
-// uids returns the UIDs of the messages with some ascending indexes.
-func (b *selection) uids(indexes []int) (uids mail.UIDSet) {
+// uidsOf returns the UIDs of the messages at the given ascending indexes.
+func (b *selectedMailbox) uidsOf(indexes []int) (uids mail.UIDSet) {
 	for _, i := range indexes {
-		uids = uids.Add(b.messages.At(i).UID)
+		uids = uids.AddVersion(b.messages.At(i).UID)
 	}
 	return uids
 }
 
-// numbers returns the UIDs or the sequence numbers of the messages with some ascending indexes.
-func (b *selection) numbers(indexes []int, uid bool) (numbers mail.UIDSet) {
+// numbersOf returns the UIDs, or the sequence numbers if uid is false, of the messages at the given ascending
+// indexes.
+func (b *selectedMailbox) numbersOf(indexes []int, uid bool) (numbers mail.UIDSet) {
 	if uid {
-		return b.uids(indexes)
+		return b.uidsOf(indexes)
 	}
 	for _, i := range indexes {
-		numbers = numbers.Add(mail.UID(i + 1))
+		numbers = numbers.AddVersion(mail.UID(i + 1))
 	}
 	return numbers
 }
 
-// difference is what a view changes for a client.
-type difference struct {
-	messages mail.List // after it
-	expunged []int     // indexes before it
-	changed  []change
+// viewDiff holds the changes that must be reported to bring a client to a newer view.
+type viewDiff struct {
+	messages mail.MessageList // the client's message list after the changes
+	expunged []int            // indexes in the previous list
+	changed  []flagChange
 	added    bool
 	withheld bool
 }
 
-// change is a message whose flags or ModSeq changed.
-type change struct {
-	index    int // after the expunges
-	old, now *mail.Message
+// flagChange describes a message whose flags or ModSeq changed.
+type flagChange struct {
+	index        int // index after the expunges are applied
+	old, current *mail.Message
 }
 
-// compare returns the difference to a view. With keepNumbers, expunged messages stay.
-func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
+// diffView compares the client's state with v. If freezeSeqNums is true, expunged messages remain in the list
+// and are marked as withheld.
+func (b *selectedMailbox) diffView(v *mail.View, freezeSeqNums bool) (d viewDiff) {
 	var hidden mail.UIDSet
 	var kept []mail.Message
 	for c := range b.messages.Diff(v.Messages) {
 		switch {
 		case c.Old == nil && c.New.UID < b.uidNext:
-			hidden = hidden.Add(c.New.UID)
+			hidden = hidden.AddVersion(c.New.UID)
 		case c.Old == nil:
 			d.added = true
 		case c.New != nil:
-			d.changed = append(d.changed, change{c.Index - len(d.expunged), c.Old, c.New})
-		case keepNumbers:
+			d.changed = append(d.changed, flagChange{c.Index - len(d.expunged), c.Old, c.New})
+		case freezeSeqNums:
 			kept, d.withheld = append(kept, *c.Old), true
 		default:
 			d.expunged = append(d.expunged, c.Index)
@@ -122,123 +126,128 @@ func (b *selection) compare(v *mail.View, keepNumbers bool) (d difference) {
 	return d
 }
 
-// newest returns the newest view of the selected mailbox, without a round trip.
-func (s *session) newest() (*mail.View, error) {
+// latestView returns this server's latest view of the selected mailbox, without a round trip.
+func (s *session) latestView() (*mail.View, error) {
 	v, err := s.box.Wait(s.ctx, nil)
 	return v, selectedError(err)
 }
 
-// selectedError returns the error of an operation on the selected mailbox.
+// selectedError translates an error from the selected mailbox: ErrNoMailbox becomes a BYE that ends the
+// session.
 func selectedError(err error) error {
 	if errors.Is(err, mail.ErrNoMailbox) {
-		return errDeleted
+		return errMailboxDeleted
 	}
 	return err
 }
 
-// refresh tells the client of the changes that this server knows.
-func (s *session) refresh() error {
-	v, err := s.newest()
+// sendUpdates sends untagged responses for the changes in this server's latest view of the selected mailbox.
+func (s *session) sendUpdates() error {
+	v, err := s.latestView()
 	if err == nil {
-		s.update(v, s.command.keepNumbers, nil)
+		s.advanceView(v, s.command.freezeSeqNums, nil)
 	}
 	return err
 }
 
-// sync fetches the changes of all servers, which the end of the command then tells. If the store is out of
-// reach it only warns: the command has done what it was asked for.
-func (s *session) sync() error {
+// syncMailbox fetches all servers' changes to the selected mailbox, to be reported when the command
+// completes. If the store is unavailable it sends only an untagged warning, because the command itself has
+// succeeded.
+func (s *session) syncMailbox() error {
 	if s.box == nil {
 		return nil
 	}
 	if _, err := s.box.Sync(s.ctx); err != nil && !errors.Is(err, mail.ErrNoMailbox) {
-		s.out.line("* %v", statusOf(err))
+		s.out.writeLine("* %v", statusOf(err))
 	}
 	return nil
 }
 
-// update tells the client of the difference to a view. If handled is not nil, it is offered each change of
-// flags first, and returns true if the client needs to be told no more.
-func (s *session) update(v *mail.View, keepNumbers bool, handled func(change) bool) {
+// advanceView moves the session to view v and reports the differences to the client. If handled is not nil,
+// it is called for each flag change and returns true to suppress the default FETCH response.
+func (s *session) advanceView(v *mail.View, freezeSeqNums bool, handled func(flagChange) bool) {
 	b := s.box
-	if v == b.view && (keepNumbers || !b.withheld) {
+	if v == b.view && (freezeSeqNums || !b.withheld) {
 		return
 	}
-	d := b.compare(v, keepNumbers)
-	s.tellExpunged(d.expunged)
+	d := b.diffView(v, freezeSeqNums)
+	s.sendExpunges(d.expunged)
 	b.view, b.messages, b.withheld, b.uidNext = v, d.messages, d.withheld, max(b.uidNext, v.UIDNext)
 	if !b.withheld {
 		b.modSeq = v.HighestModSeq
 	}
 	if slices.ContainsFunc(v.Keywords, func(k string) bool { return !slices.Contains(b.keywords, k) }) {
-		s.tellKeywords()
+		s.sendMailboxFlags()
 	}
 	if d.added {
-		s.out.line("* %d EXISTS", b.messages.Len())
+		s.out.writeLine("* %d EXISTS", b.messages.Len())
 	}
 	for _, c := range d.changed {
-		visible := s.enabled.has(condStore) || c.old.Flags != c.now.Flags
+		visible := s.enabled.hasAny(condStore) || c.old.Flags != c.current.Flags
 		if (handled == nil || !handled(c)) && visible {
-			s.tellFlags(c.index, true)
+			s.sendFlagUpdate(c.index, true)
 		}
 	}
 }
 
-// updateInPlace is update that keeps all indexes valid. The caller tells the flags of some messages itself.
-func (s *session) updateInPlace(v *mail.View, own mail.UIDSet) {
-	s.update(v, true, func(c change) bool { return own.Has(c.now.UID) })
+// advanceViewInPlace is like advanceView but keeps all message indexes valid. The caller is responsible for
+// reporting the flags of the messages in own.
+func (s *session) advanceViewInPlace(v *mail.View, own mail.UIDSet) {
+	s.advanceView(v, true, func(c flagChange) bool { return own.Has(c.current.UID) })
 }
 
-func (s *session) tellExpunged(indexes []int) {
-	s.box.vanished = s.box.vanished || len(indexes) > 0
-	if len(indexes) > 0 && s.enabled.has(qresync|uidOnly) {
-		s.out.line("* VANISHED %v", s.box.uids(indexes))
+func (s *session) sendExpunges(indexes []int) {
+	s.box.modSeqPending = s.box.modSeqPending || len(indexes) > 0
+	if len(indexes) > 0 && s.enabled.hasAny(qresync|uidOnly) {
+		s.out.writeLine("* VANISHED %v", s.box.uidsOf(indexes))
 		return
 	}
 	for _, i := range slices.Backward(indexes) {
-		s.out.line("* %d EXPUNGE", i+1)
+		s.out.writeLine("* %d EXPUNGE", i+1)
 	}
 }
 
-func (s *session) tellKeywords() {
+func (s *session) sendMailboxFlags() {
 	s.box.keywords = s.box.view.Keywords
 	flags := strings.Join(append(systemFlags.List(), s.box.keywords...), " ")
-	s.out.line("* FLAGS (%s)", flags)
+	s.out.writeLine("* FLAGS (%s)", flags)
 	if s.box.readOnly {
-		s.out.line("* OK [PERMANENTFLAGS ()] The mailbox is read-only.")
+		s.out.writeLine("* OK [PERMANENTFLAGS ()] The mailbox is read-only.")
 	} else {
-		s.out.line(`* OK [PERMANENTFLAGS (%s \*)] Flags are kept.`, flags)
+		s.out.writeLine(`* OK [PERMANENTFLAGS (%s \*)] Flags are kept.`, flags)
 	}
 }
 
-// tellFlags sends a FETCH response that no FETCH asked for. Without flags it is only of use with CONDSTORE.
-func (s *session) tellFlags(i int, flags bool) {
-	r, m := response{session: s, index: i}, s.box.messages.At(i)
-	if !s.enabled.has(uidOnly) && (s.command.uid || s.enabled.has(condStore|rev2)) {
-		r.uid(m)
+// sendFlagUpdate sends an unsolicited FETCH response for message i. Omitting the flags is useful only with
+// CONDSTORE, where the response still carries the MODSEQ.
+func (s *session) sendFlagUpdate(i int, flags bool) {
+	r, m := fetchResponse{session: s, index: i}, s.box.messages.At(i)
+	if !s.enabled.hasAny(uidOnly) && (s.command.uid || s.enabled.hasAny(condStore|rev2)) {
+		r.writeUID(m)
 	}
-	if s.enabled.has(condStore) {
-		r.modSeq(m)
+	if s.enabled.hasAny(condStore) {
+		r.writeModSeq(m)
 	}
 	if flags {
-		r.flags(m)
+		r.writeFlags(m)
 	}
-	r.end()
+	r.endResponse()
 }
 
-// tellModSeq tells a client with QRESYNC from where it can resynchronize: in the tagged response, if that has
-// room. After an expunge no FETCH tells it so. While one is withheld, a FETCH may tell too much.
+// sendHighestModSeq sends a QRESYNC client the MODSEQ from which it can safely resynchronize, in the tagged
+// response if that has no other response code. This is needed after an expunge, whose MODSEQ no FETCH
+// response carries, and while an expunge is withheld, when FETCH responses may carry too high a MODSEQ.
 //
 // Source: RFC 7162 §3.2.
-func (s *session) tellModSeq(answer *status) {
+func (s *session) sendHighestModSeq(answer *statusResponse) {
 	b := s.box
-	if s.enabled.has(qresync) && (b.vanished || b.withheld) {
+	if s.enabled.hasAny(qresync) && (b.modSeqPending || b.withheld) {
 		code := fmt.Sprint("HIGHESTMODSEQ ", b.modSeq)
 		if answer != nil && answer.kind == "OK" && answer.code == "" {
 			answer.code = code
 		} else {
-			s.out.line("* OK [%s] Highest.", code)
+			s.out.writeLine("* OK [%s] Highest.", code)
 		}
 	}
-	b.vanished = false
+	b.modSeqPending = false
 }

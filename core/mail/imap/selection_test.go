@@ -22,21 +22,21 @@ func drawMessages(t *rapid.T, label string, last mail.UID) (list []mail.Message)
 	return list
 }
 
-// The one pass of compare gives what a look-up of each message gives. Above all, a message that appears below
-// the UIDNEXT that a client was told is not shown.
-func TestCompareAgreesWithLookUps(t *testing.T) {
+// The single pass of diffView must agree with looking up each message. In particular, a message that appears
+// below a UIDNEXT already reported to the client must stay hidden.
+func TestDiffViewAgreesWithLookups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		known, now := drawMessages(t, "known", 5), drawMessages(t, "view", 8)
-		b := &selection{messages: mail.ListOf(known), uidNext: 6}
-		v := &mail.View{Messages: mail.ListOf(now)}
+		b := &selectedMailbox{messages: mail.NewMessageList(known), uidNext: 6}
+		v := &mail.View{Messages: mail.NewMessageList(now)}
 		keepNumbers := rapid.Bool().Draw(t, "keepNumbers")
-		var want difference
+		var want viewDiff
 		var messages []mail.Message
 		for i, old := range known {
 			switch at, found := v.Messages.Find(old.UID); {
 			case found:
 				if now[at].ModSeq != old.ModSeq {
-					want.changed = append(want.changed, change{len(messages), &old, &now[at]})
+					want.changed = append(want.changed, flagChange{len(messages), &old, &now[at]})
 				}
 				messages = append(messages, now[at])
 			case keepNumbers:
@@ -50,10 +50,10 @@ func TestCompareAgreesWithLookUps(t *testing.T) {
 				messages, want.added = append(messages, m), true
 			}
 		}
-		want.messages = mail.ListOf(messages)
-		got := b.compare(v, keepNumbers)
-		if diff := cmp.Diff(want, got, cmp.AllowUnexported(difference{}, change{}), cmpopts.EquateEmpty(),
-			cmp.Transformer("Slice", mail.List.Slice), cmpopts.EquateComparable(mail.Message{})); diff != "" {
+		want.messages = mail.NewMessageList(messages)
+		got := b.diffView(v, keepNumbers)
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(viewDiff{}, flagChange{}), cmpopts.EquateEmpty(),
+			cmp.Transformer("Slice", mail.MessageList.Slice), cmpopts.EquateComparable(mail.Message{})); diff != "" {
 			t.Fatalf("-want +got:\n%s", diff)
 		}
 		if len(now) > 0 && slices.Equal(messages, now) && got.messages.At(0) != v.Messages.At(0) {
@@ -67,7 +67,7 @@ func TestPatternsAgreeWithRegularExpressions(t *testing.T) {
 		pattern := rapid.StringMatching(`[ab/*%]{0,5}`).Draw(t, "pattern")
 		re := regexp.MustCompile("^" + strings.NewReplacer("*", ".*", "%", "[^/]*").Replace(pattern) + "$")
 		for _, name := range rapid.SliceOfN(rapid.StringMatching(`[ab/]{0,5}`), 20, 20).Draw(t, "names") {
-			if got := matches(pattern, name); got != re.MatchString(name) {
+			if got := matchPattern(pattern, name); got != re.MatchString(name) {
 				t.Fatalf("matches(%q, %q) = %v", pattern, name, got)
 			}
 		}

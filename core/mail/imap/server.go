@@ -9,68 +9,71 @@ import (
 	"granary/core/rt"
 )
 
-// Conn is the connection of one client. One Read and one Write may run at the same time; all else is called
-// alone.
+// Conn is a client connection. One Read and one Write may run concurrently. The other methods are never
+// called concurrently with any method.
 type Conn interface {
-	// Read is that of io.Reader, but fails when ctx ends: time-outs are the server's. After a Read that
-	// failed the server reads no more, but it may still write a last line.
+	// Read is like io.Reader's Read but fails when ctx is done, which is how the server enforces timeouts.
+	// After a failed Read the server stops reading, but may still write a final response.
 	Read(ctx context.Context, p []byte) (int, error)
-	// Write sends all of p without delay, also through a compressor. It fails when ctx ends.
+	// Write sends all of p immediately, flushing the compressor if there is one. It fails when ctx is done.
 	Write(ctx context.Context, p []byte) error
-	// Remote returns the client's address; zero if it has none.
+	// Remote returns the client's IP address, or the zero Addr if it has none.
 	Remote() netip.Addr
-	// Secure reports whether a password may be sent: TLS is on, or the client is on this machine.
+	// Secure reports whether passwords may be sent, which requires TLS or a client on the same machine.
 	Secure() bool
-	// CanStartTLS reports whether there is a certificate, and TLS is not on yet.
+	// CanStartTLS reports whether a certificate is configured and TLS is not active yet.
 	CanStartTLS() bool
-	// StartTLS makes the handshake. The server drops what it has read ahead; a Conn must do the same.
+	// StartTLS performs the TLS handshake. The server discards its buffered plaintext input, and the Conn
+	// must do the same.
 	StartTLS(ctx context.Context) error
-	// Compress turns on DEFLATE (RFC 1951) in both directions. The server calls it at most once, after a
-	// login. The stream from the client begins with ahead, which the server has read already.
+	// Compress enables DEFLATE (RFC 1951) in both directions. The server calls it at most once, after login.
+	// ahead holds the start of the client's compressed stream, which the server has already read.
 	Compress(ahead []byte)
 }
 
-// Options are the settings of a Server. The zero value is usable.
+// Options configures a Server. The zero value is valid.
 type Options struct {
-	// Login stands in for Store.Login, so that the caller can audit logins, and delay or refuse them. The
-	// client learns of mail.ErrPassword; any other error tells it to try later. Nil: Store.Login.
+	// Login, if not nil, is called instead of mail.Store.Login, so that the caller can audit, delay or deny
+	// logins. mail.ErrPassword is reported to the client as an authentication failure, and any other error as
+	// a temporary failure.
 	Login func(ctx context.Context, conn Conn, address, password string) (*mail.Account, error)
-	// Version is told by the command ID to users who are logged in. Empty: none.
+	// Version, if not empty, is returned by the ID command to authenticated clients.
 	Version string
 }
 
 const (
-	// sessionsMax is how many connections one user may have at a server.
+	// sessionsMax is the maximum number of connections per user on one server.
 	sessionsMax = 50
-	// memoryMin is the least size of each budget of memory, in bytes.
+	// memoryMin is the minimum size of the transfer and search memory budgets, in bytes.
 	memoryMin = 256 << 20
 )
 
-// Server serves IMAP. Safe for concurrent use.
+// Server is an IMAP server. It is safe for concurrent use.
 type Server struct {
 	env     rt.Env
 	options Options
-	// messageMax is the size of the longest message, in bytes.
+	// messageMax is the maximum message size in bytes.
 	messageMax int64
-	// transfers is the memory for large literals in both directions. Clients decide how long it is held, so
-	// each user has a share, and nobody waits for it.
-	transfers *limit.Semaphore
-	// searches is the memory for the messages that SEARCH reads.
-	searches *rt.Semaphore
-	buffers  rt.Pool // of output
+	// transferMemory is the memory budget for large literals in both directions. Clients control how long it
+	// is held, so each user is limited to a share and reservations never wait.
+	transferMemory *limit.Semaphore
+	// searchMemory is the memory budget for the messages loaded by SEARCH.
+	searchMemory *rt.Semaphore
+	buffers      rt.Pool // of *outputBuffer
 
 	lock  rt.Locker
-	users map[string]*presence // by their address
+	users map[string]*userState // keyed by primary address
 }
 
-// presence is what the sessions of a user share.
-type presence struct {
+// userState is the state shared by all of a user's sessions on this server.
+type userState struct {
 	sessions int
-	// searchTurn is held by the one task that may wait for Server.searches. So users take turns.
-	searchTurn *rt.Mutex
+	// searchMutex allows only one of the user's tasks to wait for Server.searchMemory, which keeps that queue
+	// fair between users.
+	searchMutex *rt.Mutex
 }
 
-// New returns a Server for the mail in a store.
+// New returns a Server for the mailboxes in store.
 func New(env rt.Env, store *mail.Store, o Options) *Server {
 	if o.Login == nil {
 		o.Login = func(ctx context.Context, _ Conn, address, password string) (*mail.Account, error) {
@@ -80,26 +83,27 @@ func New(env rt.Env, store *mail.Store, o Options) *Server {
 	memory := max(memoryMin, 4*store.MessageMax())
 	return &Server{
 		env: env, options: o, messageMax: store.MessageMax(),
-		transfers: limit.NewSemaphore(env, memory), searches: rt.NewSemaphore(env, memory),
-		buffers: env.NewPool(), lock: env.NewLock(), users: map[string]*presence{},
+		transferMemory: limit.NewSemaphore(env, memory), searchMemory: rt.NewSemaphore(env, memory),
+		buffers: env.NewPool(), lock: env.NewLock(), users: map[string]*userState{},
 	}
 }
 
-// Serve serves one connection until the client leaves or ctx ends; then it says BYE. The caller closes the
-// connection. The error is for a debug log: it is nil after LOGOUT, and when the client hangs up.
+// Serve handles one connection until the client disconnects, or until ctx is done, in which case it sends
+// BYE. The caller must close the connection. The returned error is meant for debug logging, and is nil after
+// LOGOUT or a client disconnect.
 func (s *Server) Serve(ctx context.Context, conn Conn) error {
 	session := newSession(ctx, s, conn)
 	defer session.close()
-	return session.end(session.serve())
+	return session.endSession(session.serveCommands())
 }
 
-// enter counts a session of a user. It returns nil if the user has too many.
-func (s *Server) enter(user string) *presence {
+// addSession registers a session of the user. It returns nil if the user already has sessionsMax sessions.
+func (s *Server) addSession(user string) *userState {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	p := s.users[user]
 	if p == nil {
-		p = &presence{searchTurn: rt.NewMutex(s.env)}
+		p = &userState{searchMutex: rt.NewMutex(s.env)}
 		s.users[user] = p
 	} else if p.sessions == sessionsMax {
 		return nil
@@ -108,8 +112,8 @@ func (s *Server) enter(user string) *presence {
 	return p
 }
 
-// leave undoes enter.
-func (s *Server) leave(user string) {
+// removeSession unregisters a session that addSession registered.
+func (s *Server) removeSession(user string) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if s.users[user].sessions--; s.users[user].sessions == 0 {

@@ -11,77 +11,78 @@ import (
 )
 
 const (
-	// mistakesMax is how many commands in a row may be BAD.
-	mistakesMax = 20
-	// byeTimeout is how long a client may take to accept the last line.
+	// badCommandsMax is the number of consecutive BAD commands after which the connection is closed.
+	badCommandsMax = 20
+	// byeTimeout is the write timeout for the final BYE response.
 	byeTimeout = time.Second
 )
 
-// session is the state of one connection. It runs one command at a time.
+// session is the state of one IMAP connection. It executes one command at a time.
 type session struct {
 	*Server
 	ctx    context.Context
 	conn   Conn
-	source source
-	in     *bufio.Reader // of source
-	out    output
+	reader deadlineReader
+	in     *bufio.Reader // buffers reader
+	out    responseWriter
 
-	account    *mail.Account // nil before the login
-	user       string        // the account's address
-	presence   *presence
+	account    *mail.Account // nil before login
+	user       string        // the account's primary address
+	userState  *userState
 	password   string
-	enabled    extensions
+	enabled    extensionSet
 	compressed bool
-	box        *selection // nil if no mailbox is selected
+	box        *selectedMailbox // nil if no mailbox is selected
 
-	command  *command  // the one that runs
-	ahead    []content // read for the commands after it
-	reserved int64     // bytes of Server.transfers
-	mistakes int       // BAD commands in a row
+	command     *command         // the command in progress
+	prefetched  []messageContent // messages read for pipelined FETCH commands
+	reserved    int64            // bytes reserved from Server.transferMemory
+	badCommands int              // consecutive BAD commands
 }
 
 func newSession(ctx context.Context, server *Server, conn Conn) *session {
 	env := server.env
 	s := &session{
 		Server: server, ctx: ctx, conn: conn,
-		source: source{env: env, conn: conn, ctx: ctx, deadline: env.Now() + loginTimeout},
-		out:    output{env: env, conn: conn, ctx: ctx, pool: server.buffers},
+		reader: deadlineReader{env: env, conn: conn, ctx: ctx, deadline: env.Now() + loginTimeout},
+		out:    responseWriter{env: env, conn: conn, ctx: ctx, pool: server.buffers},
 	}
-	s.in = bufio.NewReader(&s.source)
+	s.in = bufio.NewReader(&s.reader)
 	return s
 }
 
-func (s *session) state() state {
+func (s *session) currentState() stateSet {
 	switch {
 	case s.account == nil:
-		return anonymous
+		return notAuthenticated
 	case s.box == nil:
 		return authenticated
 	}
 	return selected
 }
 
-// serve greets the client and runs its commands. It returns why the session ends.
-func (s *session) serve() error {
-	s.out.line("* OK [CAPABILITY %s] granary is ready.", s.capabilities())
+// serveCommands sends the greeting and executes commands until the session ends. It returns the reason.
+func (s *session) serveCommands() error {
+	s.out.writeLine("* OK [CAPABILITY %s] granary is ready.", s.capabilityList())
 	err := s.out.flush()
 	for err == nil {
-		ahead := len(s.ahead)
-		err = s.step()
+		prefetched := len(s.prefetched)
+		err = s.handleCommand()
 		s.command = nil
-		s.release()
-		if len(s.ahead) == 0 || len(s.ahead) == ahead || s.in.Buffered() == 0 { // equal: it was not used
-			s.ahead = nil
+		s.releaseMemory()
+		// an unchanged length means the prefetch went unused
+		if len(s.prefetched) == 0 || len(s.prefetched) == prefetched || s.in.Buffered() == 0 {
+			s.prefetched = nil
 		}
 	}
 	return err
 }
 
-// step reads one command and answers it. An error ends the session.
-func (s *session) step() error {
-	r, err := s.read()
+// handleCommand reads, executes and answers one command. An error ends the session.
+func (s *session) handleCommand() error {
+	r, err := s.readNextRequest()
 	if errors.Is(err, errTooLong) {
-		s.out.line("%s %v", (&parser{rest: r.text}).head().tag, bad("The command is too long."))
+		s.out.writeLine("%s %v", (&parser{rest: r.text}).readCommandName().tag, statusBad("The command is too long."))
 	}
 	if err != nil {
 		return err
@@ -89,97 +90,99 @@ func (s *session) step() error {
 	if err := s.checkPassword(); err != nil {
 		return err
 	}
-	c := parse(r, s.state(), s.enabled)
-	if c.traits&selects != 0 && s.box != nil && (c.wrong == nil || c.wrong.kind == "NO") {
-		s.unselect()
-		s.out.line("* OK [CLOSED] The previous mailbox is closed.")
+	c := parseCommand(r, s.currentState(), s.enabled)
+	if c.flags&selectsMailbox != 0 && s.box != nil && (c.rejection == nil || c.rejection.kind == "NO") {
+		s.unselectMailbox()
+		s.out.writeLine("* OK [CLOSED] The previous mailbox is closed.")
 	}
-	if c.name == "SEARCH" && s.box != nil && c.wrong != nil && c.wrong.kind == "NO" {
-		s.box.saved = nil // The next command may use $, and must not get an older result (RFC 5182 §2.1).
+	if c.name == "SEARCH" && s.box != nil && c.rejection != nil && c.rejection.kind == "NO" {
+		s.box.saved = nil // a pipelined command that uses $ must not see an older result (RFC 5182 §2.1)
 	}
 	switch s.command = c; {
-	case c.wrong != nil:
-		return s.finish(c.wrong)
-	case c.traits&writes != 0 && s.box.readOnly:
-		return s.finish(errReadOnly)
+	case c.rejection != nil:
+		return s.completeCommand(c.rejection)
+	case c.flags&writesMailbox != 0 && s.box.readOnly:
+		return s.completeCommand(errReadOnly)
 	}
-	return s.finish(c.run(s))
+	return s.completeCommand(c.run(s))
 }
 
-// checkPassword returns a BYE if the password of the login was removed.
+// checkPassword returns a BYE status if the password used to log in has been revoked.
 func (s *session) checkPassword() error {
-	if s.account != nil && !s.account.Valid(s.password) {
-		return bye("EXPIRED", "The password is no longer valid. Log in again.")
+	if s.account != nil && !s.account.PasswordValid(s.password) {
+		return statusBye("EXPIRED", "The password is no longer valid. Log in again.")
 	}
 	return nil
 }
 
-// hangUp is the error of a command whose connection failed.
-type hangUp struct{ error }
+// connError wraps a connection failure during a command. It ends the session without a tagged response.
+type connError struct{ error }
 
-// finish reports the changes of the selected mailbox, and sends the tagged response for the result of the
-// command. An error ends the session.
-func (s *session) finish(result error) error {
+// completeCommand reports pending changes to the selected mailbox and sends the tagged response for the
+// command's result. An error ends the session.
+func (s *session) completeCommand(result error) error {
 	c := s.command
-	if h, ok := errors.AsType[hangUp](result); ok {
+	if h, ok := errors.AsType[connError](result); ok {
 		return h.error
 	}
 	if err := errors.Join(s.out.err, s.ctx.Err()); err != nil {
 		return err
 	}
-	answer := &status{"OK", c.code, c.name + " completed."}
+	answer := &statusResponse{"OK", c.code, c.name + " completed."}
 	if result != nil {
 		answer = statusOf(result)
 	}
 	if answer.kind == "BYE" {
-		return s.logOut(answer)
+		return s.handleBye(answer)
 	}
 	if answer == errUnavailable || answer.code == "CORRUPTION" {
 		s.env.Warn("imap: a command failed", "command", c.name, "user", s.user, "error", result)
 	}
 	var deleted error
-	if s.box != nil && answer.kind != "BAD" && c.then == nil {
-		deleted = s.refresh()
-		s.tellModSeq(answer)
+	if s.box != nil && answer.kind != "BAD" && c.afterResponse == nil {
+		deleted = s.sendUpdates()
+		s.sendHighestModSeq(answer)
 	}
-	s.out.line("%s %v", c.tag, answer)
-	if s.mistakes++; answer.kind != "BAD" {
-		s.mistakes = 0
+	s.out.writeLine("%s %v", c.tag, answer)
+	if s.badCommands++; answer.kind != "BAD" {
+		s.badCommands = 0
 	}
 	switch err := s.out.flush(); {
 	case err != nil:
 		return err
-	case s.mistakes == mistakesMax:
-		return bye("", "Too many commands were wrong.")
-	case c.then != nil:
-		return c.then()
+	case s.badCommands == badCommandsMax:
+		return statusBye("", "Too many commands were wrong.")
+	case c.afterResponse != nil:
+		return c.afterResponse()
 	}
 	return deleted
 }
 
-// logOut returns the reason for the end of a session. Only LOGOUT has a response after the BYE.
-func (s *session) logOut(reason *status) error {
+// handleBye returns the error that ends the session after a command results in BYE. For LOGOUT, the only
+// command with a tagged response after the BYE, it sends both responses itself.
+func (s *session) handleBye(reason *statusResponse) error {
 	if reason != errLogout {
 		return reason
 	}
-	s.out.line("* %v", reason)
-	s.out.line("%s OK LOGOUT completed.", s.command.tag)
+	s.out.writeLine("* %v", reason)
+	s.out.writeLine("%s OK LOGOUT completed.", s.command.tag)
 	if err := s.out.flush(); err != nil {
 		return err
 	}
 	return io.EOF
 }
 
-// end tells the client why the session ends, if it can, and returns the error of Serve.
-func (s *session) end(reason error) error {
+// endSession sends a BYE with the reason for ending the session, if possible, and returns the error for
+// Serve.
+func (s *session) endSession(reason error) error {
 	if s.ctx.Err() != nil {
-		reason = bye("UNAVAILABLE", "The server stops. Connect again.")
+		reason = statusBye("UNAVAILABLE", "The server stops. Connect again.")
 	}
-	if last, ok := errors.AsType[*status](reason); ok {
+	if last, ok := errors.AsType[*statusResponse](reason); ok {
 		ctx, cancel := s.env.WithTimeout(s.env.Background(), byeTimeout)
 		defer cancel()
 		s.out.ctx = ctx
-		s.out.line("* %v", last)
+		s.out.writeLine("* %v", last)
 		return errors.Join(reason, s.out.flush())
 	}
 	if errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) {
@@ -188,12 +191,12 @@ func (s *session) end(reason error) error {
 	return reason
 }
 
-// close gives back all that the session holds.
+// close releases the session's memory reservation, selected mailbox and account.
 func (s *session) close() {
-	s.release()
-	s.unselect()
+	s.releaseMemory()
+	s.unselectMailbox()
 	if s.account != nil {
 		s.account.Close()
-		s.leave(s.user)
+		s.removeSession(s.user)
 	}
 }

@@ -59,8 +59,8 @@ func mixture(r *rand.Rand) string {
 	return strings.Join(command, "")
 }
 
-// Whatever a user sends, the session does not crash, and its responses are well formed. A world is too slow
-// for Go's fuzzer: some twenty inputs a second.
+// No client input may crash the session or produce a malformed response. A simulated cluster handles only
+// about twenty inputs per second, which is too slow for Go's fuzzer.
 func TestResponsesAreWellFormed(t *testing.T) {
 	const message = "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\none\r\n--b\r\n" +
 		"Content-Type: message/rfc822\r\n\r\nTo: a@b\r\n\r\ntwo\r\n--b--\r\n"

@@ -6,32 +6,33 @@ import (
 	"granary/core/mail"
 )
 
-// set is a set of sequence numbers or UIDs, as a client wrote it.
-type set struct {
+// sequenceSet is an IMAP sequence set of message sequence numbers or UIDs, with * and $ not yet resolved.
+type sequenceSet struct {
 	uid   bool        // the numbers are UIDs
-	saved bool        // $, the result of a search (RFC 5182)
-	fixed mail.UIDSet // the ranges without *
-	// star says that there are ranges with *. Together they are the numbers from * to low and to high.
+	saved bool        // the set is $, the saved search result (RFC 5182)
+	fixed mail.UIDSet // the ranges that do not involve *
+	// star is true if some range involves *. Together, these ranges cover the numbers between * and low and
+	// between * and high.
 	star      bool
 	low, high mail.UID
 }
 
-// set reads a set of sequence numbers, or of UIDs.
-func (p *parser) set(uid bool) set {
-	s := set{uid: uid, low: math.MaxUint32}
+// readSequenceSet parses a sequence set, whose numbers are UIDs if uid is true.
+func (p *parser) readSequenceSet(uid bool) sequenceSet {
+	s := sequenceSet{uid: uid, low: math.MaxUint32}
 	if s.saved = p.accept("$"); s.saved {
 		return s
 	}
-	if !uid && p.enabled.has(uidOnly) {
-		p.refuse(errUIDRequired)
+	if !uid && p.enabled.hasAny(uidOnly) {
+		p.fail(errUIDRequired)
 	}
-	number := func() mail.UID { // 0 is *
+	number := func() mail.UID { // returns 0 for *
 		if p.accept("*") {
 			return 0
 		}
-		return mail.UID(p.positive())
+		return mail.UID(p.readNonZero())
 	}
-	var ranges []mail.Range
+	var ranges []mail.UIDRange
 	for more := true; more; more = p.accept(",") {
 		a := number()
 		b := a
@@ -40,7 +41,7 @@ func (p *parser) set(uid bool) set {
 		}
 		switch a, b = min(a, b), max(a, b); {
 		case a > 0:
-			ranges = append(ranges, mail.Range{First: a, Last: b})
+			ranges = append(ranges, mail.UIDRange{First: a, Last: b})
 		case b > 0:
 			s.low, s.high = min(s.low, b), max(s.high, b)
 		}
@@ -50,38 +51,38 @@ func (p *parser) set(uid bool) set {
 	return s
 }
 
-// single reports whether the set is one number, or * alone.
-func (s *set) single() bool {
+// isSingle reports whether the set consists of exactly one number or a lone *.
+func (s *sequenceSet) isSingle() bool {
 	if s.star {
 		return len(s.fixed) == 0 && s.high == 0
 	}
 	return len(s.fixed) == 1 && s.fixed[0].First == s.fixed[0].Last
 }
 
-// starRange returns the numbers of the ranges with *, which stands for last.
-func (s *set) starRange(last mail.UID) mail.Range {
-	return mail.Range{First: min(s.low, last), Last: max(s.high, last)}
+// starRange returns the range covered by the set's ranges that involve *, with last substituted for *.
+func (s *sequenceSet) starRange(last mail.UID) mail.UIDRange {
+	return mail.UIDRange{First: min(s.low, last), Last: max(s.high, last)}
 }
 
-// numbers returns all numbers of the set, where * stands for last.
-func (s *set) numbers(last mail.UID) mail.UIDSet {
+// expandStar returns all numbers in the set, with last substituted for *.
+func (s *sequenceSet) expandStar(last mail.UID) mail.UIDSet {
 	if !s.star {
 		return s.fixed
 	}
-	return mail.Union(append([]mail.Range{s.starRange(last)}, s.fixed...))
+	return mail.Union(append([]mail.UIDRange{s.starRange(last)}, s.fixed...))
 }
 
-// has is numbers(last).Has(n).
-func (s *set) has(n, last mail.UID) bool {
+// containsNumber is equivalent to s.expandStar(last).Has(n), but does not allocate.
+func (s *sequenceSet) containsNumber(n, last mail.UID) bool {
 	r := s.starRange(last)
 	return s.star && r.First <= n && n <= r.Last || s.fixed.Has(n)
 }
 
-// intersect returns the UIDs that are in both of two sets.
-func intersect(a, b mail.UIDSet) (both mail.UIDSet) {
+// intersectUIDs returns the intersection of two UID sets.
+func intersectUIDs(a, b mail.UIDSet) (both mail.UIDSet) {
 	for len(a) > 0 && len(b) > 0 {
 		if first, last := max(a[0].First, b[0].First), min(a[0].Last, b[0].Last); first <= last {
-			both = append(both, mail.Range{First: first, Last: last})
+			both = append(both, mail.UIDRange{First: first, Last: last})
 		}
 		if a[0].Last < b[0].Last {
 			a = a[1:]
@@ -92,36 +93,36 @@ func intersect(a, b mail.UIDSet) (both mail.UIDSet) {
 	return both
 }
 
-// setOf returns the set of some ascending UIDs.
+// setOf converts an ascending list of UIDs to a set.
 func setOf(uids []mail.UID) (s mail.UIDSet) {
 	for _, uid := range uids {
-		s = s.Add(uid)
+		s = s.AddVersion(uid)
 	}
 	return s
 }
 
-// page is a range of results (RFC 9394). Zero is all of them.
-type page struct {
-	first, last int64 // counted from 1; first <= last
-	backwards   bool  // counted from the end
+// partialRange is the range of results requested with PARTIAL (RFC 9394). The zero value selects all results.
+type partialRange struct {
+	first, last int64 // 1-based and inclusive; first <= last
+	backwards   bool  // positions count from the last result
 	text        string
 }
 
-// page reads a range such as 1:50 or -1:-50.
-func (p *parser) page() (g page) {
+// readPartialRange parses a PARTIAL range such as 1:50 or -1:-50.
+func (p *parser) readPartialRange() (g partialRange) {
 	start := p.rest
 	g.backwards = p.accept("-")
-	a := int64(p.positive())
+	a := int64(p.readNonZero())
 	if p.expect(":"); g.backwards {
 		p.expect("-")
 	}
-	b := int64(p.positive())
+	b := int64(p.readNonZero())
 	g.first, g.last, g.text = min(a, b), max(a, b), string(start[:len(start)-len(p.rest)])
 	return g
 }
 
-// of returns the results that are on the page.
-func (g page) of(results []int) []int {
+// applyTo returns the results that fall within the range.
+func (g partialRange) applyTo(results []int) []int {
 	if g.first == 0 {
 		return results
 	}

@@ -9,48 +9,52 @@ import (
 	"granary/core/mail/mime"
 )
 
-// status is a status response (RFC 9051 §7.1). As an error it ends a command, or with BYE the session.
-type status struct {
+// statusResponse is an IMAP status response (RFC 9051 §7.1). Returned as an error, it ends the command, or
+// the whole session if it is a BYE.
+type statusResponse struct {
 	kind string // OK, NO, BAD or BYE
-	code string // without its brackets; may be empty
+	code string // response code without brackets; may be empty
 	text string
 }
 
-// textMax is the length of the longest text in a status, which may quote the client.
-const textMax = 300
+// statusTextMax is the length at which a status response's text is truncated, since it may quote client
+// input.
+const statusTextMax = 300
 
-// Error returns the response without its tag. It is one line of ASCII, whatever the text has.
-func (s *status) Error() string {
+// Error formats the response without its tag. The result is always a single line of printable ASCII.
+func (s *statusResponse) Error() string {
 	text := strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' {
 			return '?'
 		}
 		return r
-	}, s.text[:min(len(s.text), textMax)])
+	}, s.text[:min(len(s.text), statusTextMax)])
 	if s.code == "" {
 		return s.kind + " " + text
 	}
 	return s.kind + " [" + s.code + "] " + text
 }
 
-func no(code, text string) *status  { return &status{"NO", code, text} }
-func bye(code, text string) *status { return &status{"BYE", code, text} }
+func statusNo(code, text string) *statusResponse  { return &statusResponse{"NO", code, text} }
+func statusBye(code, text string) *statusResponse { return &statusResponse{"BYE", code, text} }
 
-func bad(format string, args ...any) *status { return &status{"BAD", "", fmt.Sprintf(format, args...)} }
+func statusBad(format string, args ...any) *statusResponse {
+	return &statusResponse{"BAD", "", fmt.Sprintf(format, args...)}
+}
 
 var (
-	errLogout      = bye("", "Logging out.")
-	errDeleted     = bye("", "The selected mailbox was deleted.")
-	errTooLong     = bye("", "The command is too long.")
-	errUnavailable = no("UNAVAILABLE", "The store is out of reach. Try again later.")
-	errMemory      = no("UNAVAILABLE", "Too many large messages are in transfer. Try again later.")
-	errReadOnly    = no("READ-ONLY", "The mailbox was opened by EXAMINE. Open it by SELECT.")
-	errExpunged    = no("EXPUNGEISSUED", "Some of the messages were expunged.")
-	errUIDRequired = &status{"BAD", "UIDREQUIRED", "UIDONLY is enabled: name messages by their UIDs."}
+	errLogout         = statusBye("", "Logging out.")
+	errMailboxDeleted = statusBye("", "The selected mailbox was deleted.")
+	errTooLong        = statusBye("", "The command is too long.")
+	errUnavailable    = statusNo("UNAVAILABLE", "The store is out of reach. Try again later.")
+	errMemory         = statusNo("UNAVAILABLE", "Too many large messages are in transfer. Try again later.")
+	errReadOnly       = statusNo("READ-ONLY", "The mailbox was opened by EXAMINE. Open it by SELECT.")
+	errExpunged       = statusNo("EXPUNGEISSUED", "Some of the messages were expunged.")
+	errUIDRequired    = &statusResponse{"BAD", "UIDREQUIRED", "UIDONLY is enabled: name messages by their UIDs."}
 )
 
-// codes has the response code (RFC 5530) of each kind of error.
-var codes = []struct {
+// responseCodes maps sentinel errors to IMAP response codes (RFC 5530).
+var responseCodes = []struct {
 	kind error
 	code string
 }{
@@ -63,26 +67,27 @@ var codes = []struct {
 	{mail.ErrTooBig, "TOOBIG"},
 	{mail.ErrQuota, "OVERQUOTA"},
 	{mail.ErrDamaged, "CORRUPTION"},
-	{mime.ErrEncoding, "UNKNOWN-CTE"},
+	{mime.ErrUnknownEncoding, "UNKNOWN-CTE"},
 }
 
-// statusOf returns what a client is told of an error.
-func statusOf(err error) *status {
-	if s, ok := errors.AsType[*status](err); ok {
+// statusOf converts an error to the status response for the client. Unrecognized errors become NO
+// [UNAVAILABLE].
+func statusOf(err error) *statusResponse {
+	if s, ok := errors.AsType[*statusResponse](err); ok {
 		return s
 	}
-	for _, c := range codes {
+	for _, c := range responseCodes {
 		if errors.Is(err, c.kind) {
-			return no(c.code, err.Error())
+			return statusNo(c.code, err.Error())
 		}
 	}
 	return errUnavailable
 }
 
-// tryCreate returns the error of a command that adds messages to a mailbox.
-func tryCreate(err error) error {
+// withTryCreate converts ErrNoMailbox for the destination of an APPEND, COPY or MOVE to NO [TRYCREATE].
+func withTryCreate(err error) error {
 	if errors.Is(err, mail.ErrNoMailbox) {
-		return no("TRYCREATE", err.Error())
+		return statusNo("TRYCREATE", err.Error())
 	}
 	return err
 }

@@ -16,18 +16,19 @@ import (
 	"granary/sim/world"
 )
 
-// TestStories replays the files in testdata/stories. Their commands are:
+// TestStories replays the scripts in testdata/stories, which support these commands:
 //
-//	> A COMMAND        client A sends a command, with the tag t; it logs in first, if it is new
-//	> A raw TEXT       it sends a line as it is
-//	> A connect        it connects, and does not log in; with "insecure", from another machine
-//	> A stop           its server stops
-//	> wait DURATION    time passes
-//	> quota BYTES      the user gets a quota
-//	> password TEXT    the user gets another password
+//	> A COMMAND        client A sends a command with the tag t, logging in first if it is new
+//	> A raw TEXT       client A sends a line verbatim
+//	> A connect        client A connects without logging in; with "insecure", from another machine
+//	> A stop           client A's server stops
+//	> wait DURATION    simulated time advances
+//	> quota BYTES      sets the user's quota
+//	> password TEXT    changes the user's password
 //
-// Clients A, B and C are at three sites; D is at that of A, and so on. In commands «text» is a literal, ¶ the
-// end of a line, ↓ a bare LF, and ∅ the byte 0. Values that depend on time have names, such as <m1>.
+// Clients A, B and C are in three different zones, D is in A's zone, and so on. In commands, «text» is a
+// literal, ¶ a line ending, ↓ a bare LF and ∅ a NUL byte. Time-dependent values are replaced by names such as
+// <m1>.
 func TestStories(t *testing.T) {
 	paths, err := filepath.Glob("testdata/stories/*.txt")
 	if err != nil || len(paths) == 0 {

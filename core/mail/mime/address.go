@@ -5,72 +5,75 @@ import (
 	"strings"
 )
 
-// address is an address of an envelope. A group begins with one that has only a mailbox, its name, and ends
-// with an empty one (RFC 9051 §7.5.2).
-type address struct{ name, route, mailbox, domain string }
+// envelopeAddress is an address in an IMAP ENVELOPE. A group starts with an entry whose mailbox field holds
+// the group name, and ends with an empty entry (RFC 9051 §7.5.2).
+type envelopeAddress struct{ name, route, mailbox, domain string }
 
-// Dovecot's words for what a malformed address lacks. Clients know them. NIL would mean a group.
+// Placeholders for the missing parts of a malformed address. They are Dovecot's, which clients recognize. NIL
+// cannot be used because it marks a group.
 const (
-	noMailbox = "MISSING_MAILBOX"
-	noDomain  = "MISSING_DOMAIN"
-	malformed = "SYNTAX_ERROR"
+	missingMailbox = "MISSING_MAILBOX"
+	missingDomain  = "MISSING_DOMAIN"
+	syntaxError    = "SYNTAX_ERROR"
 )
 
-// addressesMax is the most addresses of one list in an envelope. Each comma can add 45 bytes to the answer.
+// addressesMax is the maximum length of an address list in an envelope. Each comma in the input can add 45
+// bytes to the response.
 const addressesMax = 10_000
 
-// appendAddresses appends the addresses of a field, up to the first that no comma follows.
-func appendAddresses(list []address, value []byte) []address {
+// appendAddresses parses an address list field and appends its addresses to list. Parsing stops at the first
+// address that is not followed by a comma.
+func appendAddresses(list []envelopeAddress, value []byte) []envelopeAddress {
 	s := newScanner(value)
 	for more := true; more && s.rest != "" && len(list) < addressesMax; more = s.accept(',') {
 		start := s
-		name := s.phrase()
+		name := s.readPhrase()
 		if !s.accept(':') {
 			s = start
 			list = s.appendMailbox(list)
 			continue
 		}
-		list = append(list, address{mailbox: cmp.Or(name, noMailbox)})
-		for s.rest != "" && !s.at(';') && len(list) < addressesMax {
+		list = append(list, envelopeAddress{mailbox: cmp.Or(name, missingMailbox)})
+		for s.rest != "" && !s.nextIs(';') && len(list) < addressesMax {
 			if list = s.appendMailbox(list); !s.accept(',') {
 				break
 			}
 		}
 		s.accept(';')
-		list = append(list, address{})
+		list = append(list, envelopeAddress{})
 	}
 	return list
 }
 
-// appendMailbox reads `name <local@domain>` or `local@domain (name)`. It appends nothing for an empty
-// element.
-func (s *scanner) appendMailbox(list []address) []address {
-	if s.at(',') {
+// appendMailbox parses `name <local@domain>` or `local@domain (name)` and appends it to list. An empty list
+// element is skipped.
+func (s *scanner) appendMailbox(list []envelopeAddress) []envelopeAddress {
+	if s.nextIs(',') {
 		return list
 	}
 	start := *s
-	a := address{name: s.phrase()}
-	nameOnly := (s.rest == "" || s.at(',')) && (start.at('"') || strings.Contains(a.name, " "))
+	a := envelopeAddress{name: s.readPhrase()}
+	nameOnly := (s.rest == "" || s.nextIs(',')) && (start.nextIs('"') || strings.Contains(a.name, " "))
 	if s.accept('<') {
-		a.route = s.route()
-		if a.mailbox, a.domain = s.localAndDomain(); !s.accept('>') {
-			a.domain = malformed
+		a.route = s.readSourceRoute()
+		if a.mailbox, a.domain = s.readAddrSpec(); !s.accept('>') {
+			a.domain = syntaxError
 		}
 	} else if !nameOnly {
 		*s = start
 		s.comment = ""
-		a.mailbox, a.domain = s.localAndDomain()
+		a.mailbox, a.domain = s.readAddrSpec()
 		a.name = s.comment
 	}
-	a.mailbox, a.domain = cmp.Or(a.mailbox, noMailbox), cmp.Or(a.domain, noDomain)
+	a.mailbox, a.domain = cmp.Or(a.mailbox, missingMailbox), cmp.Or(a.domain, missingDomain)
 	return append(list, a)
 }
 
-// phrase reads words, and joins them by spaces.
-func (s *scanner) phrase() string {
+// readPhrase parses a sequence of words, such as a display name, and joins them with spaces.
+func (s *scanner) readPhrase() string {
 	var words []string
 	for {
-		word, ok := s.wordOrQuoted(dotAtomSpecials)
+		word, ok := s.readWordOrQuoted(dotAtomSpecials)
 		if !ok {
 			return strings.Join(words, " ")
 		}
@@ -78,12 +81,12 @@ func (s *scanner) phrase() string {
 	}
 }
 
-// route reads an obsolete source route, such as `@a,@b:`.
-func (s *scanner) route() string {
+// readSourceRoute parses an obsolete source route such as `@a,@b:`.
+func (s *scanner) readSourceRoute() string {
 	var hops []string
 	start := *s
 	for s.accept('@') {
-		hops = append(hops, "@"+s.domain())
+		hops = append(hops, "@"+s.readDomain())
 		for s.accept(',') {
 		}
 	}
@@ -94,28 +97,28 @@ func (s *scanner) route() string {
 	return strings.Join(hops, ",")
 }
 
-func (s *scanner) localAndDomain() (local, domain string) {
-	if local = s.dotted(); s.accept('@') {
-		domain = s.domain()
+func (s *scanner) readAddrSpec() (local, domain string) {
+	if local = s.readDotted(); s.accept('@') {
+		domain = s.readDomain()
 	}
 	return local, domain
 }
 
-func (s *scanner) domain() string {
-	if !s.at('[') {
-		return s.dotted()
+func (s *scanner) readDomain() string {
+	if !s.nextIs('[') {
+		return s.readDotted()
 	}
-	literal, rest := enclosed(s.rest, ']')
+	literal, rest := cutEnclosed(s.rest, ']')
 	s.rest = rest
 	s.advance(0)
 	return "[" + literal + "]"
 }
 
-// dotted reads words with dots between them.
-func (s *scanner) dotted() string {
+// readDotted parses dot-separated words, as in a local part or a domain.
+func (s *scanner) readDotted() string {
 	var words []string
 	for more := true; more; more = s.accept('.') {
-		word, _ := s.wordOrQuoted(atomSpecials)
+		word, _ := s.readWordOrQuoted(atomSpecials)
 		words = append(words, word)
 	}
 	return strings.Join(words, ".")

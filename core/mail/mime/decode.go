@@ -13,21 +13,25 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 )
 
-// ErrEncoding means that a part has an unknown Content-Transfer-Encoding. IMAP calls it UNKNOWN-CTE.
-var ErrEncoding = errors.New("unknown transfer encoding")
+// ErrUnknownEncoding means that a part has an unknown Content-Transfer-Encoding. It corresponds to the IMAP
+// response code UNKNOWN-CTE.
+var ErrUnknownEncoding = errors.New("unknown transfer encoding")
 
-// Binary returns the value of BINARY[path]: the section Whole without transfer encoding. The caller passes
-// the bytes of Section(path, Whole) of the message p. The result may be those bytes. Errors: ErrEncoding.
+// Binary returns the value of the FETCH item BINARY[path], which is the section with its transfer encoding
+// removed. p must be the message's root, and section must hold the bytes of p.Section(path, SectionWhole).
+// The result may alias section.
+//
+// Errors: ErrUnknownEncoding.
 func (p *Part) Binary(path []int, section []byte) ([]byte, error) {
-	if p = p.Find(path); p == nil || len(path) == 0 || p.kind == multipart {
+	if p = p.Find(path); p == nil || len(path) == 0 || p.kind == kindMultipart {
 		return section, nil
 	}
-	return p.decode(section)
+	return p.decodeBody(section)
 }
 
-// decode removes the transfer encoding from the body of a part. With an error it returns the body.
-func (p *Part) decode(body []byte) ([]byte, error) {
-	switch encoding := strings.ToLower(p.encoding()); encoding {
+// decodeBody removes the transfer encoding from the part's body. On error it returns the body unchanged.
+func (p *Part) decodeBody(body []byte) ([]byte, error) {
+	switch encoding := strings.ToLower(p.transferEncoding()); encoding {
 	case "7bit", "8bit", "binary":
 		return body, nil
 	case "base64":
@@ -35,17 +39,18 @@ func (p *Part) decode(body []byte) ([]byte, error) {
 	case "quoted-printable":
 		return decodeQuotedPrintable(body), nil
 	default:
-		return body, fmt.Errorf("%w %.40q", ErrEncoding, encoding)
+		return body, fmt.Errorf("%w %.40q", ErrUnknownEncoding, encoding)
 	}
 }
 
-// decodeBase64 ignores foreign characters (RFC 2045 §6.8). It goes on behind padding, and needs none.
+// decodeBase64 decodes leniently: it ignores characters outside the alphabet (RFC 2045 §6.8), does not
+// require padding, and continues after padding.
 func decodeBase64(text []byte) []byte {
 	out := make([]byte, 0, len(text)/4*3+2)
 	for run := range bytes.SplitSeq(text, []byte("=")) {
 		decoded, err := base64.RawStdEncoding.AppendDecode(out, run)
 		if err != nil {
-			// The only error that is left is a last character alone, which makes no byte.
+			// The only remaining error is a single trailing character, which encodes no byte.
 			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(base64Only, run))
 		}
 		out = decoded
@@ -60,7 +65,7 @@ func base64Only(r rune) rune {
 	return -1
 }
 
-// decodeQuotedPrintable leaves malformed escapes as they are (RFC 2045 §6.7).
+// decodeQuotedPrintable decodes quoted-printable text, leaving malformed escapes unchanged (RFC 2045 §6.7).
 func decodeQuotedPrintable(text []byte) []byte {
 	out := make([]byte, 0, len(text))
 	for line := range bytes.Lines(text) {
@@ -74,7 +79,7 @@ func decodeQuotedPrintable(text []byte) []byte {
 	return out
 }
 
-// appendUnescaped appends a text with each =XX replaced by its byte.
+// appendUnescaped appends text to dst, replacing each =XX escape with the byte that it encodes.
 func appendUnescaped(dst, text []byte) []byte {
 	for {
 		i := bytes.IndexByte(text, '=')
@@ -90,14 +95,14 @@ func appendUnescaped(dst, text []byte) []byte {
 	}
 }
 
-// FromCharset converts a text to UTF-8. It reports false if the charset is unknown.
+// FromCharset converts text from the named charset to UTF-8. It reports false if the charset is unknown.
 func FromCharset(text, charset string) (string, bool) {
 	_, err := htmlindex.Get(charset)
 	return toUTF8([]byte(text), charset), err == nil
 }
 
-// toUTF8 converts a text from a charset, named as browsers know it. Without a known charset the text is UTF-8
-// if it can be, and else Windows-1252.
+// toUTF8 converts text to UTF-8 from a charset, using the charset names of web browsers. If the charset is
+// unknown, valid UTF-8 is kept and anything else is decoded as Windows-1252.
 func toUTF8(text []byte, charset string) string {
 	encoding, err := htmlindex.Get(charset)
 	if err != nil || equalFold(charset, "us-ascii") || equalFold(charset, "utf-8") {
@@ -112,11 +117,11 @@ func toUTF8(text []byte, charset string) string {
 	return strings.ToValidUTF8(string(text), "\uFFFD")
 }
 
-// decodeWords returns a value as UTF-8, with its encoded words decoded (RFC 2047). Mailers split characters
-// between words, so neighbours in one charset are converted together.
+// decodeWords converts a header value to UTF-8, decoding its encoded words (RFC 2047). Some mailers split a
+// character across words, so adjacent words in the same charset are converted together.
 func decodeWords(value []byte) string {
 	var out strings.Builder
-	var pending []byte // of the words before
+	var pending []byte // decoded bytes of the preceding words, not yet converted
 	charset, plain := "", 0
 	for i := 0; ; {
 		n := bytes.Index(value[i:], []byte("=?"))
@@ -124,7 +129,7 @@ func decodeWords(value []byte) string {
 			return out.String() + toUTF8(pending, charset) + toUTF8(value[plain:], "")
 		}
 		i += n
-		w, ok := cutWord(value[i:])
+		w, ok := parseEncodedWord(value[i:])
 		if !ok {
 			i += 2
 			continue
@@ -142,20 +147,20 @@ func decodeWords(value []byte) string {
 	}
 }
 
-// encodedWord is =?charset?encoding?text?=.
+// encodedWord is a parsed RFC 2047 encoded word, =?charset?encoding?text?=.
 type encodedWord struct {
 	charset string
-	text    []byte // decoded, still in the charset
-	size    int    // as it was written
+	text    []byte // transfer-decoded, but still in charset
+	size    int    // length in the header, in bytes
 }
 
-// cutWord reads the encoded word that a value begins with.
-func cutWord(value []byte) (encodedWord, bool) {
+// parseEncodedWord parses the encoded word at the start of value.
+func parseEncodedWord(value []byte) (encodedWord, bool) {
 	f := bytes.SplitN(value, []byte("?"), 5)
 	if len(f) < 5 || !bytes.HasPrefix(f[4], []byte("=")) {
 		return encodedWord{}, false
 	}
-	charset, _, _ := strings.Cut(strings.ToLower(string(f[1])), "*") // a language may follow
+	charset, _, _ := strings.Cut(strings.ToLower(string(f[1])), "*") // strip an optional language tag
 	w := encodedWord{charset: charset, size: len(value) - len(f[4]) + 1}
 	switch string(f[2]) {
 	case "B", "b":

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// envelopeFields are the fields of an envelope, in its order.
+// envelopeFields lists the header fields of an IMAP ENVELOPE, in order.
 var envelopeFields = [...]string{"Date", "Subject", "From", "Sender", "Reply-To", "To", "Cc", "Bcc",
 	"In-Reply-To", "Message-ID"}
 
-// Indexes in envelopeFields. Those from fromField to bccField have addresses.
+// Indexes into envelopeFields. The fields from fromField to bccField are address lists.
 const (
 	subjectField = 1
 	fromField    = 2
@@ -18,21 +18,23 @@ const (
 	bccField     = 7
 )
 
-// envelopeMax is how many bytes of a header go into an envelope. Each can take some forty in memory.
+// envelopeMax is the maximum number of header bytes used for an envelope. Each can expand to about forty
+// bytes in memory.
 const envelopeMax = 256 << 10
 
-// AppendEnvelope appends the value of ENVELOPE, with its outer parentheses. Of a repeated field it takes all
-// addresses, or the last text. A field that does not fit into 256 KiB with those before it is left out.
+// AppendEnvelope appends the IMAP ENVELOPE of a header, including the outer parentheses. Repeated address
+// fields are concatenated, and for other fields the last occurrence wins. A field that would bring the total
+// input above 256 KiB is omitted.
 func AppendEnvelope(dst, header []byte) []byte {
 	var texts [len(envelopeFields)][]byte
-	var lists [len(envelopeFields)][]address
-	room := envelopeMax
+	var lists [len(envelopeFields)][]envelopeAddress
+	budget := envelopeMax
 	for f := range Fields(header) {
 		i := slices.IndexFunc(envelopeFields[:], f.Is)
-		if i < 0 || len(f.Raw) > room {
+		if i < 0 || len(f.Raw) > budget {
 			continue
 		}
-		if room -= len(f.Raw); i >= fromField && i <= bccField {
+		if budget -= len(f.Raw); i >= fromField && i <= bccField {
 			lists[i] = appendAddresses(lists[i], f.Value)
 		} else {
 			texts[i] = f.Value
@@ -42,7 +44,7 @@ func AppendEnvelope(dst, header []byte) []byte {
 	for i, text := range texts {
 		switch {
 		case i == subjectField && text != nil:
-			dst = appendString(dst, squeeze(string(text)))
+			dst = appendString(dst, collapseSpaces(string(text)))
 		case i < fromField || i > bccField:
 			dst = appendValue(dst, text)
 		case i <= replyToField && lists[i] == nil:
@@ -55,14 +57,14 @@ func AppendEnvelope(dst, header []byte) []byte {
 	return closeList(dst)
 }
 
-func appendAddressList(dst []byte, list []address) []byte {
+func appendAddressList(dst []byte, list []envelopeAddress) []byte {
 	if list == nil {
 		return append(dst, "NIL"...)
 	}
 	dst = append(dst, '(')
 	for _, a := range list {
 		dst = append(dst, '(')
-		for _, text := range [...]string{squeeze(a.name), a.route, a.mailbox, a.domain} {
+		for _, text := range [...]string{collapseSpaces(a.name), a.route, a.mailbox, a.domain} {
 			if text == "" {
 				dst = append(dst, "NIL "...)
 			} else {
@@ -74,11 +76,11 @@ func appendAddressList(dst []byte, list []address) []byte {
 	return append(dst, ')')
 }
 
-// closeList replaces the space behind the last element of a list by a parenthesis.
+// closeList replaces the space after the last element of a list with a closing parenthesis.
 func closeList(dst []byte) []byte { return append(dst[:len(dst)-1], ')') }
 
-// squeeze returns the words of a text with one space between them.
-func squeeze(text string) string {
+// collapseSpaces trims text and replaces each run of white space with a single space.
+func collapseSpaces(text string) string {
 	if !strings.ContainsAny(text, "\t\r\n") && !strings.Contains(text, "  ") {
 		return strings.Trim(text, " ")
 	}
@@ -86,16 +88,16 @@ func squeeze(text string) string {
 	return strings.Join(words, " ")
 }
 
-// appendValue appends the value of a field as a string, or NIL for nil.
+// appendValue appends an unfolded header value as an IMAP string, or NIL if value is nil.
 func appendValue(dst, value []byte) []byte {
 	if value == nil {
 		return append(dst, "NIL"...)
 	}
-	return appendString(dst, string(unfold(value)))
+	return appendString(dst, string(unfoldValue(value)))
 }
 
-// appendString appends a quoted string, or a literal if the text needs one or has quotes. Some clients do not
-// read escapes.
+// appendString appends text as an IMAP quoted string. It uses a literal if quoting is impossible or would
+// need escapes, which some clients cannot parse.
 func appendString(dst []byte, text string) []byte {
 	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
 	for _, c := range []byte(text) {

@@ -37,8 +37,8 @@ func FuzzStoredPart(f *testing.F) {
 		if codec.Unmarshal(stored, &root) != nil {
 			return
 		}
-		root.AppendStructure(nil, Format{Extended: true, Rev2: true})
-		if offset, n, _ := root.Section([]int{1, 1}, Text); offset < 0 || n < 0 || n > root.End-offset {
+		root.AppendStructure(nil, StructureOptions{Extended: true, Rev2: true})
+		if offset, n, _ := root.Section([]int{1, 1}, SectionText); offset < 0 || n < 0 || n > root.End-offset {
 			t.Fatalf("%d bytes at %d, of %d", n, offset, root.End)
 		}
 	})
@@ -63,9 +63,9 @@ func read(t testing.TB, path string) []byte {
 // checkMessage checks the contract of the package for a message, and returns its structure.
 func checkMessage(t *testing.T, message []byte) *Part {
 	root, size := Parse(message), int64(len(message))
-	if !root.nests(0, size) || root.Header != 0 || root.End != size ||
+	if !root.isWellNested(0, size) || root.Header != 0 || root.End != size ||
 		root.Body != int64(HeaderSize(message)) {
-		t.Fatalf("the parts do not nest in %d bytes: %+v", size, root.flatten(nil, 0))
+		t.Fatalf("the parts do not nest in %d bytes: %+v", size, root.appendStored(nil, 0))
 	}
 	stored, err := codec.Marshal(root)
 	if err != nil || len(stored) > 256<<10 {
@@ -73,12 +73,12 @@ func checkMessage(t *testing.T, message []byte) *Part {
 	}
 	var loaded Part
 	if err := codec.Unmarshal(stored, &loaded); err != nil || !reflect.DeepEqual(&loaded, root) {
-		t.Fatalf("stored %+v, loaded %+v: %v", root.flatten(nil, 0), loaded.flatten(nil, 0), err)
+		t.Fatalf("stored %+v, loaded %+v: %v", root.appendStored(nil, 0), loaded.appendStored(nil, 0), err)
 	}
-	for _, f := range []Format{{}, {Extended: true}, {Extended: true, Rev2: true}} {
+	for _, f := range []StructureOptions{{}, {Extended: true}, {Extended: true, Rev2: true}} {
 		g := grammar{t: t, rest: string(root.AppendStructure(nil, f)), format: f}
 		g.body(func(path []int, size int64) {
-			offset, n, ok := root.Section(path, Whole)
+			offset, n, ok := root.Section(path, SectionWhole)
 			if n != size || !ok && size > 0 {
 				t.Fatalf("part %v has %d bytes, and the structure says %d", path, n, size)
 			}
@@ -89,7 +89,7 @@ func checkMessage(t *testing.T, message []byte) *Part {
 		g.end()
 	}
 	checkHeader(t, message[:root.Body])
-	for text := range Texts(message, root, true) {
+	for text := range SearchTexts(message, root, true) {
 		if !utf8.ValidString(Fold(text)) || !utf8.ValidString(text) {
 			t.Fatalf("text %q", text)
 		}
@@ -118,7 +118,7 @@ func checkHeader(t *testing.T, header []byte) {
 type grammar struct {
 	t      *testing.T
 	rest   string
-	format Format
+	format StructureOptions
 }
 
 func (g *grammar) accept(text string) (ok bool) {
@@ -224,17 +224,17 @@ func (g *grammar) body(part func(path []int, size int64), path []int, top bool) 
 }
 
 func (g *grammar) single(part func(path []int, size int64), path []int) {
-	m := media{main: g.text(), sub: g.expect(" ").text()}
+	m := mediaType{main: g.text(), sub: g.expect(" ").text()}
 	g.expect(" ").params()
 	g.expect(" ").textOrNil()
 	g.expect(" ").textOrNil()
 	g.expect(" ").text()
 	part(path, g.expect(" ").number())
-	if m.is("message", "rfc822") || g.format.Rev2 && m.is("message", "global") {
+	if m.matchesType("message", "rfc822") || g.format.Rev2 && m.matchesType("message", "global") {
 		g.expect(" ").envelope()
 		g.expect(" ").body(part, path, true)
 		g.expect(" ").number()
-	} else if m.is("text", "") {
+	} else if m.matchesType("text", "") {
 		g.expect(" ").number()
 	}
 	if g.format.Extended {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// firstLine returns the first line of a text, with its end if it has one.
+// firstLine returns the first line of text, including its line ending if present.
 func firstLine(text []byte) []byte {
 	if i := bytes.IndexByte(text, '\n'); i >= 0 {
 		return text[:i+1]
@@ -28,17 +28,18 @@ func isBlank(c byte) bool { return c == ' ' || c == '\t' }
 
 func isSpace(c byte) bool { return isBlank(c) || c == '\r' || c == '\n' }
 
-// HeaderSize returns the length of a message's header, with the empty line that ends it.
+// HeaderSize returns the length of a message's header, including the blank line that ends it.
 func HeaderSize(message []byte) int { return (&parser{message: message}).headerEnd(0) }
 
-// Field is a field of a header. Its slices point into the header.
+// Field is a message header field. Its slices alias the header.
 type Field struct {
 	Name  []byte // empty for a line without a colon
-	Value []byte // as it was written: folded and encoded; never nil
-	Raw   []byte // all its lines, with their ends
+	Value []byte // still folded and encoded; never nil
+	Raw   []byte // the complete field, including line endings
 }
 
-// Fields yields the fields of a header. It stops at the empty line, so a whole message will do.
+// Fields iterates over the fields of a header. It stops at the blank line, so a complete message may be
+// passed.
 func Fields(header []byte) iter.Seq[Field] {
 	return func(yield func(Field) bool) {
 		for rest := header; len(rest) > 0; {
@@ -64,16 +65,16 @@ func Fields(header []byte) iter.Seq[Field] {
 	}
 }
 
-// Is reports whether the field has a name, in any case.
+// Is reports whether the field has the given name, ignoring case.
 func (f Field) Is(name string) bool {
 	return len(f.Name) == len(name) && name != "" && strings.EqualFold(string(f.Name), name)
 }
 
-// Text returns the value as UTF-8: unfolded, and with encoded words decoded.
-func (f Field) Text() string { return decodeWords(unfold(f.Value)) }
+// Text returns the field's value in UTF-8, unfolded and with encoded words decoded.
+func (f Field) Text() string { return decodeWords(unfoldValue(f.Value)) }
 
-// unfold returns a value without its line ends.
-func unfold(value []byte) []byte {
+// unfoldValue removes the line breaks from a folded header value.
+func unfoldValue(value []byte) []byte {
 	if bytes.IndexByte(value, '\n') < 0 {
 		return value
 	}
@@ -84,8 +85,8 @@ func unfold(value []byte) []byte {
 	return out
 }
 
-// lookup returns the value of the first field with a name, or nil.
-func lookup(header []byte, name string) []byte {
+// lookupField returns the value of the first header field with the given name, or nil.
+func lookupField(header []byte, name string) []byte {
 	for f := range Fields(header) {
 		if f.Is(name) {
 			return f.Value
@@ -94,16 +95,16 @@ func lookup(header []byte, name string) []byte {
 	return nil
 }
 
-// AppendFields appends the fields of a header that have one of some names, in any case, and an empty line:
-// HEADER.FIELDS. With not, it appends the other fields: HEADER.FIELDS.NOT.
-func AppendFields(dst, header []byte, names []string, not bool) []byte {
+// AppendFields implements HEADER.FIELDS: it appends the header fields that match one of names, ignoring case,
+// followed by a blank line. If exclude is true it appends the other fields instead, for HEADER.FIELDS.NOT.
+func AppendFields(dst, header []byte, names []string, exclude bool) []byte {
 	size := 0
 	for f := range Fields(header) {
-		if size += len(f.Raw); slices.ContainsFunc(names, f.Is) != not {
+		if size += len(f.Raw); slices.ContainsFunc(names, f.Is) != exclude {
 			dst = append(dst, f.Raw...)
 		}
 	}
-	if size == len(header) && !not {
+	if size == len(header) && !exclude {
 		return append(dst, "\r\n"...)
 	}
 	return append(dst, firstLine(header[size:])...)

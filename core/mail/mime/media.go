@@ -7,54 +7,55 @@ import (
 	"strings"
 )
 
-// media is the value of Content-Type.
-type media struct {
+// mediaType is a parsed Content-Type value.
+type mediaType struct {
 	main, sub string
-	params    params
-	declared  bool // the part has the field
+	params    paramList
+	declared  bool // the part has a Content-Type field
 }
 
-// media returns the type of a part. Without a valid one it is text/plain (RFC 2045 §5.2).
-func (p *Part) media() media {
-	value := lookup(p.fields, "Content-Type")
+// contentType returns the part's media type. A missing or invalid type defaults to text/plain (RFC 2045
+// §5.2).
+func (p *Part) contentType() mediaType {
+	value := lookupField(p.fields, "Content-Type")
 	s := newScanner(value)
-	m := media{main: s.word(tokenSpecials), declared: value != nil}
+	m := mediaType{main: s.readWord(tokenSpecials), declared: value != nil}
 	if s.accept('/') {
-		m.sub = s.word(tokenSpecials)
+		m.sub = s.readWord(tokenSpecials)
 	}
 	if m.main == "" || m.sub == "" {
 		m.main, m.sub = "text", "plain"
 	}
-	m.params = s.params()
+	m.params = s.readParams()
 	return m
 }
 
-// is reports whether the type is main/sub, in any case. An empty sub matches all.
-func (m media) is(main, sub string) bool {
+// matchesType reports whether the media type is main/sub, ignoring case. An empty sub matches any subtype.
+func (m mediaType) matchesType(main, sub string) bool {
 	return equalFold(m.main, main) && (sub == "" || equalFold(m.sub, sub))
 }
 
-// equalFold reports whether a text is an ASCII word, in any case.
+// equalFold reports whether text equals an ASCII word, ignoring ASCII case only.
 func equalFold(text, word string) bool {
 	return len(text) == len(word) && strings.EqualFold(text, word)
 }
 
-// encoding returns the transfer encoding of a part.
-func (p *Part) encoding() string {
-	s := newScanner(lookup(p.fields, "Content-Transfer-Encoding"))
-	if word := s.word(tokenSpecials); word != "" && s.rest == "" {
+// transferEncoding returns the part's Content-Transfer-Encoding, which defaults to 7bit.
+func (p *Part) transferEncoding() string {
+	s := newScanner(lookupField(p.fields, "Content-Transfer-Encoding"))
+	if word := s.readWord(tokenSpecials); word != "" && s.rest == "" {
 		return word
 	}
 	return "7bit"
 }
 
-// param is a parameter of Content-Type or Content-Disposition. A name that ends in * has an extended value:
-// a charset, a language, and text with percent escapes (RFC 2231).
+// param is a parameter of Content-Type or Content-Disposition. If the name ends in *, the value is in
+// extended form: a charset, a language and percent-encoded text (RFC 2231).
 type param struct{ name, value string }
 
-type params []param
+type paramList []param
 
-func (list params) get(name string) (string, bool) {
+func (list paramList) get(name string) (string, bool) {
 	for _, p := range list {
 		if equalFold(p.name, name) {
 			return p.value, true
@@ -63,26 +64,26 @@ func (list params) get(name string) (string, bool) {
 	return "", false
 }
 
-// params reads parameters up to the end of the value. It skips malformed ones.
-func (s *scanner) params() params {
-	var list params
+// readParams parses the parameters in the rest of the value, skipping malformed parameters.
+func (s *scanner) readParams() paramList {
+	var list paramList
 	for {
 		semicolon := strings.IndexByte(s.rest, ';')
 		if semicolon < 0 {
 			return joinContinuations(list)
 		}
 		s.advance(semicolon + 1)
-		name := s.word(tokenSpecials)
+		name := s.readWord(tokenSpecials)
 		if name == "" || !s.accept('=') {
 			continue
 		}
-		// Mailers leave out the quotes around values such as ----=_Part_1 and =?utf-8?q?name?=.
-		value, _ := s.wordOrQuoted(`;("`)
+		// Some mailers omit the quotes around values such as ----=_Part_1 and =?utf-8?q?name?=.
+		value, _ := s.readWordOrQuoted(`;("`)
 		list = append(list, param{name, value})
 	}
 }
 
-// continuation is a piece of a long parameter: name*, or name*0, name*1* and so on (RFC 2231 §3).
+// continuation is one segment of an RFC 2231 §3 parameter, named name*, name*0, name*1* and so on.
 type continuation struct {
 	param
 	base     string
@@ -90,8 +91,9 @@ type continuation struct {
 	extended bool
 }
 
-// joinContinuations returns the plain parameters, and then the long ones by name, each in one piece.
-func joinContinuations(list params) params {
+// joinContinuations reassembles continued parameters. It returns the ordinary parameters first, followed by
+// the reassembled parameters sorted by name.
+func joinContinuations(list paramList) paramList {
 	var pieces []continuation
 	list = slices.DeleteFunc(list, func(p param) bool {
 		base, number, ok := strings.Cut(p.name, "*")
@@ -118,8 +120,9 @@ func joinContinuations(list params) params {
 	return list
 }
 
-// appendJoined appends the sorted pieces of one parameter: as one, or as they are if a number is missing.
-func appendJoined(list params, pieces []continuation) params {
+// appendJoined appends the sorted segments of one parameter as a single parameter, or unchanged if a segment
+// is missing.
+func appendJoined(list paramList, pieces []continuation) paramList {
 	extended, complete := false, true
 	for i, p := range pieces {
 		extended, complete = extended || p.extended, complete && p.index == i

@@ -22,10 +22,10 @@ func describe(message []byte) string {
 	root := Parse(message)
 	var out strings.Builder
 	fmt.Fprintf(&out, "ENVELOPE %q\n", AppendEnvelope(nil, message))
-	fmt.Fprintf(&out, "BODY, IMAP4rev2 %s\n", root.AppendStructure(nil, Format{Rev2: true}))
-	fmt.Fprintf(&out, "BODYSTRUCTURE %s\n", root.AppendStructure(nil, Format{Extended: true}))
+	fmt.Fprintf(&out, "BODY, IMAP4rev2 %s\n", root.AppendStructure(nil, StructureOptions{Rev2: true}))
+	fmt.Fprintf(&out, "BODYSTRUCTURE %s\n", root.AppendStructure(nil, StructureOptions{Extended: true}))
 	fmt.Fprintf(&out, "PREVIEW %q\n", Preview(message, root))
-	fmt.Fprintf(&out, "texts %q\n", slices.Collect(Texts(message, root, false)))
+	fmt.Fprintf(&out, "texts %q\n", slices.Collect(SearchTexts(message, root, false)))
 	var walk func(path []int)
 	walk = func(path []int) {
 		for s, name := range []string{"whole", "HEADER", "TEXT", "MIME"} {
@@ -48,14 +48,14 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-// With bare LF a message has the same sections, envelope and preview.
+// A message with bare LF line endings has the same sections, envelope and preview as with CRLF.
 func TestBareLineFeeds(t *testing.T) {
 	bare := func(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 	for _, path := range samples(t) {
 		a := read(t, path)
 		b := bare(a)
 		rootA, rootB := Parse(a), checkMessage(t, b)
-		if !slices.EqualFunc(rootA.flatten(nil, 0), rootB.flatten(nil, 0), func(x, y storedPart) bool {
+		if !slices.EqualFunc(rootA.appendStored(nil, 0), rootB.appendStored(nil, 0), func(x, y storedPart) bool {
 			return bytes.Equal(bare(a[x.Header:x.Body]), b[y.Header:y.Body]) &&
 				bytes.Equal(bare(a[x.Body:x.End]), b[y.Body:y.End]) &&
 				x.Lines == y.Lines && x.Depth == y.Depth
@@ -72,13 +72,13 @@ func TestBareLineFeeds(t *testing.T) {
 func TestMissingSections(t *testing.T) {
 	root := Parse(read(t, "testdata/nested.eml"))
 	for _, path := range [][]int{{0}, {-1}, {4}, {1, 3}, {2, 2}, {2, 1, 1}, {3, 3}} {
-		if _, _, ok := root.Section(path, Whole); ok {
+		if _, _, ok := root.Section(path, SectionWhole); ok {
 			t.Errorf("part %v exists", path)
 		}
 	}
 }
 
-// The stored form never changes: old summaries must be read for ever.
+// The serialized form must never change, because stored summaries have to stay readable.
 func TestStoredForm(t *testing.T) {
 	stored, err := codec.Marshal(Parse([]byte("Content-Type:message/rfc822\n\nTo:a\nX:y\n\nb\n")))
 	want := "\x82\xa5\x02\x18\x1d\x03\x18\x29\x04\x04\x05\x02\x07\x58\x1cContent-Type:message/rfc822\n" +
@@ -92,10 +92,10 @@ func TestMalformedStoredForm(t *testing.T) {
 	for name, list := range map[string][]storedPart{
 		"no root":             {},
 		"two roots":           {{}, {}},
-		"a level is missing":  {{Kind: multipart}, {Depth: 2}},
+		"a level is missing":  {{Kind: kindMultipart}, {Depth: 2}},
 		"a child of a leaf":   {{}, {Depth: 1}},
-		"no enclosed message": {{Kind: enclosing}},
-		"a child outside":     {{Kind: multipart, End: 1}, {Depth: 1, End: 2}},
+		"no enclosed message": {{Kind: kindMessage}},
+		"a child outside":     {{Kind: kindMultipart, End: 1}, {Depth: 1, End: 2}},
 	} {
 		stored, _ := codec.Marshal(list)
 		if err := codec.Unmarshal(stored, new(Part)); !errors.Is(err, codec.ErrMalformed) {
@@ -104,7 +104,8 @@ func TestMalformedStoredForm(t *testing.T) {
 	}
 }
 
-// Messages beyond the limits keep the contract. Fuzzing makes none of this size.
+// The package's guarantees hold for messages that exceed the limits, which are larger than any that fuzzing
+// generates.
 func TestLimits(t *testing.T) {
 	const mixed = "Content-Type: multipart/mixed; boundary=b\n\n"
 	long, deep := strings.Repeat("x", 1000), ""
@@ -129,11 +130,11 @@ func TestLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			last := checkMessage(t, []byte(tt.message))
-			parts := len(last.flatten(nil, 0))
+			parts := len(last.appendStored(nil, 0))
 			for len(last.Parts) > 0 {
 				last = last.Parts[len(last.Parts)-1]
 			}
-			got := string(last.AppendStructure(nil, Format{}))
+			got := string(last.AppendStructure(nil, StructureOptions{}))
 			if parts != tt.parts || !strings.Contains(got, tt.last) {
 				t.Errorf("%d parts, and the last is %s", parts, got)
 			}
@@ -158,7 +159,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// A byte of an address can take nine in an envelope, and 16 while it is parsed.
+// Each byte of an address can expand to nine bytes in an envelope, and to 16 during parsing.
 func TestEnvelopeOfHugeHeader(t *testing.T) {
 	from := "From: \"" + strings.Repeat("\x00", 100_000) + "\" <a@b>\n"
 	got := AppendEnvelope(nil, []byte(strings.Repeat(from, 10)+"Subject: last\n"))
@@ -203,7 +204,7 @@ func TestSearch(t *testing.T) {
 	} {
 		for i, headers := range []bool{false, true} {
 			found := false
-			for text := range Texts(message, Parse(message), headers) {
+			for text := range SearchTexts(message, Parse(message), headers) {
 				if found = strings.Contains(Fold(text), Fold(needle)); found {
 					break
 				}
@@ -215,16 +216,17 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-// The pieces are Fold of the whole, also where a step ends within a letter, or between its accents.
-func TestFolded(t *testing.T) {
+// The chunks must equal Fold of the whole text, even if a chunk ends inside a character or between its
+// combining marks.
+func TestFoldChunks(t *testing.T) {
 	for short := range 8 {
-		text := strings.Repeat("x", foldStep-short) + "ü\u0301\u0323\ufdfa end"
-		pieces := slices.Collect(Folded(text))
+		text := strings.Repeat("x", foldChunkSize-short) + "ü\u0301\u0323\ufdfa end"
+		pieces := slices.Collect(FoldChunks(text))
 		if len(pieces) != 2 || pieces[0]+pieces[1][NeedleMax:] != Fold(text) {
 			t.Errorf("%d bytes before the step: %d other pieces", short, len(pieces))
 		}
 	}
-	if got := slices.Collect(Folded("")); !slices.Equal(got, []string{""}) {
+	if got := slices.Collect(FoldChunks("")); !slices.Equal(got, []string{""}) {
 		t.Errorf("the empty text has the pieces %q", got)
 	}
 }
@@ -235,9 +237,9 @@ func TestFolded(t *testing.T) {
 func FuzzFolded(f *testing.F) {
 	f.Add("ü\u0301\u0323\ufdfa end", uint8(3))
 	f.Fuzz(func(t *testing.T, end string, short uint8) {
-		text := strings.Repeat("x", foldStep-int(short)) + strings.ToValidUTF8(end, "?")
+		text := strings.Repeat("x", foldChunkSize-int(short)) + strings.ToValidUTF8(end, "?")
 		whole := ""
-		for piece := range Folded(text) {
+		for piece := range FoldChunks(text) {
 			whole += piece[min(len(whole), NeedleMax):]
 		}
 		if whole != Fold(text) {
@@ -270,7 +272,7 @@ func binary(encoding, body string) (string, error) {
 	return string(data), err
 }
 
-// Binary undoes the encoders of the standard library.
+// Binary decodes the output of the standard library's encoders.
 func TestBinary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		data := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "data")
@@ -300,7 +302,7 @@ func TestBinaryOfMalformedParts(t *testing.T) {
 			t.Errorf("%q: got %q, %v", tt, got, err)
 		}
 	}
-	if _, err := binary("x-uuencode", "a"); !errors.Is(err, ErrEncoding) {
+	if _, err := binary("x-uuencode", "a"); !errors.Is(err, ErrUnknownEncoding) {
 		t.Errorf("an unknown encoding: %v", err)
 	}
 }
@@ -336,6 +338,6 @@ func BenchmarkFetch(b *testing.B) {
 	header, root := read(b, "testdata/plain.eml"), Parse(read(b, "testdata/nested.eml"))
 	var dst []byte
 	for b.Loop() {
-		dst = root.AppendStructure(AppendEnvelope(dst[:0], header), Format{Extended: true})
+		dst = root.AppendStructure(AppendEnvelope(dst[:0], header), StructureOptions{Extended: true})
 	}
 }

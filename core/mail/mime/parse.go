@@ -5,90 +5,91 @@ import (
 	"slices"
 )
 
-// Limits of one message. A stored part takes up to 32 bytes besides its fields.
+// Parsing limits per message. A serialized part takes up to 32 bytes in addition to its header fields.
 const (
-	depthMax    = 32
-	partsMax    = 2000
-	fieldsMax   = 192 << 10 // bytes of the fields of all parts
-	reserve     = 64 << 10  // the last bytes of these are for types and encodings
-	boundaryMax = 80        // bytes of a boundary that are compared; RFC 2046 allows 70
+	depthMax         = 32
+	partsMax         = 2000
+	fieldsMax        = 192 << 10 // total bytes of header fields retained from all parts
+	essentialReserve = 64 << 10  // share of fieldsMax reserved for essentialFields
+	boundaryMax      = 80        // leading bytes of a boundary that are compared; RFC 2046 allows 70
 )
 
-// The fields that a Part keeps.
+// The header fields that a Part retains.
 var (
 	essentialFields = []string{"Content-Type", "Content-Transfer-Encoding"}
 	contentFields   = []string{"Content-ID", "Content-Description", "Content-MD5", "Content-Disposition",
 		"Content-Language", "Content-Location"}
 )
 
-// Parse returns the structure of a message. It keeps no reference to the bytes.
+// Parse returns the MIME structure of a message. The result does not reference message.
 func Parse(message []byte) *Part {
-	p := parser{message: message, room: fieldsMax}
-	root, _ := p.part(0, place{})
+	p := parser{message: message, fieldBudget: fieldsMax}
+	root, _ := p.parsePart(0, partContext{})
 	return root
 }
 
-// parser reads a message once, from its beginning to its end.
+// parser holds the state of a single forward pass over a message.
 type parser struct {
-	message    []byte
-	boundaries [][]byte // of the open multiparts, outermost first
-	parts      int      // so far
-	room       int      // bytes left for fields
+	message     []byte
+	boundaries  [][]byte // boundaries of the enclosing multiparts, outermost first
+	parts       int      // number of parts parsed so far
+	fieldBudget int      // bytes of fieldsMax remaining
 }
 
-// place is what a part knows of its parent.
-type place struct {
+// partContext describes the position of a part within its parent.
+type partContext struct {
 	depth    int
-	enclosed bool // the part is a message in another
-	digest   bool // the part is a message/rfc822 unless it says otherwise
+	enclosed bool // the part is an encapsulated message
+	digest   bool // the parent is a digest, so the default type is message/rfc822
 }
 
-// delimiter is a line that ends a part, or the end of the message.
+// delimiter is the boundary line that ends a part, or the end of the message.
 type delimiter struct {
-	level      int // index of its boundary; -1 at the end of the message
-	start, end int // of the line
+	level      int // index into parser.boundaries; -1 at the end of the message
+	start, end int // offsets of the line
 	closing    bool
 }
 
-// part reads the part that begins at an offset, and returns it with the delimiter that ends it.
-func (p *parser) part(start int, at place) (*Part, delimiter) {
+// parsePart parses the part at offset start, and returns it with the delimiter that ends it.
+func (p *parser) parsePart(start int, parent partContext) (*Part, delimiter) {
 	p.parts++
 	body := p.headerEnd(start)
 	part := &Part{Header: int64(start), Body: int64(body)}
-	complete := p.keepFields(part, at.enclosed)
-	media := part.media()
+	complete := p.copyFields(part, parent.enclosed)
+	media := part.contentType()
 	switch {
-	case media.is("multipart", ""):
-		part.kind = multipart
-	case media.is("message", "rfc822"), media.is("message", "global"), at.digest && !media.declared:
-		part.kind = enclosing
+	case media.matchesType("multipart", ""):
+		part.kind = kindMultipart
+	case media.matchesType("message", "rfc822"), media.matchesType("message", "global"), parent.digest &&
+		!media.declared:
+		part.kind = kindMessage
 	}
-	if !complete || part.kind != leaf && (at.depth == depthMax || p.parts == partsMax) {
-		part.kind = opaque
+	if !complete || part.kind != kindLeaf && (parent.depth == depthMax || p.parts == partsMax) {
+		part.kind = kindOpaque
 	}
 	var next delimiter
-	inner := place{depth: at.depth + 1, enclosed: part.kind == enclosing,
-		digest: media.is("multipart", "digest")}
-	if boundary, ok := media.params.get("boundary"); ok && part.kind == multipart {
-		next = p.multipart(part, boundary, inner)
-	} else if part.kind == enclosing {
+	inner := partContext{depth: parent.depth + 1, enclosed: part.kind == kindMessage,
+		digest: media.matchesType("multipart", "digest")}
+	if boundary, ok := media.params.get("boundary"); ok && part.kind == kindMultipart {
+		next = p.parseMultipart(part, boundary, inner)
+	} else if part.kind == kindMessage {
 		part.Parts = make([]*Part, 1)
-		part.Parts[0], next = p.part(body, inner)
+		part.Parts[0], next = p.parsePart(body, inner)
 	} else {
 		next = p.nextDelimiter(body)
 	}
-	p.finish(part, next)
+	p.finishPart(part, next)
 	return part, next
 }
 
-// multipart reads the body of a multipart, and returns the delimiter of an outer one that ends it.
-func (p *parser) multipart(part *Part, boundary string, inner place) delimiter {
+// parseMultipart parses the body of a multipart and returns the outer delimiter that ends it.
+func (p *parser) parseMultipart(part *Part, boundary string, inner partContext) delimiter {
 	level := len(p.boundaries)
 	p.boundaries = append(p.boundaries, []byte(boundary[:min(len(boundary), boundaryMax)]))
 	next := p.nextDelimiter(int(part.Body))
 	for next.level == level && !next.closing {
 		var child *Part
-		child, next = p.part(next.end, inner)
+		child, next = p.parsePart(next.end, inner)
 		part.Parts = append(part.Parts, child)
 	}
 	p.boundaries = p.boundaries[:level]
@@ -99,29 +100,30 @@ func (p *parser) multipart(part *Part, boundary string, inner place) delimiter {
 	return next
 }
 
-// finish sets the end of a part. The line end before a delimiter belongs to the delimiter (RFC 2046 §5.1.1),
-// unless it ends another delimiter.
-func (p *parser) finish(part *Part, next delimiter) {
+// finishPart sets a part's end offset and line count. The line break before a delimiter belongs to that
+// delimiter (RFC 2046 §5.1.1), unless it terminates another delimiter.
+func (p *parser) finishPart(part *Part, next delimiter) {
 	text := p.message[part.Header:next.start]
 	if next.level >= 0 {
 		text = trimLineEnd(text)
 	}
 	part.End = max(part.End, part.Header+int64(len(text)))
-	if int64(next.start) == part.Body { // the header may lose its last line end
+	if int64(next.start) == part.Body { // the header's final line break may belong to the delimiter
 		part.Body = part.End
-		if part.kind == enclosing {
+		if part.kind == kindMessage {
 			*part.Parts[0] = Part{Header: part.End, Body: part.End, End: part.End}
 		}
 	}
 	if n := len(part.Parts); n > 0 {
 		part.End = max(part.End, part.Parts[n-1].End)
 	}
-	if part.kind != multipart {
+	if part.kind != kindMultipart {
 		part.lines = int64(bytes.Count(p.message[part.Body:part.End], []byte("\n")))
 	}
 }
 
-// headerEnd returns the offset behind the empty line of a header, or that of a delimiter that comes first.
+// headerEnd returns the offset after the blank line that ends a header, or the offset of a delimiter that
+// occurs first.
 func (p *parser) headerEnd(offset int) int {
 	for offset < len(p.message) {
 		if _, ok := p.delimiterAt(offset); ok {
@@ -135,32 +137,32 @@ func (p *parser) headerEnd(offset int) int {
 	return offset
 }
 
-// keepFields copies the fields that BODYSTRUCTURE shows into a part. It reports whether the essential ones
-// fit.
-func (p *parser) keepFields(part *Part, enclosed bool) bool {
+// copyFields copies the header fields needed for BODYSTRUCTURE into the part. It reports whether the
+// essential fields fit in the budget.
+func (p *parser) copyFields(part *Part, enclosed bool) bool {
 	complete := true
 	for f := range Fields(p.message[part.Header:part.Body]) {
 		essential := slices.ContainsFunc(essentialFields, f.Is)
 		shown := slices.ContainsFunc(contentFields, f.Is) ||
 			enclosed && slices.ContainsFunc(envelopeFields[:], f.Is)
 		switch {
-		case essential && len(f.Raw) > min(p.room, reserve):
+		case essential && len(f.Raw) > min(p.fieldBudget, essentialReserve):
 			complete = false
-		case essential, shown && len(f.Raw) <= p.room-reserve:
+		case essential, shown && len(f.Raw) <= p.fieldBudget-essentialReserve:
 			part.fields = append(part.fields, f.Raw...)
-			p.room -= len(f.Raw)
+			p.fieldBudget -= len(f.Raw)
 		}
 	}
 	return complete
 }
 
-// nextDelimiter returns the first delimiter from the beginning of a line on.
+// nextDelimiter returns the first delimiter at or after offset, which must be the start of a line.
 func (p *parser) nextDelimiter(offset int) delimiter {
 	for len(p.boundaries) > 0 {
 		if d, ok := p.delimiterAt(offset); ok {
 			return d
 		}
-		// Base64 has no dash, so this search passes an attachment at once.
+		// Base64 contains no dash, so this search skips an entire attachment.
 		dash := bytes.IndexByte(p.message[offset:], '-')
 		if dash < 0 {
 			break
@@ -172,8 +174,8 @@ func (p *parser) nextDelimiter(offset int) delimiter {
 	return delimiter{level: -1, start: len(p.message), end: len(p.message)}
 }
 
-// delimiterAt reports whether the line at an offset is a delimiter. A line needs only to begin with a
-// boundary (RFC 2046 §5.1.1). The longest boundary wins, and then the innermost.
+// delimiterAt reports whether the line at offset is a delimiter. The line only has to start with a boundary
+// (RFC 2046 §5.1.1). If several boundaries match, the longest wins, and then the innermost.
 func (p *parser) delimiterAt(offset int) (delimiter, bool) {
 	if !bytes.HasPrefix(p.message[offset:], []byte("--")) || p.parts == partsMax {
 		return delimiter{}, false

@@ -6,60 +6,60 @@ import (
 	"granary/core/lib/codec"
 )
 
-// Part is a message, or one of its MIME parts. The codec can store it.
+// Part describes a message or one of its MIME parts. It can be serialized with package codec.
 type Part struct {
-	// Offsets in the whole message. The header is [Header, Body), with its empty line. The body is [Body,
-	// End).
+	// Byte offsets into the complete message. The header, including its blank line, is [Header, Body), and
+	// the body is [Body, End).
 	Header, Body, End int64
-	// Parts are the parts of a multipart, or the one message in a message/rfc822.
+	// Parts holds the children of a multipart, or the single message encapsulated in a message/rfc822.
 	Parts []*Part
 
-	kind   kind
-	lines  int64  // of the body
-	fields []byte // the lines of the header that BODYSTRUCTURE shows
+	kind   partKind
+	lines  int64  // number of lines in the body
+	fields []byte // raw header fields needed for BODYSTRUCTURE
 }
 
-// kind says what the body of a part is. The values are stored.
-type kind uint8
+// partKind classifies the body of a part. The values are persisted and must not change.
+type partKind uint8
 
 const (
-	leaf      kind = iota // content
-	multipart             // Parts, perhaps none
-	enclosing             // a message, which is Parts[0]
-	opaque                // not looked into, because of a limit
+	kindLeaf      partKind = iota // content without children
+	kindMultipart                 // zero or more children in Parts
+	kindMessage                   // an encapsulated message in Parts[0]
+	kindOpaque                    // not parsed because a limit was reached
 )
 
-// storedPart is a part without its children, which follow it in a list. A tree would be too deep for the
-// codec.
+// storedPart is the serialized form of one part. Parts are stored as a flat list in preorder, because a tree
+// would exceed the codec's nesting limit.
 type storedPart struct {
-	Header int64  `cbor:"1,keyasint,omitempty"`
-	Body   int64  `cbor:"2,keyasint,omitempty"`
-	End    int64  `cbor:"3,keyasint,omitempty"`
-	Lines  int64  `cbor:"4,keyasint,omitempty"`
-	Kind   kind   `cbor:"5,keyasint,omitempty"`
-	Depth  int    `cbor:"6,keyasint,omitempty"`
-	Fields []byte `cbor:"7,keyasint,omitempty"`
+	Header int64    `cbor:"1,keyasint,omitempty"`
+	Body   int64    `cbor:"2,keyasint,omitempty"`
+	End    int64    `cbor:"3,keyasint,omitempty"`
+	Lines  int64    `cbor:"4,keyasint,omitempty"`
+	Kind   partKind `cbor:"5,keyasint,omitempty"`
+	Depth  int      `cbor:"6,keyasint,omitempty"`
+	Fields []byte   `cbor:"7,keyasint,omitempty"`
 }
 
-// MarshalCBOR returns the part and all parts in it as one list.
-func (p Part) MarshalCBOR() ([]byte, error) { return codec.Marshal(p.flatten(nil, 0)) }
+// MarshalCBOR encodes the part and its descendants as a flat list.
+func (p Part) MarshalCBOR() ([]byte, error) { return codec.Marshal(p.appendStored(nil, 0)) }
 
-func (p *Part) flatten(list []storedPart, depth int) []storedPart {
+func (p *Part) appendStored(list []storedPart, depth int) []storedPart {
 	list = append(list, storedPart{p.Header, p.Body, p.End, p.lines, p.kind, depth, p.fields})
 	for _, child := range p.Parts {
-		list = child.flatten(list, depth+1)
+		list = child.appendStored(list, depth+1)
 	}
 	return list
 }
 
-// UnmarshalCBOR reads the output of MarshalCBOR. It refuses parts that do not nest.
+// UnmarshalCBOR decodes the output of MarshalCBOR. It rejects parts whose offsets are not properly nested.
 func (p *Part) UnmarshalCBOR(data []byte) error {
 	var list []storedPart
 	if err := codec.Unmarshal(data, &list); err != nil {
 		return err
 	}
 	parts := make([]Part, len(list))
-	var path []*Part // from the root to the part before
+	var path []*Part // the previous part and its ancestors, root first
 	for i, s := range list {
 		parts[i] = Part{Header: s.Header, Body: s.Body, End: s.End,
 			kind: s.Kind, lines: s.Lines, fields: s.Fields}
@@ -71,75 +71,78 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 		}
 		path = append(path, &parts[i])
 	}
-	if len(parts) == 0 || !parts[0].nests(0, parts[0].End) {
+	if len(parts) == 0 || !parts[0].isWellNested(0, parts[0].End) {
 		return fmt.Errorf("%w: the MIME parts do not nest", codec.ErrMalformed)
 	}
 	*p = parts[0]
 	return nil
 }
 
-// nests reports whether the part lies in [from, to), and has the children that its kind allows, in order.
-func (p *Part) nests(from, to int64) bool {
+// isWellNested reports whether the part lies within [from, to) and has a valid number of children for its
+// kind, all in order and well nested.
+func (p *Part) isWellNested(from, to int64) bool {
 	if p.Header < from || p.Body < p.Header || p.End < p.Body || to < p.End || p.lines < 0 {
 		return false
 	}
 	from = p.Body
 	for _, child := range p.Parts {
-		if !child.nests(from, p.End) {
+		if !child.isWellNested(from, p.End) {
 			return false
 		}
 		from = child.End
 	}
-	if p.kind == enclosing {
+	if p.kind == kindMessage {
 		return len(p.Parts) == 1
 	}
-	return p.kind == multipart || len(p.Parts) == 0
+	return p.kind == kindMultipart || len(p.Parts) == 0
 }
 
-// Find returns the part of the message p that has some part numbers, or nil. No numbers name p itself.
+// Find returns the part of message p with the given IMAP part numbers, or nil if there is none. An empty path
+// returns p itself.
 func (p *Part) Find(path []int) *Part {
 	for i, number := range path {
 		inner := i < len(path)-1
 		switch {
-		case p.kind == multipart && number >= 1 && number <= len(p.Parts):
+		case p.kind == kindMultipart && number >= 1 && number <= len(p.Parts):
 			p = p.Parts[number-1]
-		case p.kind == multipart, number != 1, inner && p.kind != enclosing:
+		case p.kind == kindMultipart, number != 1, inner && p.kind != kindMessage:
 			return nil
 		}
-		if inner && p.kind == enclosing {
+		if inner && p.kind == kindMessage {
 			p = p.Parts[0]
 		}
 	}
 	return p
 }
 
-// Specifier is what follows the part numbers in the name of a section.
+// Specifier is the keyword that follows the part numbers in an IMAP section, such as HEADER in
+// BODY[1.HEADER].
 type Specifier uint8
 
-// The specifiers of RFC 9051 §6.4.5.1.
+// The section specifiers of RFC 9051 §6.4.5.1.
 const (
-	Whole  Specifier = iota // BODY[] and BODY[1.2]
-	Header                  // HEADER; for HEADER.FIELDS give these bytes to AppendFields
-	Text                    // TEXT
-	MIME                    // MIME
+	SectionWhole  Specifier = iota // BODY[] and BODY[1.2]
+	SectionHeader                  // HEADER; for HEADER.FIELDS, pass these bytes to AppendFields
+	SectionText                    // TEXT
+	SectionMIME                    // MIME
 )
 
-// Section returns where a section of the message p lies. If there is none, ok is false; Dovecot then
-// answers with an empty string.
+// Section returns the byte range of an IMAP section of message p. ok is false if the section does not exist,
+// in which case Dovecot responds with an empty string.
 func (p *Part) Section(path []int, s Specifier) (offset, n int64, ok bool) {
 	if p = p.Find(path); p == nil {
 		return 0, 0, false
 	}
-	if len(path) > 0 && (s == Header || s == Text) {
-		if p.kind != enclosing {
+	if len(path) > 0 && (s == SectionHeader || s == SectionText) {
+		if p.kind != kindMessage {
 			return 0, 0, false
 		}
 		p = p.Parts[0]
 	}
 	switch {
-	case s == Header || s == MIME:
+	case s == SectionHeader || s == SectionMIME:
 		return p.Header, p.Body - p.Header, true
-	case s == Whole && len(path) == 0:
+	case s == SectionWhole && len(path) == 0:
 		return p.Header, p.End - p.Header, true
 	}
 	return p.Body, p.End - p.Body, true

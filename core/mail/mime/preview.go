@@ -9,31 +9,32 @@ import (
 )
 
 const (
-	previewMax = 200       // characters (RFC 8970 §3.3)
-	plainMax   = 8 << 10   // bytes of plain text that a preview is looked for in
-	htmlMax    = 128 << 10 // the same for HTML, which often begins with long styles
+	previewMax   = 200       // characters (RFC 8970 §3.3)
+	plainScanMax = 8 << 10   // bytes of plain text scanned for a preview
+	htmlScanMax  = 128 << 10 // bytes of HTML scanned, which often starts with long styles
 )
 
-// Preview returns the beginning of the text of a message (RFC 8970): up to 200 characters of UTF-8 on one
-// line. It leaves out markup, and quoted lines unless there are no others. Root must be the result of Parse
-// for the message.
+// Preview returns the start of a message's text (RFC 8970) as a single line of up to 200 UTF-8 characters. It
+// omits markup, and omits quoted lines unless the text has no other lines. root must be the result of
+// Parse(message).
 func Preview(message []byte, root *Part) string {
-	p := root.firstText()
+	p := root.firstTextPart()
 	if p == nil {
 		return ""
 	}
 	body := message[p.Body:p.End]
-	if p.media().is("text", "html") {
-		return firstWords(stripTags(p.text(firstLines(body, htmlMax))), false)
+	if p.contentType().matchesType("text", "html") {
+		return previewText(stripTags(p.bodyText(firstLines(body, htmlScanMax))), false)
 	}
-	text := p.text(firstLines(body, plainMax))
-	if own := firstWords(text, true); own != "" {
+	text := p.bodyText(firstLines(body, plainScanMax))
+	if own := previewText(text, true); own != "" {
 		return own
 	}
-	return firstWords(text, false)
+	return previewText(text, false)
 }
 
-// firstLines returns up to n bytes of a body. It cuts between lines if it can, where no character is split.
+// firstLines returns at most n bytes of body. Where possible it cuts at a line break, so that no character is
+// split.
 func firstLines(body []byte, n int) []byte {
 	if len(body) <= n {
 		return body
@@ -44,21 +45,21 @@ func firstLines(body []byte, n int) []byte {
 	return body[:n]
 }
 
-// firstText returns the first part that is text and no attachment, or nil. Of alternatives it prefers plain
-// text.
-func (p *Part) firstText() *Part {
-	m := p.media()
-	disposition, _ := p.disposition()
-	if p.kind == leaf && m.is("text", "") && !equalFold(disposition, "attachment") {
+// firstTextPart returns the first text part that is not an attachment, or nil. Within multipart/alternative
+// it prefers text/plain.
+func (p *Part) firstTextPart() *Part {
+	m := p.contentType()
+	disposition, _ := p.contentDisposition()
+	if p.kind == kindLeaf && m.matchesType("text", "") && !equalFold(disposition, "attachment") {
 		return p
 	}
 	var first *Part
 	for _, child := range p.Parts {
-		text := child.firstText()
+		text := child.firstTextPart()
 		if text == nil || text.Body == text.End {
 			continue
 		}
-		if !m.is("multipart", "alternative") || text.media().is("text", "plain") {
+		if !m.matchesType("multipart", "alternative") || text.contentType().matchesType("text", "plain") {
 			return text
 		}
 		if first == nil {
@@ -68,8 +69,9 @@ func (p *Part) firstText() *Part {
 	return first
 }
 
-// firstWords returns the first previewMax characters that can be seen, with one space between words.
-func firstWords(text string, skipQuoted bool) string {
+// previewText returns the first previewMax visible characters of text, with white space collapsed to single
+// spaces.
+func previewText(text string, skipQuoted bool) string {
 	out := make([]rune, 0, previewMax)
 	for line := range strings.Lines(text) {
 		if skipQuoted && line[0] == '>' {
@@ -82,7 +84,7 @@ func firstWords(text string, skipQuoted bool) string {
 				return strings.TrimSuffix(string(out), " ")
 			case space && len(out) > 0 && out[len(out)-1] != ' ':
 				out = append(out, ' ')
-			case !space && !unicode.IsControl(r) && !strings.ContainsRune(padding, r):
+			case !space && !unicode.IsControl(r) && !strings.ContainsRune(invisibleChars, r):
 				out = append(out, r)
 			}
 		}
@@ -90,19 +92,20 @@ func firstWords(text string, skipQuoted bool) string {
 	return strings.TrimSuffix(string(out), " ")
 }
 
-// padding are the invisible characters that newsletters fill their first lines with.
-const padding = "\u00ad\u034f\u200b\u200c\ufeff"
+// invisibleChars holds the invisible characters that newsletters use to pad their first lines.
+const invisibleChars = "\u00ad\u034f\u200b\u200c\ufeff"
 
-// Elements of HTML whose content is no part of a preview, and those that do not separate words.
+// hiddenElements are the HTML elements whose content is excluded from a preview. inlineElements are the
+// elements that do not separate words.
 var (
 	hiddenElements = []string{"style", "script", "title", "blockquote"}
 	inlineElements = []string{"a", "b", "i", "u", "em", "strong", "span", "font", "sub", "sup", "code"}
 )
 
-// stripTags returns the text of an HTML document.
+// stripTags returns the text content of an HTML document.
 func stripTags(document string) string {
 	var out strings.Builder
-	hidden, depth := "", 0 // the element that hides the text, and how many of them are open
+	hidden, depth := "", 0 // the open hidden element and its nesting depth
 	for document != "" {
 		text, rest, found := strings.Cut(document, "<")
 		if depth == 0 {
@@ -132,8 +135,8 @@ func stripTags(document string) string {
 	return out.String()
 }
 
-// tagName returns the name, in lower case, of the tag whose < stood before a text. It is empty if that is no
-// tag.
+// tagName returns the lower-case name of a tag, given the text after its "<". The name is empty if the text
+// does not start a tag.
 func tagName(text string) (name string, closing bool) {
 	text, closing = strings.CutPrefix(text, "/")
 	n := 0

@@ -2,54 +2,55 @@ package mime
 
 import "strings"
 
-// The characters that end a word, besides spaces and controls.
+// Special characters that end a word, in addition to spaces and control characters.
 const (
 	atomSpecials    = `()<>[]:;@\,".` // RFC 5322
 	dotAtomSpecials = `()<>[]:;@\,"`
 	tokenSpecials   = `()<>[]:;@\,"/?=` // RFC 2045
 )
 
-// scanner reads the value of a structured field. Each method also skips the spaces and comments behind what
-// it read.
+// scanner tokenizes the value of a structured header field. Its methods skip any white space and comments
+// that follow the token they consume.
 type scanner struct {
 	rest    string
-	comment string // the last one that was skipped
+	comment string // the most recently skipped comment
 }
 
 func newScanner(value []byte) scanner {
-	s := scanner{rest: string(unfold(value))}
+	s := scanner{rest: string(unfoldValue(value))}
 	s.advance(0)
 	return s
 }
 
-// advance skips n bytes, and then spaces and comments.
+// advance consumes n bytes and any white space and comments that follow.
 func (s *scanner) advance(n int) {
 	for s.rest = s.rest[n:]; s.rest != ""; {
 		switch {
 		case isSpace(s.rest[0]):
 			s.rest = s.rest[1:]
-		case s.at('('):
-			s.comment, s.rest = enclosed(s.rest, ')')
+		case s.nextIs('('):
+			s.comment, s.rest = cutEnclosed(s.rest, ')')
 		default:
 			return
 		}
 	}
 }
 
-// at reports whether a character comes next.
-func (s *scanner) at(c byte) bool { return s.rest != "" && s.rest[0] == c }
+// nextIs reports whether the next character is c.
+func (s *scanner) nextIs(c byte) bool { return s.rest != "" && s.rest[0] == c }
 
-// accept reads a character if it comes next.
+// accept consumes the next character if it is c, and reports whether it did.
 func (s *scanner) accept(c byte) bool {
-	if !s.at(c) {
+	if !s.nextIs(c) {
 		return false
 	}
 	s.advance(1)
 	return true
 }
 
-// word reads up to a space, a control or one of some specials. The word may be empty.
-func (s *scanner) word(specials string) string {
+// readWord consumes characters up to a space, a control character or one of specials. The result may be
+// empty.
+func (s *scanner) readWord(specials string) string {
 	n := 0
 	for n < len(s.rest) && s.rest[n] > ' ' && strings.IndexByte(specials, s.rest[n]) < 0 {
 		n++
@@ -59,21 +60,22 @@ func (s *scanner) word(specials string) string {
 	return word
 }
 
-// wordOrQuoted reads a quoted string, or else a word. It reports whether there was either.
-func (s *scanner) wordOrQuoted(specials string) (string, bool) {
-	if !s.at('"') {
-		word := s.word(specials)
+// readWordOrQuoted consumes a quoted string or a word, and reports whether it found either.
+func (s *scanner) readWordOrQuoted(specials string) (string, bool) {
+	if !s.nextIs('"') {
+		word := s.readWord(specials)
 		return word, word != ""
 	}
 	var text string
-	text, s.rest = enclosed(s.rest, '"')
+	text, s.rest = cutEnclosed(s.rest, '"')
 	s.advance(0)
 	return text, true
 }
 
-// enclosed returns the content of the quoted string or comment that a text begins with, and the rest of the
-// text. Comments nest. The end of the text closes all.
-func enclosed(text string, closing byte) (content, rest string) {
+// cutEnclosed splits text, which must start with a quoted string or a comment, into the unescaped content and
+// the remainder. Comments may nest. If the closing character is missing, the content extends to the end of
+// text.
+func cutEnclosed(text string, closing byte) (content, rest string) {
 	var out []byte
 	for i, depth := 1, 1; i < len(text); i++ {
 		switch c := text[i]; {

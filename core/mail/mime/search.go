@@ -11,8 +11,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Fold returns a text in the form that SEARCH compares: without case, and decomposed (RFC 5051). Fold both
-// needle and haystack.
+// Fold returns text in the canonical form that SEARCH compares: case-folded and Unicode-decomposed (RFC
+// 5051). Both the search string and the searched text must be folded.
 func Fold(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return strings.ToUpper(text)
@@ -20,21 +20,22 @@ func Fold(text string) string {
 	return strings.ToTitle(norm.NFKD.String(text))
 }
 
-// NeedleMax is the length of the longest folded text that is found in the pieces of Folded, in bytes.
+// NeedleMax is the maximum length in bytes of a folded search string that is guaranteed to be found within
+// one chunk from FoldChunks.
 const NeedleMax = 4 << 10
 
-// foldStep is about how many bytes are folded at a time. Each can become eleven.
-const foldStep = 64 << 10
+// foldChunkSize is the approximate number of bytes folded at a time. Folding can expand each byte to eleven.
+const foldChunkSize = 64 << 10
 
-// Folded yields Fold of a text of UTF-8 in pieces, at least one. They overlap by NeedleMax bytes.
-func Folded(text string) iter.Seq[string] {
+// FoldChunks yields Fold(text) in one or more chunks that overlap by NeedleMax bytes. text must be UTF-8.
+func FoldChunks(text string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest, piece := text, ""; ; {
-			n := min(len(rest), foldStep)
+			n := min(len(rest), foldChunkSize)
 			for n < len(rest) && !utf8.RuneStart(rest[n]) {
 				n++
 			}
-			n += norm.NFKD.NextBoundaryInString(rest[n:], true) // Accents stay with their letter.
+			n += norm.NFKD.NextBoundaryInString(rest[n:], true) // keep combining marks with their base character
 			piece, rest = piece[max(0, len(piece)-NeedleMax):]+Fold(rest[:n]), rest[n:]
 			if !yield(piece) || rest == "" {
 				return
@@ -43,14 +44,14 @@ func Folded(text string) iter.Seq[string] {
 	}
 }
 
-// Texts yields what SEARCH BODY looks at, as UTF-8: the decoded body of each part that is text. With headers
-// it also yields each field of the message and of its parts, as "Name: value": SEARCH TEXT. Root must be the
-// result of Parse for the message.
-func Texts(message []byte, root *Part, headers bool) iter.Seq[string] {
-	return func(yield func(string) bool) { root.texts(message, headers, yield) }
+// SearchTexts yields the UTF-8 texts that SEARCH BODY examines: the decoded body of each text part. If
+// headers is true, as for SEARCH TEXT, it also yields every header field of the message and its parts as
+// "Name: value". root must be the result of Parse(message).
+func SearchTexts(message []byte, root *Part, headers bool) iter.Seq[string] {
+	return func(yield func(string) bool) { root.yieldTexts(message, headers, yield) }
 }
 
-func (p *Part) texts(message []byte, headers bool, yield func(string) bool) bool {
+func (p *Part) yieldTexts(message []byte, headers bool, yield func(string) bool) bool {
 	if headers {
 		for f := range Fields(message[p.Header:p.Body]) {
 			if !yield(toUTF8(f.Name, "") + ": " + f.Text()) {
@@ -59,37 +60,38 @@ func (p *Part) texts(message []byte, headers bool, yield func(string) bool) bool
 		}
 	}
 	for _, child := range p.Parts {
-		if !child.texts(message, headers, yield) {
+		if !child.yieldTexts(message, headers, yield) {
 			return false
 		}
 	}
-	m := p.media()
-	if len(p.Parts) == 0 && (m.is("text", "") || m.is("message", "") || m.is("multipart", "")) {
-		return yield(p.text(message[p.Body:p.End]))
+	m := p.contentType()
+	if len(p.Parts) == 0 && (m.matchesType("text", "") || m.matchesType("message", "") || m.matchesType("multipart",
+		"")) {
+		return yield(p.bodyText(message[p.Body:p.End]))
 	}
 	return true
 }
 
-// text returns the body of a part as UTF-8. A body in an unknown transfer encoding is taken as it is.
-func (p *Part) text(body []byte) string {
-	body, _ = p.decode(body)
-	charset, _ := p.media().params.get("charset")
+// bodyText decodes the part's body to UTF-8. An unknown transfer encoding is left undecoded.
+func (p *Part) bodyText(body []byte) string {
+	body, _ = p.decodeBody(body)
+	charset, _ := p.contentType().params.get("charset")
 	return toUTF8(body, charset)
 }
 
-// SentDate returns the time of the field Date, in its zone. It returns false if that is missing or no date.
-// It reads the obsolete forms too (RFC 5322 §4.3). An unknown zone is UTC.
+// SentDate parses the Date header field, keeping its time zone, and returns false if the field is missing or
+// invalid. It accepts the obsolete forms of RFC 5322 §4.3 and treats an unknown time zone as UTC.
 func SentDate(header []byte) (time.Time, bool) {
-	s := newScanner(lookup(header, "Date"))
-	if s.rest != "" && s.rest[0] > '9' { // the day of the week
-		s.word(atomSpecials)
+	s := newScanner(lookupField(header, "Date"))
+	if s.rest != "" && s.rest[0] > '9' { // skip the day of the week
+		s.readWord(atomSpecials)
 		s.accept(',')
 	}
-	day, name, year := s.number(), s.word(atomSpecials), s.number()
+	day, name, year := s.readNumber(), s.readWord(atomSpecials), s.readNumber()
 	month, err := time.Parse("Jan", name[:min(len(name), 3)])
 	var clock [3]int
 	for i, more := 0, true; more && i < len(clock); i, more = i+1, s.accept(':') || s.accept('.') {
-		clock[i] = s.number()
+		clock[i] = s.readNumber()
 	}
 	if err != nil || min(year, clock[0], clock[1], clock[2]) < 0 || clock[1] > 59 || clock[2] > 60 {
 		return time.Time{}, false
@@ -99,7 +101,7 @@ func SentDate(header []byte) (time.Time, bool) {
 	} else if year < 1000 {
 		year += 1900
 	}
-	zone := time.FixedZone("", zoneOffset(s.word(atomSpecials)))
+	zone := time.FixedZone("", zoneOffset(s.readWord(atomSpecials)))
 	t := time.Date(year, month.Month(), day, clock[0], clock[1], min(clock[2], 59), 0, zone)
 	if t.Day() != day || t.Hour() != clock[0] {
 		return time.Time{}, false
@@ -107,21 +109,21 @@ func SentDate(header []byte) (time.Time, bool) {
 	return t, true
 }
 
-// number reads a word of up to four digits. It returns -1 for any other.
-func (s *scanner) number() int {
-	n, err := strconv.ParseUint(s.word(atomSpecials), 10, 16)
+// readNumber consumes a word and returns its value if it is a number up to 9999, and -1 otherwise.
+func (s *scanner) readNumber() int {
+	n, err := strconv.ParseUint(s.readWord(atomSpecials), 10, 16)
 	if err != nil || n > 9999 {
 		return -1
 	}
 	return int(n)
 }
 
-// zoneHours are the offsets of the zones that RFC 5322 names.
+// zoneHours maps the time zone abbreviations of RFC 5322 to their UTC offsets in hours.
 var zoneHours = map[string]int{
 	"EDT": -4, "EST": -5, "CDT": -5, "CST": -6, "MDT": -6, "MST": -7, "PDT": -7, "PST": -8,
 }
 
-// zoneOffset returns the seconds that a zone is east of UTC.
+// zoneOffset returns the offset of a numeric or named time zone, in seconds east of UTC.
 func zoneOffset(zone string) int {
 	if n, err := strconv.Atoi(zone); err == nil && len(zone) == len("+0100") {
 		return n/100*3600 + n%100*60

@@ -2,15 +2,15 @@ package mime
 
 import "strconv"
 
-// Format says how a client wants the structure of a message.
-type Format struct {
-	Extended bool // BODYSTRUCTURE, not BODY
-	Rev2     bool // IMAP4rev2 is enabled: message/global is described as message/rfc822 is
+// StructureOptions selects the variant of the body structure that AppendStructure produces.
+type StructureOptions struct {
+	Extended bool // BODYSTRUCTURE instead of BODY
+	Rev2     bool // IMAP4rev2: describe message/global like message/rfc822
 }
 
-// AppendStructure appends the value of BODY or BODYSTRUCTURE, with its outer parentheses.
-func (p *Part) AppendStructure(dst []byte, f Format) []byte {
-	if dst = append(dst, '('); p.kind == multipart {
+// AppendStructure appends the part's IMAP BODY or BODYSTRUCTURE, including the outer parentheses.
+func (p *Part) AppendStructure(dst []byte, f StructureOptions) []byte {
+	if dst = append(dst, '('); p.kind == kindMultipart {
 		dst = p.appendMultipart(dst, f)
 	} else {
 		dst = p.appendSingle(dst, f)
@@ -23,29 +23,29 @@ func (p *Part) AppendStructure(dst []byte, f Format) []byte {
 	return append(dst, ')')
 }
 
-func (p *Part) appendMultipart(dst []byte, f Format) []byte {
+func (p *Part) appendMultipart(dst []byte, f StructureOptions) []byte {
 	for _, child := range p.Parts {
 		dst = child.AppendStructure(dst, f)
 	}
-	if len(p.Parts) == 0 { // the grammar wants one
+	if len(p.Parts) == 0 { // the grammar requires at least one part
 		dst = new(Part).AppendStructure(dst, f)
 	}
-	m := p.media()
+	m := p.contentType()
 	if dst = appendString(append(dst, ' '), m.sub); f.Extended {
 		dst = appendParams(append(dst, ' '), m.params)
 	}
 	return dst
 }
 
-func (p *Part) appendSingle(dst []byte, f Format) []byte {
-	m := p.media()
+func (p *Part) appendSingle(dst []byte, f StructureOptions) []byte {
+	m := p.contentType()
 	switch {
-	case p.kind == opaque:
+	case p.kind == kindOpaque:
 		m.main, m.sub = "application", "octet-stream"
-	case p.kind == enclosing && !m.is("message", "global"):
+	case p.kind == kindMessage && !m.matchesType("message", "global"):
 		m.main, m.sub = "message", "rfc822"
 	}
-	if _, ok := m.params.get("charset"); !ok && m.is("text", "") {
+	if _, ok := m.params.get("charset"); !ok && m.matchesType("text", "") {
 		m.params = append(m.params, param{"charset", "us-ascii"})
 	}
 	dst = appendString(dst, m.main)
@@ -53,14 +53,14 @@ func (p *Part) appendSingle(dst []byte, f Format) []byte {
 	dst = appendParams(append(dst, ' '), m.params)
 	dst = p.appendField(dst, "Content-ID")
 	dst = p.appendField(dst, "Content-Description")
-	dst = appendString(append(dst, ' '), p.encoding())
+	dst = appendString(append(dst, ' '), p.transferEncoding())
 	dst = strconv.AppendInt(append(dst, ' '), p.End-p.Body, 10)
-	message := p.kind == enclosing && (f.Rev2 || m.is("message", "rfc822"))
+	message := p.kind == kindMessage && (f.Rev2 || m.matchesType("message", "rfc822"))
 	if message {
 		dst = AppendEnvelope(append(dst, ' '), p.Parts[0].fields)
 		dst = p.Parts[0].AppendStructure(append(dst, ' '), f)
 	}
-	if message || m.is("text", "") {
+	if message || m.matchesType("text", "") {
 		dst = strconv.AppendInt(append(dst, ' '), p.lines, 10)
 	}
 	if f.Extended {
@@ -69,12 +69,12 @@ func (p *Part) appendSingle(dst []byte, f Format) []byte {
 	return dst
 }
 
-// appendField appends a space and the value of a field.
+// appendField appends a space followed by the value of the named header field, or NIL.
 func (p *Part) appendField(dst []byte, name string) []byte {
-	return appendValue(append(dst, ' '), lookup(p.fields, name))
+	return appendValue(append(dst, ' '), lookupField(p.fields, name))
 }
 
-func appendParams(dst []byte, list params) []byte {
+func appendParams(dst []byte, list paramList) []byte {
 	if len(list) == 0 {
 		return append(dst, "NIL"...)
 	}
@@ -86,8 +86,8 @@ func appendParams(dst []byte, list params) []byte {
 	return closeList(dst)
 }
 
-// disposition returns the value of the last Content-Disposition.
-func (p *Part) disposition() (string, params) {
+// contentDisposition returns the type and parameters of the part's last Content-Disposition field.
+func (p *Part) contentDisposition() (string, paramList) {
 	var value []byte
 	for f := range Fields(p.fields) {
 		if f.Is("Content-Disposition") {
@@ -95,11 +95,11 @@ func (p *Part) disposition() (string, params) {
 		}
 	}
 	s := newScanner(value)
-	return s.word(tokenSpecials), s.params()
+	return s.readWord(tokenSpecials), s.readParams()
 }
 
 func (p *Part) appendDisposition(dst []byte) []byte {
-	disposition, list := p.disposition()
+	disposition, list := p.contentDisposition()
 	if disposition == "" {
 		return append(dst, "NIL"...)
 	}
@@ -108,12 +108,12 @@ func (p *Part) appendDisposition(dst []byte) []byte {
 }
 
 func (p *Part) appendLanguages(dst []byte) []byte {
-	s := newScanner(lookup(p.fields, "Content-Language"))
-	language := s.word(atomSpecials)
+	s := newScanner(lookupField(p.fields, "Content-Language"))
+	language := s.readWord(atomSpecials)
 	if language == "" {
 		return append(dst, "NIL"...)
 	}
-	for dst = append(dst, '('); language != ""; language = s.word(atomSpecials) {
+	for dst = append(dst, '('); language != ""; language = s.readWord(atomSpecials) {
 		if dst = append(appendString(dst, language), ' '); !s.accept(',') {
 			break
 		}

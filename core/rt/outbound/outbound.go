@@ -1,5 +1,5 @@
-// Package outbound is the way to HTTP servers outside of the cluster, to which operators have the store send
-// notifications and copies.
+// Package outbound defines the HTTP client for servers outside the cluster: webhooks for event notifications
+// and destinations of bucket replication.
 package outbound
 
 import (
@@ -9,23 +9,23 @@ import (
 	"net/url"
 )
 
-// Client sends requests. prod/outbound has the real one, and sim/outside the simulated one. Safe for
-// concurrent use.
+// Client sends HTTP requests. It is implemented by prod/outbound in production and by sim/outside in the
+// simulator. It is safe for concurrent use.
 type Client interface {
-	// Do sends a request, and returns the answer as soon as its header is there. The caller closes the
-	// answer's body, and bounds the time by the request's context. Redirects are not followed: they are
-	// answers as any other.
+	// Do sends a request and returns the response as soon as its header has arrived. The caller must close
+	// the response body, and sets the timeout through the request's context. Redirects are returned like any
+	// other response, not followed.
 	Do(*http.Request) (*http.Response, error)
 }
 
-// URLMax bounds an address, in bytes.
+// URLMax is the maximum length of a URL, in bytes.
 const URLMax = 1024
 
-// ErrInvalidURL means that an address cannot be used.
+// ErrInvalidURL is returned by ParseURL for an unusable URL.
 var ErrInvalidURL = errors.New("invalid address")
 
-// ParseURL parses an address that an operator gives. It names a host by http or https, and has no password,
-// since others may see it.
+// ParseURL parses a URL supplied by an operator. It must be an http or https URL with a host, and must not
+// contain credentials, because it may be shown to other users.
 //
 // Errors: ErrInvalidURL.
 func ParseURL(text string) (*url.URL, error) {

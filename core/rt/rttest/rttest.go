@@ -1,5 +1,5 @@
-// Package rttest is the suite that every implementation of rt.Env passes. It also tests the types that
-// package rt builds on Env.
+// Package rttest is the conformance suite for implementations of rt.Env. It also tests the synchronization
+// primitives that package rt builds on Env.
 package rttest
 
 import (
@@ -14,39 +14,39 @@ import (
 	"granary/core/rt"
 )
 
-// Harness runs a function as a task of a fresh node and returns when it has ended.
+// Harness runs f as a task of a new node and returns when f has finished.
 type Harness func(t *testing.T, f func(env rt.Env))
 
-// Run runs the suite.
+// Run runs the conformance suite against the Env that h provides.
 func Run(t *testing.T, h Harness) {
 	tests := []struct {
 		name string
 		f    func(t *testing.T, env rt.Env)
 	}{
-		{"waiter keeps one token", waiterToken},
-		{"park ends with its context", parkCancelled},
-		{"deadline comes from the parent", deadlineInherited},
-		{"cancel reaches grandchildren and values survive", cancelTree},
-		{"sleep ends early", sleepCancelled},
-		{"queue is first in first out and bounded", queueBounded},
-		{"queue drains after close", queueClosed},
-		{"a cancelled getter passes its item on", queueHandsOn},
-		{"semaphore is granted in order and never lost", semaphoreFair},
-		{"mutex excludes", mutexExcludes},
-		{"future wakes everybody once", futureAll},
-		{"group joins, keeps the first error, survives a panic", groupJoins},
-		{"await returns the result, or leaves the task behind", awaitLeaves},
-		{"each piece of work is done, so many at once", eachDone},
-		{"a worker runs again after a panic, until it ends", groupKeeps},
-		{"streams are independent", streamsIndependent},
-		{"a pool gives each value to one user", poolExclusive},
+		{"waiter keeps one token", testWaiterKeepsOneToken},
+		{"park ends with its context", testParkCancelled},
+		{"deadline comes from the parent", testDeadlineInherited},
+		{"cancel reaches grandchildren and values survive", testCancelPropagates},
+		{"sleep ends early", testSleepCancelled},
+		{"queue is first in first out and bounded", testQueueBounded},
+		{"queue drains after close", testQueueDrainsAfterClose},
+		{"a cancelled getter passes its item on", testCancelledGetLosesNoItem},
+		{"semaphore is granted in order and never lost", testSemaphoreLosesNoUnits},
+		{"mutex excludes", testMutexExcludes},
+		{"future wakes everybody once", testFutureWakesAll},
+		{"group joins, keeps the first error, survives a panic", testGroupWait},
+		{"await returns the result, or leaves the task behind", testAwait},
+		{"each piece of work is done, so many at once", testEach},
+		{"a worker runs again after a panic, until it ends", testKeepRestarts},
+		{"streams are independent", testStreamsIndependent},
+		{"a pool gives each value to one user", testPoolExclusive},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) { h(t, func(env rt.Env) { tt.f(t, env) }) })
 	}
 }
 
-func waiterToken(t *testing.T, env rt.Env) {
+func testWaiterKeepsOneToken(t *testing.T, env rt.Env) {
 	w := env.NewWaiter()
 	w.Unpark()
 	w.Unpark()
@@ -65,7 +65,7 @@ func waiterToken(t *testing.T, env rt.Env) {
 	}
 }
 
-func parkCancelled(t *testing.T, env rt.Env) {
+func testParkCancelled(t *testing.T, env rt.Env) {
 	ctx, cancel := env.WithCancel(env.Background())
 	w := env.NewWaiter()
 	g := rt.NewGroup(env, env.Background())
@@ -79,7 +79,7 @@ func parkCancelled(t *testing.T, env rt.Env) {
 	g.Wait()
 }
 
-func deadlineInherited(t *testing.T, env rt.Env) {
+func testDeadlineInherited(t *testing.T, env rt.Env) {
 	parent, cancel := env.WithTimeout(env.Background(), 5*time.Millisecond)
 	defer cancel()
 	child, cancelChild := env.WithTimeout(parent, time.Hour)
@@ -100,7 +100,7 @@ type (
 	otherKey struct{}
 )
 
-func cancelTree(t *testing.T, env rt.Env) {
+func testCancelPropagates(t *testing.T, env rt.Env) {
 	top, cancel := env.WithCancel(context.WithValue(env.Background(), valueKey{}, 7))
 	mid, cancelMid := env.WithTimeout(context.WithValue(top, otherKey{}, 1), time.Hour)
 	defer cancelMid()
@@ -116,7 +116,7 @@ func cancelTree(t *testing.T, env rt.Env) {
 	<-leaf.Done() //det:ok the channel of an ended context is closed
 }
 
-func sleepCancelled(t *testing.T, env rt.Env) {
+func testSleepCancelled(t *testing.T, env rt.Env) {
 	ctx, cancel := env.WithTimeout(env.Background(), time.Millisecond)
 	defer cancel()
 	if err := env.Sleep(ctx, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
@@ -127,7 +127,7 @@ func sleepCancelled(t *testing.T, env rt.Env) {
 	}
 }
 
-func queueBounded(t *testing.T, env rt.Env) {
+func testQueueBounded(t *testing.T, env rt.Env) {
 	q := rt.NewQueue[int](env, 3)
 	g := rt.NewGroup(env, env.Background())
 	g.Go("put", func(ctx context.Context) error {
@@ -155,7 +155,7 @@ func queueBounded(t *testing.T, env rt.Env) {
 	}
 }
 
-func queueClosed(t *testing.T, env rt.Env) {
+func testQueueDrainsAfterClose(t *testing.T, env rt.Env) {
 	q := rt.NewQueue[int](env, 2)
 	q.TryPut(1)
 	q.TryPut(2)
@@ -176,7 +176,7 @@ func queueClosed(t *testing.T, env rt.Env) {
 	}
 }
 
-func queueHandsOn(t *testing.T, env rt.Env) {
+func testCancelledGetLosesNoItem(t *testing.T, env rt.Env) {
 	q := rt.NewQueue[int](env, 1000)
 	g := rt.NewGroup(env, env.Background())
 	got := rt.NewQueue[int](env, 1000)
@@ -213,7 +213,7 @@ func queueHandsOn(t *testing.T, env rt.Env) {
 	}
 }
 
-func semaphoreFair(t *testing.T, env rt.Env) {
+func testSemaphoreLosesNoUnits(t *testing.T, env rt.Env) {
 	s := rt.NewSemaphore(env, 3)
 	g := rt.NewGroup(env, env.Background())
 	for i := range 40 {
@@ -243,7 +243,7 @@ func semaphoreFair(t *testing.T, env rt.Env) {
 	}
 }
 
-func mutexExcludes(t *testing.T, env rt.Env) {
+func testMutexExcludes(t *testing.T, env rt.Env) {
 	m := rt.NewMutex(env)
 	g := rt.NewGroup(env, env.Background())
 	inside, total := 0, 0
@@ -270,7 +270,7 @@ func mutexExcludes(t *testing.T, env rt.Env) {
 	}
 }
 
-func futureAll(t *testing.T, env rt.Env) {
+func testFutureWakesAll(t *testing.T, env rt.Env) {
 	f := rt.NewFuture[string](env)
 	g := rt.NewGroup(env, env.Background())
 	for range 5 {
@@ -290,7 +290,7 @@ func futureAll(t *testing.T, env rt.Env) {
 	}
 }
 
-func awaitLeaves(t *testing.T, env rt.Env) {
+func testAwait(t *testing.T, env rt.Env) {
 	g, release := rt.NewGroup(env, env.Background()), env.NewWaiter()
 	ctx, cancel := env.WithCancel(env.Background())
 	if v, err := rt.Await(ctx, g, "quick", func() (int, error) { return 7, nil }); v != 7 || err != nil {
@@ -309,7 +309,7 @@ func awaitLeaves(t *testing.T, env rt.Env) {
 	}
 }
 
-func groupJoins(t *testing.T, env rt.Env) {
+func testGroupWait(t *testing.T, env rt.Env) {
 	g := rt.NewGroup(env, env.Background())
 	first := errors.New("first")
 	g.Go("a", func(ctx context.Context) error {
@@ -334,7 +334,7 @@ func groupJoins(t *testing.T, env rt.Env) {
 	}
 }
 
-func eachDone(t *testing.T, env rt.Env) {
+func testEach(t *testing.T, env rt.Env) {
 	errOdd := errors.New("odd")
 	for _, n := range []int{0, 1, 3, 20} {
 		var calls, now, most atomic.Int64
@@ -362,7 +362,7 @@ func eachDone(t *testing.T, env rt.Env) {
 	}
 }
 
-func groupKeeps(t *testing.T, env rt.Env) {
+func testKeepRestarts(t *testing.T, env rt.Env) {
 	g := rt.NewGroup(env, env.Background())
 	runs, done := 0, errors.New("done")
 	began := env.Now()
@@ -386,7 +386,7 @@ func groupKeeps(t *testing.T, env rt.Env) {
 	}
 }
 
-func streamsIndependent(t *testing.T, env rt.Env) {
+func testStreamsIndependent(t *testing.T, env rt.Env) {
 	a, b := env.Rand("a").Uint64(), env.Rand("b").Uint64()
 	if a == b || env.Rand("a").Uint64() == a {
 		t.Error("streams repeat")
@@ -396,7 +396,7 @@ func streamsIndependent(t *testing.T, env rt.Env) {
 	}
 }
 
-func poolExclusive(t *testing.T, env rt.Env) {
+func testPoolExclusive(t *testing.T, env rt.Env) {
 	pool, held := env.NewPool(), map[*int]bool{}
 	for range 50 {
 		pool.Put(new(int))

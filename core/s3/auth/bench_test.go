@@ -62,7 +62,7 @@ func BenchmarkVerifyPresigned(b *testing.B) {
 }
 
 // benchBody reads 1 MiB in chunks of 64 KiB.
-func benchBody(b *testing.B, mode Mode) {
+func benchBody(b *testing.B, mode PayloadMode) {
 	var chunks []string
 	for range 16 {
 		chunks = append(chunks, string(make([]byte, 64<<10)))

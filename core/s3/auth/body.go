@@ -7,27 +7,27 @@ import (
 	"strings"
 )
 
-// BodySpec is the description of a request's body by its headers, besides the signature.
+// BodySpec is the length and digests that a request's headers declare for its body, apart from the signature.
 type BodySpec struct {
-	// Length is the number of bytes of content, without chunk framing; -1 when it is not known.
+	// Length is the size of the content in bytes, excluding chunk framing, or -1 if unknown.
 	Length int64
-	// MD5 is the value of Content-MD5 when HasMD5.
+	// MD5 is the value of Content-MD5, if HasMD5 is set.
 	MD5    [16]byte
 	HasMD5 bool
-	// Checksum is the expected checksum if HasChecksum. Otherwise it has only an Algorithm. Then the value
-	// comes in the trailer (InTrailer), or the caller wants a checksum that the client did not send. Zero
-	// computes none.
+	// Checksum is the expected checksum if HasChecksum is set. Otherwise only its Algorithm is set: either
+	// the value will arrive in the trailer (InTrailer), or the caller wants a checksum that the client did
+	// not send. With the zero value, no checksum is computed.
 	Checksum    Checksum
 	HasChecksum bool
 	InTrailer   bool
-	// SkipMD5 computes no MD5 unless HasMD5. ETags need an MD5.
+	// SkipMD5 disables computing the MD5, unless HasMD5 is set. Leave it false if an ETag is needed.
 	SkipMD5 bool
 }
 
-// NewBodySpec reads the headers that describe the content: x-amz-decoded-content-length, Content-MD5,
-// x-amz-trailer, x-amz-checksum-*, x-amz-sdk-checksum-algorithm.
+// NewBodySpec parses the headers that describe the content: x-amz-decoded-content-length, Content-MD5,
+// x-amz-trailer, x-amz-checksum-* and x-amz-sdk-checksum-algorithm. Do not use it for requests whose checksum
+// headers describe something other than the body, such as CompleteMultipartUpload.
 //
-// It is not for requests with the checksum of something other than their body (CompleteMultipartUpload).
 // Errors: ErrMissingDecodedLength, ErrMalformedLength, ErrMalformedMD5, ErrMalformedChecksum,
 // ErrUnknownAlgorithm, ErrMalformedTrailer.
 func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
@@ -35,9 +35,9 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 	if err := s.readLength(r, p.Mode); err != nil {
 		return BodySpec{}, err
 	}
-	if value, n := r.header("Content-Md5"); n > 0 {
+	if value, n := r.firstHeader("Content-Md5"); n > 0 {
 		if s.HasMD5 = true; n > 1 || !decodeBase64(s.MD5[:], value) {
-			return BodySpec{}, refuseSum(ErrMalformedMD5, "Content-MD5", "give the base64 of 16 bytes, once")
+			return BodySpec{}, checksumError(ErrMalformedMD5, "Content-MD5", "give the base64 of 16 bytes, once")
 		}
 	}
 	var err error
@@ -48,49 +48,50 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 	if err := s.readTrailer(r, p.Mode); err != nil {
 		return BodySpec{}, err
 	}
-	return s, s.checkSDK(r)
+	return s, s.checkSDKAlgorithm(r)
 }
 
-// readLength reads the length of the content of a chunked body.
-func (s *BodySpec) readLength(r *Request, mode Mode) error {
+// readLength reads the decoded length of a chunked body from x-amz-decoded-content-length.
+func (s *BodySpec) readLength(r *Request, mode PayloadMode) error {
 	if !mode.Chunked() {
 		return nil
 	}
 	const name = "X-Amz-Decoded-Content-Length"
-	value, n := r.header(name)
+	value, n := r.firstHeader(name)
 	if n == 0 {
-		return refuseBody(ErrMissingDecodedLength, strings.ToLower(name), "chunked bodies need it")
+		return bodyError(ErrMissingDecodedLength, strings.ToLower(name), "chunked bodies need it")
 	}
 	length, err := strconv.ParseUint(value, 10, 63)
 	if err != nil || n > 1 {
-		return refuseBody(ErrMalformedLength, strings.ToLower(name), "give the bytes of content, once")
+		return bodyError(ErrMalformedLength, strings.ToLower(name), "give the bytes of content, once")
 	}
 	s.Length = int64(length)
 	return nil
 }
 
-// readTrailer reads which checksum the trailer will carry. No other fields are known in trailers.
-func (s *BodySpec) readTrailer(r *Request, mode Mode) error {
-	value, n := r.header("X-Amz-Trailer")
+// readTrailer reads from x-amz-trailer which checksum the trailer will carry. Other trailer fields are not
+// supported.
+func (s *BodySpec) readTrailer(r *Request, mode PayloadMode) error {
+	value, n := r.firstHeader("X-Amz-Trailer")
 	if n == 0 {
 		return nil
 	}
 	a, ok := algorithmOfHeader(strings.TrimSpace(value))
 	switch {
-	case !mode.trailed():
-		return refuseBody(ErrMalformedTrailer, "x-amz-trailer", "x-amz-content-sha256 announces no trailer")
+	case !mode.hasTrailer():
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "x-amz-content-sha256 announces no trailer")
 	case n > 1 || !ok:
-		return refuseBody(ErrMalformedTrailer, "x-amz-trailer", "name one x-amz-checksum-<algorithm>")
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "name one x-amz-checksum-<algorithm>")
 	case s.HasChecksum:
-		return refuseSum(ErrMalformedChecksum, "x-amz-checksum-*", "send one, in a header or in the trailer")
+		return checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send one, in a header or in the trailer")
 	}
 	s.Checksum.Algorithm, s.InTrailer = a, true
 	return nil
 }
 
-// checkSDK compares x-amz-sdk-checksum-algorithm with the checksum that is sent.
-func (s *BodySpec) checkSDK(r *Request) error {
-	value, n := r.header("X-Amz-Sdk-Checksum-Algorithm")
+// checkSDKAlgorithm checks that x-amz-sdk-checksum-algorithm matches the checksum that the request carries.
+func (s *BodySpec) checkSDKAlgorithm(r *Request) error {
+	value, n := r.firstHeader("X-Amz-Sdk-Checksum-Algorithm")
 	if n == 0 {
 		return nil
 	}
@@ -99,28 +100,28 @@ func (s *BodySpec) checkSDK(r *Request) error {
 		return err
 	}
 	if n > 1 || a != s.Checksum.Algorithm && !(s.HasMD5 && s.Checksum.Algorithm == NoAlgorithm) {
-		return refuseSum(ErrMalformedChecksum, "x-amz-sdk-checksum-algorithm",
+		return checksumError(ErrMalformedChecksum, "x-amz-sdk-checksum-algorithm",
 			"send the checksum it names in a header or in the trailer")
 	}
 	return nil
 }
 
-// Body reads the content of a request and verifies it: framing, signatures, length, hashes.
+// Body reads the content of a request while verifying its framing, signatures, length and digests.
 //
-// Bytes are returned before they are verified. Only io.EOF says that all were correct. Any other error is
-// final, and means that no byte may be kept.
+// Bytes are returned before they are verified: only io.EOF confirms that all of them were correct. Any other
+// error is permanent, and means that all bytes must be discarded.
 type Body struct {
 	src     io.Reader
 	payload Payload
 	spec    BodySpec
-	parser  *ChunkParser // nil: the body is the content
+	parser  *ChunkParser // nil unless the body is aws-chunked
 	hasher  *Hasher
 	sums    Sums
 	err     error
 }
 
-// NewBody returns a reader of the content of src, the body as it comes over the wire. The spec is from
-// NewBodySpec. If it has no Algorithm, the caller may set one.
+// NewBody returns a verifying reader of the content of src, the raw request body. s comes from NewBodySpec;
+// if it has no checksum algorithm, the caller may set one.
 func NewBody(src io.Reader, p Payload, s BodySpec) *Body {
 	b := &Body{src: src, payload: p, spec: s}
 	b.hasher = NewHasher(HasherOptions{
@@ -136,10 +137,10 @@ func NewBody(src io.Reader, p Payload, s BodySpec) *Body {
 	return b
 }
 
-// Read reads content. It returns io.EOF only when the content was complete and correct.
+// Read reads decoded content. It returns io.EOF only if the content was complete and correct. Chunked bodies
+// are decoded in place in p, so a large p is most efficient.
 //
-// Chunked bodies are decoded in place in p, without another buffer; a large p is fast. Errors: *Error with a
-// kind of bodies or digests; errors of src, unwrapped.
+// Errors: an *Error for an invalid body or digest; errors of src are returned unwrapped.
 func (b *Body) Read(p []byte) (int, error) {
 	if b.err != nil || len(p) == 0 {
 		return 0, b.err
@@ -149,11 +150,11 @@ func (b *Body) Read(p []byte) (int, error) {
 		if n == 0 {
 			empty++
 		}
-		if n, b.err = b.decode(p[:n]); b.err != nil {
+		if n, b.err = b.decodeAndHash(p[:n]); b.err != nil {
 			return 0, b.err
 		}
 		if err != nil {
-			b.err = b.end(err)
+			b.err = b.verifyAtEOF(err)
 			return n, b.err
 		}
 		if n > 0 {
@@ -164,11 +165,11 @@ func (b *Body) Read(p []byte) (int, error) {
 	return 0, b.err
 }
 
-// Sums returns the digests of the content; zero until Read has returned io.EOF.
+// Sums returns the digests of the content. They are zero until Read has returned io.EOF.
 func (b *Body) Sums() Sums { return b.sums }
 
-// decode decodes the read bytes in place, hashes them, and returns how much content is left in p.
-func (b *Body) decode(p []byte) (int, error) {
+// decodeAndHash strips chunk framing from p in place, hashes the content, and returns its length.
+func (b *Body) decodeAndHash(p []byte) (int, error) {
 	kept := len(p)
 	if b.parser != nil {
 		kept = 0
@@ -183,16 +184,16 @@ func (b *Body) decode(p []byte) (int, error) {
 	}
 	b.hasher.Write(p[:kept])
 	if b.spec.Length >= 0 && b.hasher.size > b.spec.Length {
-		return 0, refuseBody(ErrBodyTooLong, strconv.FormatInt(b.hasher.size, 10)+" bytes",
+		return 0, bodyError(ErrBodyTooLong, strconv.FormatInt(b.hasher.size, 10)+" bytes",
 			"announced were "+strconv.FormatInt(b.spec.Length, 10))
 	}
 	return kept, nil
 }
 
-// end returns io.EOF at the end of src if everything was correct.
-func (b *Body) end(err error) error {
+// verifyAtEOF handles the error that ended src. It returns io.EOF only if the whole body is valid.
+func (b *Body) verifyAtEOF(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		e := refuseBody(ErrIncompleteBody, "", "the connection ended within the body")
+		e := bodyError(ErrIncompleteBody, "", "the connection ended within the body")
 		e.Cause = err
 		return e
 	}
@@ -205,24 +206,24 @@ func (b *Body) end(err error) error {
 		}
 	}
 	if b.spec.Length >= 0 && b.hasher.size < b.spec.Length {
-		return refuseBody(ErrIncompleteBody, strconv.FormatInt(b.hasher.size, 10)+" bytes",
+		return bodyError(ErrIncompleteBody, strconv.FormatInt(b.hasher.size, 10)+" bytes",
 			"announced were "+strconv.FormatInt(b.spec.Length, 10))
 	}
 	sums := b.hasher.Sums()
-	if err := b.compare(&sums); err != nil {
+	if err := b.verifyDigests(&sums); err != nil {
 		return err
 	}
 	b.sums = sums
 	return io.EOF
 }
 
-// compare compares the digests with those that the client announced.
-func (b *Body) compare(sums *Sums) error {
-	if b.payload.Mode == Hashed && !equal(&sums.SHA256, &b.payload.SHA256) {
-		return refuseSum(ErrContentSHA256Mismatch, "", "hash the body exactly as it is sent")
+// verifyDigests compares the computed digests with the digests declared by the client.
+func (b *Body) verifyDigests(sums *Sums) error {
+	if b.payload.Mode == Hashed && !constantTimeEqual(&sums.SHA256, &b.payload.SHA256) {
+		return checksumError(ErrContentSHA256Mismatch, "", "hash the body exactly as it is sent")
 	}
 	if b.spec.HasMD5 && sums.MD5 != b.spec.MD5 {
-		return refuseSum(ErrMD5Mismatch, "", "hash the body exactly as it is sent")
+		return checksumError(ErrMD5Mismatch, "", "hash the body exactly as it is sent")
 	}
 	want, known := b.spec.Checksum, b.spec.HasChecksum
 	if b.spec.InTrailer {
@@ -233,12 +234,13 @@ func (b *Body) compare(sums *Sums) error {
 		known = true
 	}
 	if known && sums.Checksum != want {
-		return refuseSum(ErrChecksumMismatch, strings.ToLower(want.Algorithm.Header()), "")
+		return checksumError(ErrChecksumMismatch, strings.ToLower(want.Algorithm.Header()), "")
 	}
 	return nil
 }
 
-// StripChunked removes aws-chunked from a value of Content-Encoding: it describes the wire, not the object.
+// StripChunked removes aws-chunked from a Content-Encoding value, because it describes the transfer rather
+// than the object.
 func StripChunked(encoding string) string {
 	var kept []string
 	for piece := range strings.SplitSeq(encoding, ",") {

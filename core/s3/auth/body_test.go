@@ -95,7 +95,7 @@ func TestBodySpec(t *testing.T) {
 	b64 := base64.StdEncoding.EncodeToString(sum[:])
 	cases := []struct {
 		name   string
-		mode   Mode
+		mode   PayloadMode
 		header map[string][]string
 		kind   Kind
 		code   string

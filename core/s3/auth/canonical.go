@@ -7,14 +7,14 @@ import (
 
 const upperHex = "0123456789ABCDEF"
 
-// unreserved reports whether a byte stands for itself in a canonical URI.
-func unreserved(c byte) bool {
+// isUnreserved reports whether c is left unescaped in a canonical URI.
+func isUnreserved(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' ||
 		c == '-' || c == '.' || c == '_' || c == '~'
 }
 
-// unhex returns the value of a hexadecimal digit.
-func unhex(c byte) (byte, bool) {
+// hexValue returns the value of a hexadecimal digit.
+func hexValue(c byte) (byte, bool) {
 	switch {
 	case '0' <= c && c <= '9':
 		return c - '0', true
@@ -26,9 +26,9 @@ func unhex(c byte) (byte, bool) {
 	return 0, false
 }
 
-// appendEscaped appends one byte in canonical form.
+// appendEscaped appends c, percent-encoded unless it is unreserved.
 func appendEscaped(dst []byte, c byte) []byte {
-	if unreserved(c) {
+	if isUnreserved(c) {
 		return append(dst, c)
 	}
 	return append(dst, '%', upperHex[c>>4], upperHex[c&15])
@@ -39,14 +39,14 @@ func unescapeAt(s string, i int) (byte, bool) {
 	if i+2 >= len(s) {
 		return 0, false
 	}
-	hi, ok1 := unhex(s[i+1])
-	lo, ok2 := unhex(s[i+2])
+	hi, ok1 := hexValue(s[i+1])
+	lo, ok2 := hexValue(s[i+2])
 	return hi<<4 | lo, ok1 && ok2
 }
 
-// appendPath appends the canonical URI of an S3 path: every segment with the one canonical escaping of its
-// bytes, so that clients may escape other bytes on the wire than in the signature. Segments are not resolved:
-// "//", "." and ".." are parts of keys, and an escaped slash stays apart from a slash.
+// appendPath appends the canonical URI of an S3 path. Each segment is re-escaped canonically, so a client may
+// escape different bytes on the wire than in its signature. The path is not normalized: "//", "." and ".."
+// are valid in object keys, and an escaped slash remains distinct from a slash.
 func appendPath(dst []byte, path string) ([]byte, error) {
 	if path == "" {
 		return append(dst, '/'), nil
@@ -59,7 +59,7 @@ func appendPath(dst []byte, path string) ([]byte, error) {
 		case '%':
 			b, ok := unescapeAt(path, i)
 			if !ok {
-				return dst, refuse(ErrMalformedURI, "path", "escape % as %25")
+				return dst, verifyError(ErrMalformedURI, "path", "escape % as %25")
 			}
 			dst = appendEscaped(dst, b)
 			i += 2
@@ -70,9 +70,9 @@ func appendPath(dst []byte, path string) ([]byte, error) {
 	return dst, nil
 }
 
-// appendPathTwice appends the canonical URI of services other than S3: the path as it came, escaped once
-// more.
-func appendPathTwice(dst []byte, path string) []byte {
+// appendEscapedPath percent-encodes every reserved byte of path except slashes. Applied to a path as
+// received, this is the double escaping that services other than S3 use for the canonical URI.
+func appendEscapedPath(dst []byte, path string) []byte {
 	if path == "" {
 		return append(dst, '/')
 	}
@@ -86,42 +86,43 @@ func appendPathTwice(dst []byte, path string) []byte {
 	return dst
 }
 
-// param is one parameter of a query, name and value in canonical escaping.
-type param struct{ name, value string }
+// queryParam is a query parameter whose name and value are canonically escaped.
+type queryParam struct{ name, value string }
 
 // parseQuery splits a query at '&' and escapes names and values canonically. A parameter without '=' has an
-// empty value; empty pieces are dropped; '+' means a space, as every S3 client and server reads it.
-func parseQuery(raw string) ([]param, error) {
+// empty value, empty parameters are dropped, and '+' means a space, as in all S3 clients and servers.
+func parseQuery(raw string) ([]queryParam, error) {
 	if raw == "" {
 		return nil, nil
 	}
 	n := strings.Count(raw, "&") + 1
 	if n > queryParamsMax {
-		return nil, refuse(ErrTooLarge, "query", "send at most 1024 parameters")
+		return nil, verifyError(ErrTooLarge, "query", "send at most 1024 parameters")
 	}
-	params := make([]param, 0, n)
+	params := make([]queryParam, 0, n)
 	for piece := range strings.SplitSeq(raw, "&") {
 		if piece == "" {
 			continue
 		}
 		name, value, _ := strings.Cut(piece, "=")
-		var p param
+		var p queryParam
 		var ok1, ok2 bool
 		p.name, ok1 = canonicalComponent(name)
 		p.value, ok2 = canonicalComponent(value)
 		if !ok1 || !ok2 {
-			return nil, refuse(ErrMalformedURI, "query", "escape % as %25")
+			return nil, verifyError(ErrMalformedURI, "query", "escape % as %25")
 		}
 		params = append(params, p)
 	}
 	return params, nil
 }
 
-// canonicalComponent escapes a part of a query canonically. It returns canonical input unchanged.
+// canonicalComponent canonically re-escapes a query name or value. Input that is already canonical is
+// returned without allocating.
 func canonicalComponent(s string) (string, bool) {
 	i := 0
 	for ; i < len(s); i++ {
-		if unreserved(s[i]) {
+		if isUnreserved(s[i]) {
 			continue
 		}
 		if s[i] != '%' {
@@ -131,7 +132,7 @@ func canonicalComponent(s string) (string, bool) {
 		if !ok {
 			return "", false
 		}
-		if unreserved(b) || s[i+1] >= 'a' || s[i+2] >= 'a' {
+		if isUnreserved(b) || s[i+1] >= 'a' || s[i+2] >= 'a' {
 			break
 		}
 		i += 2
@@ -142,7 +143,7 @@ func canonicalComponent(s string) (string, bool) {
 	return rewriteComponent(s, i)
 }
 
-// rewriteComponent is the slow path of canonicalComponent; s[:from] is canonical.
+// rewriteComponent is the slow path of canonicalComponent; s[:from] is already canonical.
 func rewriteComponent(s string, from int) (string, bool) {
 	out := append(make([]byte, 0, len(s)+16), s[:from]...)
 	for i := from; i < len(s); i++ {
@@ -162,7 +163,7 @@ func rewriteComponent(s string, from int) (string, bool) {
 	return string(out), true
 }
 
-// EscapeQuery escapes a name or value for a query, canonically.
+// EscapeQuery canonically escapes a name or value for use in a query string.
 func EscapeQuery(s string) string {
 	out := make([]byte, 0, len(s)+16)
 	for i := range len(s) {
@@ -171,16 +172,16 @@ func EscapeQuery(s string) string {
 	return string(out)
 }
 
-// EscapePath escapes an object key or a bucket for a path, canonically; slashes stay.
+// EscapePath canonically escapes an object key or bucket name for use in a path. Slashes are not escaped.
 func EscapePath(s string) string {
 	if s == "" {
 		return ""
 	}
-	return string(appendPathTwice(make([]byte, 0, len(s)+16), s))
+	return string(appendEscapedPath(make([]byte, 0, len(s)+16), s))
 }
 
-// unescape decodes a canonical component.
-func unescape(s string) string {
+// unescapeComponent decodes a canonically escaped query name or value.
+func unescapeComponent(s string) string {
 	if strings.IndexByte(s, '%') < 0 {
 		return s
 	}
@@ -197,15 +198,15 @@ func unescape(s string) string {
 }
 
 // compareParams orders parameters by name, then value, bytewise in their escaped form.
-func compareParams(a, b param) int {
+func compareParams(a, b queryParam) int {
 	if c := strings.Compare(a.name, b.name); c != 0 {
 		return c
 	}
 	return strings.Compare(a.value, b.value)
 }
 
-// appendQuery sorts params in place and appends the canonical query. The signature itself is left out.
-func appendQuery(dst []byte, params []param) []byte {
+// appendQuery sorts params in place and appends the canonical query string, omitting X-Amz-Signature.
+func appendQuery(dst []byte, params []queryParam) []byte {
 	if !slices.IsSortedFunc(params, compareParams) {
 		slices.SortFunc(params, compareParams)
 	}
@@ -225,7 +226,8 @@ func appendQuery(dst []byte, params []param) []byte {
 	return dst
 }
 
-// appendFolded appends a header value without outer blanks and with runs of blanks folded to one space.
+// appendFolded appends a header value with outer whitespace trimmed and each run of whitespace folded to one
+// space.
 func appendFolded(dst []byte, value string) []byte {
 	value = strings.Trim(value, " \t")
 	if strings.IndexByte(value, '\t') < 0 && !strings.Contains(value, "  ") {
@@ -247,13 +249,13 @@ func appendFolded(dst []byte, value string) []byte {
 	return dst
 }
 
-// appendHeaders appends the canonical headers named in signed (lower-case, sorted), each on its line.
+// appendHeaders appends one canonical line for each header in signed, which must be lower-case and sorted.
 func appendHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
 	var one [1]string
 	for _, name := range signed {
 		values, ok := r.signedValues(name, &one)
 		if !ok {
-			return dst, refuse(ErrSignature, "signed header "+name+" is not in the request",
+			return dst, verifyError(ErrSignature, "signed header "+name+" is not in the request",
 				"send every header that SignedHeaders names")
 		}
 		dst = append(dst, name...)
@@ -266,27 +268,27 @@ func appendHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
 	return dst, nil
 }
 
-// appendCanonical appends the canonical request: method, path, query, headers, their names and the payload
-// hash.
-func appendCanonical(dst []byte, r *Request, c *claim, pathTwice bool) ([]byte, error) {
+// appendCanonical appends the SigV4 canonical request: method, path, query, headers, signed header names and
+// payload hash.
+func appendCanonical(dst []byte, r *Request, c *authClaim, pathTwice bool) ([]byte, error) {
 	dst = append(dst, r.Method...)
 	dst = append(dst, '\n')
 	var err error
 	if pathTwice {
-		dst = appendPathTwice(dst, r.Path)
+		dst = appendEscapedPath(dst, r.Path)
 	} else if dst, err = appendPath(dst, r.Path); err != nil {
 		return dst, err
 	}
 	dst = append(dst, '\n')
 	dst = appendQuery(dst, c.params)
 	dst = append(dst, '\n')
-	if dst, err = appendHeaders(dst, r, c.signed); err != nil {
+	if dst, err = appendHeaders(dst, r, c.signedHeaders); err != nil {
 		return dst, err
 	}
-	for i, name := range c.signed {
+	for i, name := range c.signedHeaders {
 		dst = append(dst, "\n;"[min(i, 1)])
 		dst = append(dst, name...)
 	}
 	dst = append(dst, '\n')
-	return append(dst, c.payload...), nil
+	return append(dst, c.payloadHash...), nil
 }

@@ -60,7 +60,7 @@ var rawPieces = rapid.SampledFrom([]string{
 	"%E9", "*", "%2A", "X-Amz-Signature", "%00", "\x7f", ";", "!", "'",
 })
 
-func TestQueryAgainstTwin(t *testing.T) {
+func TestQueryMatchesReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		raw := strings.Join(rapid.SliceOfN(rawPieces, 0, 20).Draw(t, "raw"), "")
 		want, ok := slowQuery(raw)
@@ -74,7 +74,7 @@ func TestQueryAgainstTwin(t *testing.T) {
 	})
 }
 
-func TestPathAgainstTwin(t *testing.T) {
+func TestPathMatchesReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		raw := "/" + strings.Join(rapid.SliceOfN(rawPieces, 0, 20).Draw(t, "raw"), "")
 		var want []string
@@ -88,7 +88,7 @@ func TestPathAgainstTwin(t *testing.T) {
 		if (err == nil) != ok || ok && string(got) != strings.Join(want, "/") {
 			t.Fatalf("%q: %q, %v; the twin %q", raw, got, err, want)
 		}
-		if twice := string(appendPathTwice(nil, raw)); twice != slowEscape(raw, "/") {
+		if twice := string(appendEscapedPath(nil, raw)); twice != slowEscape(raw, "/") {
 			t.Fatalf("%q twice: %q", raw, twice)
 		}
 	})
@@ -124,7 +124,7 @@ func TestFoldedValues(t *testing.T) {
 	}
 }
 
-func TestHeadersThatServersTakeAway(t *testing.T) {
+func TestHeadersRemovedByServersAreSigned(t *testing.T) {
 	r := &Request{
 		Host: "h", ContentLength: 7, TransferEncoding: []string{"chunked"},
 		Header: map[string][]string{"X-Amz-Meta-A": {"1", " 2 "}, "Host": {"forged"}},

@@ -16,10 +16,11 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Algorithm is a checksum algorithm of S3. Zero is none. The numbers are stored: never change one.
+// Algorithm is an S3 checksum algorithm. Zero means no checksum. The values are persisted and must never
+// change.
 type Algorithm uint8
 
-// The algorithms.
+// The supported checksum algorithms.
 const (
 	NoAlgorithm Algorithm = 0
 	CRC32       Algorithm = 1
@@ -30,17 +31,17 @@ const (
 	SHA512      Algorithm = 6
 	MD5         Algorithm = 7
 	XXHash64    Algorithm = 8
-	XXHash3     Algorithm = 9 // of 64 bits
+	XXHash3     Algorithm = 9 // the 64-bit variant
 	XXHash128   Algorithm = 10
 )
 
 // algorithms describes each Algorithm.
 var algorithms = [...]struct {
 	name      string
-	header    string // canonical
+	header    string // in canonical case
 	size      int    // bytes
-	full      bool   // FULL_OBJECT is possible for multipart uploads
-	composite bool   // so is COMPOSITE
+	full      bool   // multipart uploads may use FULL_OBJECT
+	composite bool   // multipart uploads may use COMPOSITE
 }{
 	CRC32:     {"CRC32", "X-Amz-Checksum-Crc32", 4, true, true},
 	CRC32C:    {"CRC32C", "X-Amz-Checksum-Crc32c", 4, true, true},
@@ -54,11 +55,11 @@ var algorithms = [...]struct {
 	XXHash128: {"XXHASH128", "X-Amz-Checksum-Xxhash128", 16, false, true},
 }
 
-// knownAlgorithms lists the names of the algorithms, for errors.
-const knownAlgorithms = "give CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3 or " +
+// algorithmsHint is the error hint that lists the supported algorithms.
+const algorithmsHint = "give CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3 or " +
 	"XXHASH128"
 
-// Algorithms yields every algorithm, in the order of their numbers.
+// Algorithms iterates over all checksum algorithms in numeric order.
 func Algorithms(yield func(Algorithm) bool) {
 	for a := CRC32; int(a) < len(algorithms) && yield(a); a++ {
 	}
@@ -66,7 +67,7 @@ func Algorithms(yield func(Algorithm) bool) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// String returns the algorithm's S3 name, "" for none.
+// String returns the algorithm's S3 name, or "" for NoAlgorithm.
 func (a Algorithm) String() string {
 	if int(a) >= len(algorithms) {
 		return ""
@@ -74,7 +75,7 @@ func (a Algorithm) String() string {
 	return algorithms[a].name
 }
 
-// Header returns the canonical name of the algorithm's header, "" for none.
+// Header returns the canonical name of the algorithm's HTTP header, or "" for NoAlgorithm.
 func (a Algorithm) Header() string {
 	if int(a) >= len(algorithms) {
 		return ""
@@ -82,7 +83,7 @@ func (a Algorithm) Header() string {
 	return algorithms[a].header
 }
 
-// Size returns the length of a checksum in bytes, 0 for none.
+// Size returns the length of the algorithm's checksum in bytes, or 0 for NoAlgorithm.
 func (a Algorithm) Size() int {
 	if int(a) >= len(algorithms) {
 		return 0
@@ -90,7 +91,7 @@ func (a Algorithm) Size() int {
 	return algorithms[a].size
 }
 
-// newHash returns the algorithm's hash; the Algorithm must be known and not none.
+// newHash returns a new hash for the algorithm, which must be valid and not NoAlgorithm.
 func (a Algorithm) newHash() hash.Hash {
 	switch a {
 	case CRC32:
@@ -116,8 +117,8 @@ func (a Algorithm) newHash() hash.Hash {
 	}
 }
 
-// ParseAlgorithm parses the value of x-amz-checksum-algorithm or x-amz-sdk-checksum-algorithm, without
-// case; "" is none.
+// ParseAlgorithm parses the value of x-amz-checksum-algorithm or x-amz-sdk-checksum-algorithm, ignoring case.
+// The empty string yields NoAlgorithm.
 //
 // Errors: ErrUnknownAlgorithm.
 func ParseAlgorithm(s string) (Algorithm, error) {
@@ -129,10 +130,10 @@ func ParseAlgorithm(s string) (Algorithm, error) {
 			return a, nil
 		}
 	}
-	return 0, refuseSum(ErrUnknownAlgorithm, "checksum algorithm", knownAlgorithms)
+	return 0, checksumError(ErrUnknownAlgorithm, "checksum algorithm", algorithmsHint)
 }
 
-// algorithmOfHeader finds the algorithm by the lower-case name of its header.
+// algorithmOfHeader returns the algorithm for an x-amz-checksum-* header name, ignoring case.
 func algorithmOfHeader(lower string) (Algorithm, bool) {
 	for a := range Algorithms {
 		if strings.EqualFold(lower, algorithms[a].header) {
@@ -142,19 +143,19 @@ func algorithmOfHeader(lower string) (Algorithm, bool) {
 	return 0, false
 }
 
-// refuseSum returns an Error of a checksum.
-func refuseSum(kind Kind, subject, hint string) *Error {
+// checksumError returns an Error for an invalid or mismatched digest.
+func checksumError(kind Kind, subject, hint string) *Error {
 	return &Error{Op: "check digest", Kind: kind, Subject: subject, Hint: hint}
 }
 
-// ChecksumType says how the checksum of a multipart object is computed. The numbers are stored.
+// ChecksumType is the way in which the checksum of a multipart object is computed. The values are persisted.
 type ChecksumType uint8
 
-// The checksum types. Zero is unset; an object put in one request is FULL_OBJECT.
+// The checksum types. An object uploaded in a single request is always FullObject.
 const (
 	UnsetType  ChecksumType = 0
-	FullObject ChecksumType = 1 // over the object's bytes
-	Composite  ChecksumType = 2 // over the checksums of the parts
+	FullObject ChecksumType = 1 // checksum of the object's bytes
+	Composite  ChecksumType = 2 // checksum of the parts' checksums
 )
 
 // String returns the type's S3 name, "" when unset.
@@ -162,10 +163,10 @@ func (t ChecksumType) String() string {
 	return [...]string{"", "FULL_OBJECT", "COMPOSITE", ""}[t&3]
 }
 
-// ParseChecksumType parses the value of x-amz-checksum-type for an algorithm. "" gives S3's default:
-// FULL_OBJECT for CRC64NVME, COMPOSITE for the others, unset for none.
+// ParseChecksumType parses the value of x-amz-checksum-type for an algorithm. The empty string selects S3's
+// default: FULL_OBJECT for CRC64NVME, COMPOSITE for other algorithms, and UnsetType for NoAlgorithm.
 //
-// Errors: ErrUnknownAlgorithm for an unknown type, or one that the algorithm does not have.
+// Errors: ErrUnknownAlgorithm if the type is unknown or the algorithm does not support it.
 func ParseChecksumType(s string, a Algorithm) (ChecksumType, error) {
 	var t ChecksumType
 	switch {
@@ -181,36 +182,38 @@ func ParseChecksumType(s string, a Algorithm) (ChecksumType, error) {
 			return t, nil
 		}
 	}
-	return 0, refuseSum(ErrUnknownAlgorithm, "checksum type",
+	return 0, checksumError(ErrUnknownAlgorithm, "checksum type",
 		"CRC64NVME is FULL_OBJECT, CRC32 and CRC32C are either, all others are COMPOSITE")
 }
 
-// Checksum is the value of one algorithm. It is comparable; zero is none.
+// Checksum is a checksum value together with its algorithm. It is comparable, and the zero value means no
+// checksum.
 type Checksum struct {
 	Algorithm Algorithm
-	// Value holds the checksum in its first Algorithm.Size() bytes, numbers big-endian; the rest is zero.
+	// Value holds the checksum in its first Algorithm.Size() bytes, with integers in big-endian order. The
+	// remaining bytes are zero.
 	Value [64]byte
 }
 
 // Bytes returns the checksum's bytes.
 func (c *Checksum) Bytes() []byte { return c.Value[:c.Algorithm.Size()] }
 
-// String returns the value in base64, as headers carry it.
+// String returns the value in base64, the form used in headers.
 func (c Checksum) String() string { return base64.StdEncoding.EncodeToString(c.Bytes()) }
 
-// ParseChecksum parses a value in base64.
+// ParseChecksum parses a base64 checksum value of algorithm a.
 //
-// Errors: ErrMalformedChecksum when it is not the base64 of the algorithm's size.
+// Errors: ErrMalformedChecksum if s is not base64 or has the wrong length.
 func ParseChecksum(a Algorithm, s string) (Checksum, error) {
 	c := Checksum{Algorithm: a}
 	if !decodeBase64(c.Bytes(), s) {
-		return Checksum{}, refuseSum(ErrMalformedChecksum, strings.ToLower(a.Header()),
+		return Checksum{}, checksumError(ErrMalformedChecksum, strings.ToLower(a.Header()),
 			"give the base64 of "+strconv.Itoa(a.Size())+" bytes")
 	}
 	return c, nil
 }
 
-// decodeBase64 decodes exactly len(dst) > 0 bytes of strict base64.
+// decodeBase64 strictly decodes s into dst, and reports whether s encodes exactly len(dst) > 0 bytes.
 func decodeBase64(dst []byte, s string) bool {
 	if len(dst) == 0 || len(s) != base64.StdEncoding.EncodedLen(len(dst)) {
 		return false
@@ -219,10 +222,10 @@ func decodeBase64(dst []byte, s string) bool {
 	return err == nil && len(raw) == len(dst) && copy(dst, raw) == len(dst)
 }
 
-// headerChecksum returns the one x-amz-checksum-<algorithm> header of a request, zero when there is none.
+// headerChecksum returns the value of a request's x-amz-checksum-<algorithm> header, or the zero Checksum if
+// it has none.
 //
-// Errors: ErrMalformedChecksum for several or for a bad value, ErrUnknownAlgorithm for an algorithm not
-// known.
+// Errors: ErrMalformedChecksum for multiple headers or an invalid value; ErrUnknownAlgorithm.
 func headerChecksum(header map[string][]string) (Checksum, error) {
 	const prefix = "X-Amz-Checksum-"
 	var sum Checksum
@@ -244,11 +247,11 @@ func headerChecksum(header map[string][]string) (Checksum, error) {
 	}
 	switch {
 	case unknown:
-		return Checksum{}, refuseSum(ErrUnknownAlgorithm, "x-amz-checksum-*", knownAlgorithms)
+		return Checksum{}, checksumError(ErrUnknownAlgorithm, "x-amz-checksum-*", algorithmsHint)
 	case count == 0:
 		return Checksum{}, nil
 	case count > 1:
-		return Checksum{}, refuseSum(ErrMalformedChecksum, "x-amz-checksum-*", "send one checksum header")
+		return Checksum{}, checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send one checksum header")
 	}
 	return ParseChecksum(sum.Algorithm, header[sum.Algorithm.Header()][0])
 }

@@ -152,7 +152,7 @@ func TestCombineIsConcatenation(t *testing.T) {
 	})
 }
 
-func TestCRCsAgainstTwin(t *testing.T) {
+func TestCRCsMatchReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		content := rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(t, "content")
 		for _, a := range []Algorithm{CRC32, CRC32C, CRC64NVME} {
@@ -186,7 +186,7 @@ func TestCombineLongRuns(t *testing.T) {
 	}
 }
 
-func TestCombineRefuses(t *testing.T) {
+func TestCombineRejectsInvalidInput(t *testing.T) {
 	crc, sha := sumOf(CRC32, nil), sumOf(SHA256, nil)
 	for name, pair := range map[string][2]Checksum{
 		"two kinds": {crc, sumOf(CRC32C, nil)}, "hashes": {sha, sha}, "nothing": {},

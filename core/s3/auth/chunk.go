@@ -7,54 +7,55 @@ import (
 	"strings"
 )
 
-// TrailerField is one line of a trailer.
+// TrailerField is one name:value line in the trailer of an aws-chunked body.
 type TrailerField struct{ Name, Value string }
 
-// chunkState is what a ChunkParser expects next.
+// chunkState is the element of the encoding that a ChunkParser expects next.
 type chunkState uint8
 
 const (
-	wantHeader  chunkState = iota // SIZE[;chunk-signature=HEX]CRLF
-	wantData                      // left more bytes of the chunk
-	wantDataEnd                   // the CRLF behind a chunk's data
-	wantLastEnd                   // the CRLF behind the empty chunk, when no trailer may follow
-	wantTrailer                   // a line of the trailer, or the empty one that ends it
-	wantNothing                   // all done; an empty line may follow an unsigned trailer
-	wantSilence                   // all done; not a byte may follow
+	wantHeader        chunkState = iota // SIZE[;chunk-signature=HEX]CRLF
+	wantData                            // chunkRemaining more bytes of data
+	wantDataEnd                         // the CRLF after a chunk's data
+	wantLastEnd                         // the CRLF after the empty chunk, if there is no trailer
+	wantTrailer                         // a trailer line, or the empty line that ends the trailer
+	wantOptionalBlank                   // complete; an empty line may follow an unsigned trailer
+	wantEOF                             // complete; any further byte is an error
 )
 
-// ChunkParser parses the aws-chunked encoding. It does no I/O: it gets bytes as they arrive, returns parts of
-// them as data, and keeps only the current line.
+// ChunkParser is an incremental parser for the aws-chunked encoding. It does no I/O: it is given bytes as
+// they arrive, returns subslices of them as data, and buffers only the current line.
 //
-// Data are returned before the signature over their chunk is checked. That needs the whole chunk, which may
-// have 5 GiB. They are correct only if [ChunkParser.Finish] has returned nil.
+// Data is returned before its chunk's signature is verified, because verification needs the whole chunk,
+// which may be up to 5 GiB. The data is valid only once [ChunkParser.Finish] has returned nil.
 //
-// Line ends: chunk lines end with CRLF. Trailer lines may end with LF alone, and an empty line may precede
-// the trailer's signature, as some signers write them.
+// Chunk lines must end with CRLF. For compatibility with some signers, trailer lines may end with a bare LF,
+// and an empty line may precede the trailer signature.
 type ChunkParser struct {
-	mode     Mode
-	chain    *chain // nil: unsigned
+	mode     PayloadMode
+	chain    *signatureChain // nil if chunks are unsigned
 	declared []string
 
-	state  chunkState
-	left   int64 // of the current chunk's data
-	room   int64 // decoded bytes still to come
-	want   [32]byte
-	sum    hash.Hash
-	line   [trailerLineMax]byte
-	held   int // bytes in line
-	blanks int // empty lines before the trailer's signature
-	signed bool
+	state          chunkState
+	chunkRemaining int64 // data bytes left in the current chunk
+	bodyRemaining  int64 // decoded bytes expected in later chunks
+	chunkSignature [32]byte
+	sum            hash.Hash
+	line           [trailerLineMax]byte
+	lineLen        int // bytes buffered in line
+	blankLines     int // empty lines before the trailer's signature
+	trailerSigned  bool
 
 	trailer []TrailerField
 	err     error
 }
 
-// NewChunkParser returns a parser for a body of decoded bytes. Declared has the lower-case names of exactly
-// the fields that the trailer must have; the parser keeps it. The mode must be Chunked.
+// NewChunkParser returns a parser for a body whose decoded length is decoded. declared lists the lower-case
+// names of exactly the fields that the trailer must contain, and is retained. The payload mode must be
+// chunked.
 func NewChunkParser(p Payload, decoded int64, declared []string) *ChunkParser {
-	c := &ChunkParser{mode: p.Mode, declared: declared, room: decoded}
-	if p.Mode.signed() {
+	c := &ChunkParser{mode: p.Mode, declared: declared, bodyRemaining: decoded}
+	if p.Mode.hasSignedChunks() {
 		own := *p.chain
 		own.buf = make([]byte, 0, cap(p.chain.buf))
 		c.chain, c.sum = &own, sha256.New()
@@ -62,29 +63,29 @@ func NewChunkParser(p Payload, decoded int64, declared []string) *ChunkParser {
 	return c
 }
 
-// Trailer returns the trailer's fields without its signature, in the order they came.
+// Trailer returns the trailer's fields in the order received, excluding the signature.
 func (c *ChunkParser) Trailer() []TrailerField { return c.trailer }
 
-// Parse consumes bytes of src up to the next run of data. It returns that run, a part of src, and the number
-// of consumed bytes. Call again with the rest while there is any. An error is final.
+// Parse consumes src up to and including the next run of data. It returns that run, a subslice of src, and
+// the number of bytes consumed. Call it repeatedly until src is exhausted. Errors are permanent.
 func (c *ChunkParser) Parse(src []byte) (data []byte, n int, err error) {
 	for c.err == nil && n < len(src) {
 		switch c.state {
 		case wantData:
 			run := src[n:]
-			if int64(len(run)) > c.left {
-				run = run[:c.left]
+			if int64(len(run)) > c.chunkRemaining {
+				run = run[:c.chunkRemaining]
 			}
-			c.left -= int64(len(run))
+			c.chunkRemaining -= int64(len(run))
 			if c.sum != nil {
 				c.sum.Write(run)
 			}
-			if c.left == 0 {
+			if c.chunkRemaining == 0 {
 				c.state = wantDataEnd
 			}
 			return run, n + len(run), nil
-		case wantSilence:
-			c.err = refuseBody(ErrMalformedChunk, "bytes behind the end of the body", "")
+		case wantEOF:
+			c.err = bodyError(ErrMalformedChunk, "bytes behind the end of the body", "")
 		default:
 			line, used, ok := c.readLine(src[n:])
 			n += used
@@ -96,20 +97,20 @@ func (c *ChunkParser) Parse(src []byte) (data []byte, n int, err error) {
 	return nil, n, c.err
 }
 
-// Finish ends the input. It returns nil if the body was complete and correct.
+// Finish signals the end of the input. It returns nil if the body was complete and valid.
 func (c *ChunkParser) Finish() error {
-	if c.err == nil && (c.state < wantNothing || c.held > 0) {
-		c.err = refuseBody(ErrIncompleteBody, "chunked body", "send all chunks and the trailer")
+	if c.err == nil && (c.state < wantOptionalBlank || c.lineLen > 0) {
+		c.err = bodyError(ErrIncompleteBody, "chunked body", "send all chunks and the trailer")
 	}
-	if c.err == nil && c.room > 0 {
-		c.err = refuseBody(ErrIncompleteBody, "chunked body",
+	if c.err == nil && c.bodyRemaining > 0 {
+		c.err = bodyError(ErrIncompleteBody, "chunked body",
 			"it is shorter than x-amz-decoded-content-length")
 	}
 	return c.err
 }
 
-// readLine collects a line up to LF, across calls; ok when it is complete. The line is valid until the next
-// call.
+// readLine accumulates input up to the next LF, across calls. ok reports whether the line is complete. The
+// line is valid until the next call.
 func (c *ChunkParser) readLine(src []byte) (line []byte, used int, ok bool) {
 	limit := c.lineLimit()
 	i := bytes.IndexByte(src, '\n')
@@ -118,23 +119,23 @@ func (c *ChunkParser) readLine(src []byte) (line []byte, used int, ok bool) {
 	} else {
 		used = i + 1
 	}
-	if c.held+used > limit {
-		c.err = refuseBody(c.lineKind(), "a line of the chunked body", "it is too long")
+	if c.lineLen+used > limit {
+		c.err = bodyError(c.lineErrorKind(), "a line of the chunked body", "it is too long")
 		return nil, used, false
 	}
-	if i >= 0 && c.held == 0 {
+	if i >= 0 && c.lineLen == 0 {
 		return src[:used], used, true
 	}
-	copy(c.line[c.held:], src[:used])
-	c.held += used
+	copy(c.line[c.lineLen:], src[:used])
+	c.lineLen += used
 	if i < 0 {
 		return nil, used, false
 	}
-	line, c.held = c.line[:c.held], 0
+	line, c.lineLen = c.line[:c.lineLen], 0
 	return line, used, true
 }
 
-// lineLimit bounds the line that is expected now, in bytes.
+// lineLimit returns the maximum length in bytes of the line expected in the current state.
 func (c *ChunkParser) lineLimit() int {
 	switch c.state {
 	case wantHeader:
@@ -145,63 +146,63 @@ func (c *ChunkParser) lineLimit() int {
 	return len("\r\n")
 }
 
-// lineKind is the kind of a fault in the line that is expected now.
-func (c *ChunkParser) lineKind() Kind {
+// lineErrorKind returns the error kind for a malformed line in the current state.
+func (c *ChunkParser) lineErrorKind() Kind {
 	if c.state == wantTrailer {
 		return ErrMalformedTrailer
 	}
 	return ErrMalformedChunk
 }
 
-// parseLine advances over one whole line, its end included.
+// parseLine processes one complete line, including its line ending.
 func (c *ChunkParser) parseLine(line []byte) error {
 	if c.state == wantTrailer {
 		return c.parseTrailerLine(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r")))
 	}
 	body, ok := bytes.CutSuffix(line, []byte("\r\n"))
 	if !ok {
-		return refuseBody(ErrMalformedChunk, "a line of the chunked body", "end it with CRLF")
+		return bodyError(ErrMalformedChunk, "a line of the chunked body", "end it with CRLF")
 	}
 	if c.state == wantHeader {
 		return c.parseHeader(body)
 	}
 	if len(body) > 0 {
-		return refuseBody(ErrMalformedChunk, "the end of a chunk", "the data are longer than the size said")
+		return bodyError(ErrMalformedChunk, "the end of a chunk", "the data are longer than the size said")
 	}
 	switch c.state {
 	case wantDataEnd:
 		c.state = wantHeader
 		return c.checkChunk()
-	default: // wantLastEnd, and the extra line of wantNothing
-		c.state = wantSilence
+	default: // wantLastEnd or wantOptionalBlank
+		c.state = wantEOF
 		return nil
 	}
 }
 
-// parseHeader parses SIZE or SIZE;chunk-signature=HEX.
+// parseHeader parses a chunk header: SIZE or SIZE;chunk-signature=HEX.
 func (c *ChunkParser) parseHeader(line []byte) error {
 	digits, signature, extended := bytes.Cut(line, []byte(";chunk-signature="))
 	size, ok := parseSize(digits)
 	if !ok {
-		return refuseBody(ErrMalformedChunk, "the size of a chunk",
+		return bodyError(ErrMalformedChunk, "the size of a chunk",
 			"write 1 to 16 hexadecimal digits, and no extension but chunk-signature")
 	}
-	if extended != (c.chain != nil) || extended && !decodeHash(&c.want, string(signature)) {
-		return refuseBody(ErrMalformedChunk, "the signature of a chunk",
+	if extended != (c.chain != nil) || extended && !decodeHash(&c.chunkSignature, string(signature)) {
+		return bodyError(ErrMalformedChunk, "the signature of a chunk",
 			"signed chunks have one of 64 hexadecimal digits, unsigned chunks none")
 	}
-	if size > ChunkMax || size > c.room {
-		return refuseBody(ErrBodyTooLong, "a chunk",
+	if size > ChunkMax || size > c.bodyRemaining {
+		return bodyError(ErrBodyTooLong, "a chunk",
 			"it reaches beyond x-amz-decoded-content-length or 5 GiB")
 	}
-	c.left = size
-	c.room -= size
+	c.chunkRemaining = size
+	c.bodyRemaining -= size
 	if size > 0 {
 		c.state = wantData
 		return nil
 	}
 	c.state = wantLastEnd
-	if c.mode.trailed() {
+	if c.mode.hasTrailer() {
 		c.state = wantTrailer
 	}
 	return c.checkChunk()
@@ -214,7 +215,7 @@ func parseSize(digits []byte) (int64, bool) {
 	}
 	var size uint64
 	for _, d := range digits {
-		v, ok := unhex(d)
+		v, ok := hexValue(d)
 		if !ok {
 			return 0, false
 		}
@@ -223,7 +224,7 @@ func parseSize(digits []byte) (int64, bool) {
 	return int64(size), size>>63 == 0
 }
 
-// checkChunk compares the signature of the chunk that has just ended.
+// checkChunk verifies the signature of the chunk that has just ended.
 func (c *ChunkParser) checkChunk() error {
 	if c.chain == nil {
 		return nil
@@ -231,9 +232,9 @@ func (c *ChunkParser) checkChunk() error {
 	var sum [32]byte
 	c.sum.Sum(sum[:0])
 	c.sum.Reset()
-	got := c.chain.chunk(sum)
-	if !equal(&got, &c.want) {
-		return refuseBody(ErrChunkSignature, "", "sign its data and the signature before")
+	got := c.chain.signChunk(sum)
+	if !constantTimeEqual(&got, &c.chunkSignature) {
+		return bodyError(ErrChunkSignature, "", "sign its data and the signature before")
 	}
 	return nil
 }
@@ -245,29 +246,29 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 	}
 	name, value, ok := strings.Cut(string(line), ":")
 	name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
-	if !ok || name == "" || c.signed {
-		return refuseBody(ErrMalformedTrailer, "trailer line", "write name:value, the signature last")
+	if !ok || name == "" || c.trailerSigned {
+		return bodyError(ErrMalformedTrailer, "trailer line", "write name:value, the signature last")
 	}
 	if name == "x-amz-trailer-signature" && c.chain != nil {
-		c.signed = true
+		c.trailerSigned = true
 		return c.checkTrailer(value)
 	}
-	if c.blanks > 0 || len(c.trailer) == trailersMax {
-		return refuseBody(ErrMalformedTrailer, name, "at most 4 fields, then the signature")
+	if c.blankLines > 0 || len(c.trailer) == trailersMax {
+		return bodyError(ErrMalformedTrailer, name, "at most 4 fields, then the signature")
 	}
 	c.trailer = append(c.trailer, TrailerField{name, value})
 	return nil
 }
 
-// checkTrailer compares the trailer's signature.
+// checkTrailer verifies the trailer's signature.
 func (c *ChunkParser) checkTrailer(value string) error {
 	var want [32]byte
 	if !decodeHash(&want, value) {
-		return refuseBody(ErrMalformedTrailer, "x-amz-trailer-signature", "write 64 hexadecimal digits")
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer-signature", "write 64 hexadecimal digits")
 	}
-	got := c.chain.trailer(sha256.Sum256(appendTrailer(nil, c.trailer)))
-	if !equal(&got, &want) {
-		return refuseBody(ErrTrailerSignature, "", "sign name:value with LF behind each, in the order sent")
+	got := c.chain.signTrailer(sha256.Sum256(appendTrailer(nil, c.trailer)))
+	if !constantTimeEqual(&got, &want) {
+		return bodyError(ErrTrailerSignature, "", "sign name:value with LF behind each, in the order sent")
 	}
 	return nil
 }
@@ -285,23 +286,23 @@ func appendTrailer(dst []byte, fields []TrailerField) []byte {
 
 // endTrailer handles an empty line in the trailer.
 func (c *ChunkParser) endTrailer() error {
-	if c.chain != nil && !c.signed {
-		if c.blanks++; c.blanks > 1 {
-			return refuseBody(ErrTrailerSignature, "x-amz-trailer-signature", "the line is missing")
+	if c.chain != nil && !c.trailerSigned {
+		if c.blankLines++; c.blankLines > 1 {
+			return bodyError(ErrTrailerSignature, "x-amz-trailer-signature", "the line is missing")
 		}
 		return nil
 	}
-	c.state = wantNothing
+	c.state = wantOptionalBlank
 	if c.chain != nil {
-		c.state = wantSilence
+		c.state = wantEOF
 	}
 	return c.checkDeclared()
 }
 
-// checkDeclared compares the trailer's names with those announced.
+// checkDeclared verifies that the trailer has exactly the fields declared in x-amz-trailer.
 func (c *ChunkParser) checkDeclared() error {
 	if len(c.trailer) != len(c.declared) {
-		return refuseBody(ErrMalformedTrailer, "", "send exactly the fields that x-amz-trailer names")
+		return bodyError(ErrMalformedTrailer, "", "send exactly the fields that x-amz-trailer names")
 	}
 	for _, name := range c.declared {
 		found := false
@@ -309,13 +310,13 @@ func (c *ChunkParser) checkDeclared() error {
 			found = found || f.Name == name
 		}
 		if !found {
-			return refuseBody(ErrMalformedTrailer, name, "x-amz-trailer names it, the trailer lacks it")
+			return bodyError(ErrMalformedTrailer, name, "x-amz-trailer names it, the trailer lacks it")
 		}
 	}
 	return nil
 }
 
-// refuseBody returns an Error of a body.
-func refuseBody(kind Kind, subject, hint string) *Error {
+// bodyError returns an Error for an invalid request body.
+func bodyError(kind Kind, subject, hint string) *Error {
 	return &Error{Op: "read body", Kind: kind, Subject: subject, Hint: hint}
 }

@@ -14,7 +14,7 @@ import (
 
 // chunked is a body in the aws-chunked encoding with its Payload.
 type chunked struct {
-	mode     Mode
+	mode     PayloadMode
 	payload  Payload
 	declared []string
 	decoded  int
@@ -22,7 +22,7 @@ type chunked struct {
 }
 
 // newPayload returns the Payload of a signed request, and the signer of its chunks.
-func newPayload(t testing.TB, mode Mode) (Payload, *ChunkSigner) {
+func newPayload(t testing.TB, mode PayloadMode) (Payload, *ChunkSigner) {
 	r := &Request{Method: "PUT", Path: "/b/k", Host: docHost, Header: map[string][]string{}}
 	s, err := docSigner().Sign(r, docTime, modeNames[mode])
 	if err != nil {
@@ -36,7 +36,7 @@ func newPayload(t testing.TB, mode Mode) (Payload, *ChunkSigner) {
 }
 
 // newChunked encodes chunks; a trailed mode carries a checksum.
-func newChunked(t testing.TB, mode Mode, chunks ...string) chunked {
+func newChunked(t testing.TB, mode PayloadMode, chunks ...string) chunked {
 	p, s := newPayload(t, mode)
 	c := chunked{mode: mode, payload: p}
 	h := NewHasher(HasherOptions{Algorithm: CRC32})
@@ -46,18 +46,18 @@ func newChunked(t testing.TB, mode Mode, chunks ...string) chunked {
 		c.decoded += len(data)
 	}
 	var fields []TrailerField
-	if mode.trailed() {
+	if mode.hasTrailer() {
 		c.declared = []string{"x-amz-checksum-crc32"}
 		fields = []TrailerField{{"x-amz-checksum-crc32", h.Sums().Checksum.String()}}
 	}
-	c.wire = s.AppendEnd(c.wire, mode.trailed(), fields)
+	c.wire = s.AppendEnd(c.wire, mode.hasTrailer(), fields)
 	return c
 }
 
 // spec describes the body as the headers would.
 func (c chunked) spec() BodySpec {
 	s := BodySpec{Length: int64(c.decoded)}
-	if c.mode.trailed() {
+	if c.mode.hasTrailer() {
 		s.Checksum.Algorithm, s.InTrailer = CRC32, true
 	}
 	return s
@@ -68,7 +68,7 @@ func (c chunked) read(src io.Reader) ([]byte, error) {
 	return io.ReadAll(NewBody(src, c.payload, c.spec()))
 }
 
-var chunkModes = []Mode{SignedChunks, SignedChunksTrailer, UnsignedTrailer}
+var chunkModes = []PayloadMode{SignedChunks, SignedChunksTrailer, UnsignedTrailer}
 
 func TestChunkedBodiesDecodeInAnyPieces(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -127,7 +127,7 @@ func TestTruncatedChunkedBodies(t *testing.T) {
 	}
 }
 
-func TestFlippedBitsAreNoticed(t *testing.T) {
+func TestFlippedBitsAreDetected(t *testing.T) {
 	for _, mode := range chunkModes {
 		c := newChunked(t, mode, "hello, ", "world")
 		for i := range c.wire {
@@ -162,7 +162,7 @@ func TestBadChunks(t *testing.T) {
 	}
 	cases := []struct {
 		name  string
-		mode  Mode
+		mode  PayloadMode
 		spoil func(*chunked)
 		kind  Kind
 	}{

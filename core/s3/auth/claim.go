@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	algorithm   = "AWS4-HMAC-SHA256"
-	algorithm4a = "AWS4-ECDSA-P256-SHA256"
-	terminator  = "aws4_request"
-	amzLayout   = "20060102T150405Z"
-	dayLayout   = "20060102"
+	algorithmV4     = "AWS4-HMAC-SHA256"
+	algorithmV4A    = "AWS4-ECDSA-P256-SHA256"
+	scopeTerminator = "aws4_request"
+	amzLayout       = "20060102T150405Z"
+	dayLayout       = "20060102"
 )
 
-// Mechanism is the place of a request's credentials.
+// Mechanism is the way in which a request carries its credentials.
 type Mechanism uint8
 
-// The mechanisms. Zero is a request without credentials.
+// The authentication mechanisms. The zero value, Anonymous, means no credentials.
 const (
 	Anonymous Mechanism = iota
 	ByHeader            // the Authorization header
@@ -31,10 +31,10 @@ func (m Mechanism) String() string {
 	return [...]string{"anonymous", "header", "query", "form"}[m&3]
 }
 
-// KeyID names an access key. It is public.
+// KeyID is the public identifier of an access key.
 type KeyID string
 
-// Secret is the secret half of an access key. It prints as "[secret]".
+// Secret is a secret access key. It prints as "[secret]".
 type Secret string
 
 // String hides the secret.
@@ -43,72 +43,72 @@ func (Secret) String() string { return "[secret]" }
 // GoString hides the secret.
 func (Secret) GoString() string { return "[secret]" }
 
-// scope is the credential scope: a signing key is derived from it and the secret.
-type scope struct {
+// credentialScope is the SigV4 date, region and service for which a signing key is derived from a secret.
+type credentialScope struct {
 	day     string // yyyymmdd
 	region  string
 	service string
 }
 
-// append appends the credential scope.
-func (s scope) append(dst []byte) []byte {
+// append appends the scope as DAY/REGION/SERVICE/aws4_request.
+func (s credentialScope) append(dst []byte) []byte {
 	dst = append(dst, s.day...)
 	dst = append(dst, '/')
 	dst = append(dst, s.region...)
 	dst = append(dst, '/')
 	dst = append(dst, s.service...)
 	dst = append(dst, '/')
-	return append(dst, terminator...)
+	return append(dst, scopeTerminator...)
 }
 
-// claim is a request's parsed and unverified credentials.
-type claim struct {
-	mechanism Mechanism
-	key       KeyID
-	scope     scope
-	signed    []string // lower-case, sorted, unique
-	signature [32]byte
-	at        time.Time
-	stamp     string        // at in AWS's basic format
-	expires   time.Duration // ByQuery only
-	payload   string        // the canonical request's last line
-	params    []param       // the query
+// authClaim holds a request's SigV4 credentials, parsed but not yet verified.
+type authClaim struct {
+	mechanism     Mechanism
+	key           KeyID
+	scope         credentialScope
+	signedHeaders []string // lower-case, sorted, unique
+	signature     [32]byte
+	signedAt      time.Time
+	amzDate       string        // signedAt in ISO 8601 basic format
+	expires       time.Duration // ByQuery only
+	payloadHash   string        // last line of the canonical request
+	params        []queryParam  // the parsed query string
 }
 
-// malformed refuses credentials that do not parse.
-func (c *claim) malformed(subject, hint string) *Error {
-	e := refuse(ErrMalformedAuthorization, subject, hint)
+// malformedError returns the error for credentials that cannot be parsed.
+func (c *authClaim) malformedError(subject, hint string) *Error {
+	e := verifyError(ErrMalformedAuthorization, subject, hint)
 	e.Mechanism = c.mechanism
 	return e
 }
 
-// setCredential parses KEY/DAY/REGION/SERVICE/aws4_request. The key may hold slashes.
-func (c *claim) setCredential(s string) error {
-	parts := [4]string{} // service, region and day from the right, after the terminator
+// setCredential parses KEY/DAY/REGION/SERVICE/aws4_request. The key may contain slashes.
+func (c *authClaim) setCredential(s string) error {
+	parts := [4]string{} // from the right: terminator, service, region, day
 	rest := s
 	for i := range parts {
 		j := strings.LastIndexByte(rest, '/')
 		if j < 0 {
-			return c.malformed("Credential", "write KEY/YYYYMMDD/REGION/SERVICE/aws4_request")
+			return c.malformedError("Credential", "write KEY/YYYYMMDD/REGION/SERVICE/aws4_request")
 		}
 		parts[i], rest = rest[j+1:], rest[:j]
 	}
-	if parts[0] != terminator {
-		return c.malformed("Credential", "end it with aws4_request")
+	if parts[0] != scopeTerminator {
+		return c.malformedError("Credential", "end it with aws4_request")
 	}
-	if rest == "" || len(rest) > keyIDMax || !printable(rest) {
-		return c.malformed("Credential", "the access key id is empty, too long or not printable")
+	if rest == "" || len(rest) > keyIDMax || !isPrintable(rest) {
+		return c.malformedError("Credential", "the access key id is empty, too long or not printable")
 	}
 	if len(parts[3]) != len(dayLayout) {
-		return c.malformed("Credential", "write the date as YYYYMMDD")
+		return c.malformedError("Credential", "write the date as YYYYMMDD")
 	}
 	c.key = KeyID(rest)
-	c.scope = scope{day: parts[3], region: parts[2], service: parts[1]}
+	c.scope = credentialScope{day: parts[3], region: parts[2], service: parts[1]}
 	return nil
 }
 
-// printable reports whether s is visible ASCII.
-func printable(s string) bool {
+// isPrintable reports whether s consists of visible ASCII characters.
+func isPrintable(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] > '~' {
 			return false
@@ -117,30 +117,31 @@ func printable(s string) bool {
 	return true
 }
 
-// setSigned parses SignedHeaders. Names in another order are sorted, as all signers do before they sign.
-func (c *claim) setSigned(s string) error {
+// setSignedHeaders parses SignedHeaders. An unsorted list is sorted, because all signers sort it before
+// signing.
+func (c *authClaim) setSignedHeaders(s string) error {
 	if strings.Count(s, ";") >= signedHeadersMax {
-		return refuse(ErrTooLarge, "SignedHeaders", "sign at most 256 headers")
+		return verifyError(ErrTooLarge, "SignedHeaders", "sign at most 256 headers")
 	}
-	c.signed = strings.Split(s, ";")
-	for _, name := range c.signed {
-		if !lowerToken(name) {
-			return c.malformed("SignedHeaders", "write lower-case names with ; between them")
+	c.signedHeaders = strings.Split(s, ";")
+	for _, name := range c.signedHeaders {
+		if !isLowerToken(name) {
+			return c.malformedError("SignedHeaders", "write lower-case names with ; between them")
 		}
 	}
-	if !slices.IsSorted(c.signed) {
-		slices.Sort(c.signed)
+	if !slices.IsSorted(c.signedHeaders) {
+		slices.Sort(c.signedHeaders)
 	}
-	for i := 1; i < len(c.signed); i++ {
-		if c.signed[i] == c.signed[i-1] {
-			return c.malformed("SignedHeaders", "name every header once")
+	for i := 1; i < len(c.signedHeaders); i++ {
+		if c.signedHeaders[i] == c.signedHeaders[i-1] {
+			return c.malformedError("SignedHeaders", "name every header once")
 		}
 	}
 	return nil
 }
 
-// lowerToken reports whether s is a header name in lower case.
-func lowerToken(s string) bool {
+// isLowerToken reports whether s is a non-empty, lower-case header name.
+func isLowerToken(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] > '~' || 'A' <= s[i] && s[i] <= 'Z' {
 			return false
@@ -149,23 +150,23 @@ func lowerToken(s string) bool {
 	return s != ""
 }
 
-// setSignature parses 64 hexadecimal digits.
-func (c *claim) setSignature(s string) error {
+// setSignature parses a signature of 64 hexadecimal digits.
+func (c *authClaim) setSignature(s string) error {
 	if !decodeHash(&c.signature, s) {
-		return c.malformed("Signature", "write 64 hexadecimal digits")
+		return c.malformedError("Signature", "write 64 hexadecimal digits")
 	}
 	return nil
 }
 
-// setStamp parses an x-amz-date.
-func (c *claim) setStamp(s string) error {
-	at, ok := parseStamp(s)
+// setAmzDate parses an x-amz-date value as the signing time.
+func (c *authClaim) setAmzDate(s string) error {
+	at, ok := parseAmzDate(s)
 	if !ok {
-		e := refuse(ErrMalformedDate, "X-Amz-Date", "write YYYYMMDDTHHMMSSZ")
+		e := verifyError(ErrMalformedDate, "X-Amz-Date", "write YYYYMMDDTHHMMSSZ")
 		e.Mechanism = c.mechanism
 		return e
 	}
-	c.at, c.stamp = at, s
+	c.signedAt, c.amzDate = at, s
 	return nil
 }
 
@@ -180,8 +181,8 @@ func decodeHash(dst *[32]byte, s string) bool {
 	return err == nil
 }
 
-// parseStamp parses AWS's basic ISO 8601 form, "20130524T000000Z".
-func parseStamp(s string) (time.Time, bool) {
+// parseAmzDate parses the ISO 8601 basic format that AWS uses, such as "20130524T000000Z".
+func parseAmzDate(s string) (time.Time, bool) {
 	if len(s) != len(amzLayout) || s[8] != 'T' || s[15] != 'Z' {
 		return time.Time{}, false
 	}
@@ -190,10 +191,10 @@ func parseStamp(s string) (time.Time, bool) {
 }
 
 // parseAuthorization parses the Authorization header.
-func parseAuthorization(value string) (claim, error) {
-	c := claim{mechanism: ByHeader}
+func parseAuthorization(value string) (authClaim, error) {
+	c := authClaim{mechanism: ByHeader}
 	if len(value) > authorizationMax {
-		return c, refuse(ErrTooLarge, "Authorization", "at most 8 KiB")
+		return c, verifyError(ErrTooLarge, "Authorization", "at most 8 KiB")
 	}
 	scheme, rest, _ := strings.Cut(value, " ")
 	if err := checkScheme(scheme); err != nil {
@@ -206,7 +207,7 @@ func parseAuthorization(value string) (claim, error) {
 		name, v, _ := strings.Cut(strings.TrimSpace(field), "=")
 		i := slices.Index([]string{"Credential", "SignedHeaders", "Signature"}, name)
 		if i < 0 || seen[i] {
-			return c, c.malformed("Authorization", "give Credential, SignedHeaders and Signature once each")
+			return c, c.malformedError("Authorization", "give Credential, SignedHeaders and Signature once each")
 		}
 		seen[i] = true
 		var err error
@@ -214,7 +215,7 @@ func parseAuthorization(value string) (claim, error) {
 		case 0:
 			err = c.setCredential(v)
 		case 1:
-			err = c.setSigned(v)
+			err = c.setSignedHeaders(v)
 		case 2:
 			err = c.setSignature(v)
 		}
@@ -223,18 +224,18 @@ func parseAuthorization(value string) (claim, error) {
 		}
 	}
 	if seen != [3]bool{true, true, true} {
-		return c, c.malformed("Authorization", "give Credential, SignedHeaders and Signature")
+		return c, c.malformedError("Authorization", "give Credential, SignedHeaders and Signature")
 	}
 	return c, nil
 }
 
-// checkScheme refuses all schemes but Signature Version 4.
+// checkScheme rejects every authorization scheme except Signature Version 4.
 func checkScheme(scheme string) error {
 	switch {
-	case scheme == algorithm:
+	case scheme == algorithmV4:
 		return nil
-	case scheme == algorithm4a:
-		return refuse(ErrUnsupportedMechanism, "SigV4A", "sign with AWS4-HMAC-SHA256 for one region")
+	case scheme == algorithmV4A:
+		return verifyError(ErrUnsupportedMechanism, "SigV4A", "sign with AWS4-HMAC-SHA256 for one region")
 	}
-	return refuse(ErrUnsupportedMechanism, "authorization scheme", "use AWS4-HMAC-SHA256")
+	return verifyError(ErrUnsupportedMechanism, "authorization scheme", "use AWS4-HMAC-SHA256")
 }

@@ -1,24 +1,24 @@
-// Package auth authenticates HTTP requests and verifies their bodies. It implements AWS Signature Version 4
-// in all its forms, and Version 2 where it is allowed. It reads bodies in signed and unsigned chunks, and
-// checks the digests and checksums of stored content.
+// Package auth authenticates HTTP requests and verifies their bodies. It implements all forms of AWS
+// Signature Version 4 and, where enabled, Version 2. It decodes signed and unsigned aws-chunked bodies, and
+// verifies content digests and checksums.
 //
-// The package is pure. It reads no clock, no socket and no store; the caller passes the time and a [Lookup].
+// The package does no I/O and reads no clock: the caller supplies the time and a [Lookup].
 //
 // The contract with the caller:
 //
-//  1. A [Request] carries the path and the query as they stood on the request line, still escaped. A path
-//     that was decoded and encoded again is another path, and its signature will not match.
-//  2. [Verifier.Verify] decides everything but the body. Its result names the signer (or [Anonymous]) and a
-//     [Payload], the promise that the signature makes about the body.
-//  3. The body must be read through [NewBody] with that Payload until io.EOF. Bytes are handed out before the
-//     signature over them is checked; nothing read may be committed before Read has returned io.EOF. Any
-//     other error means that the bytes are incomplete or differ from those that were signed.
-//  4. Every refusal is an [*Error] with a [Kind] (for errors.Is) and its S3 code ([Error.Code]).
-//  5. An error of a [Lookup] other than [ErrUnknownKey] is returned wrapped, without a Kind: the store
-//     failed, not the client.
+//  1. A [Request] must carry the path and query exactly as they appeared on the request line, still escaped.
+//     Decoding and re-encoding a path can change it, so that the signature no longer matches.
+//  2. [Verifier.Verify] verifies everything except the body. Its result identifies the signer (or
+//     [Anonymous]) and includes a [Payload], which describes how the signature covers the body.
+//  3. The body must be read through [NewBody] with that Payload until io.EOF. Bytes are returned before their
+//     signature is verified, so they must not be committed until Read has returned io.EOF. Any other error
+//     means that the bytes are incomplete or differ from the signed bytes.
+//  4. Every rejection is an [*Error] with a [Kind], for errors.Is, and an S3 error code ([Error.Code]).
+//  5. A [Lookup] error other than [ErrUnknownKey] or [ErrKeyExpired] is returned wrapped, without a Kind,
+//     because it is a failure of the store rather than of the client.
 //
-// This package authorizes nothing: grants and policies do that (package bucket).
+// Authorization is not part of this package; it is decided by grants and policies (see package bucket).
 //
-// A [Verifier] is safe for concurrent use; a [Body], a [ChunkParser], a [Hasher] and a [ChunkSigner] belong
-// to one task.
+// A [Verifier] is safe for concurrent use. A [Body], [ChunkParser], [Hasher] or [ChunkSigner] must be used by
+// a single task.
 package auth

@@ -2,57 +2,57 @@ package auth
 
 import "strings"
 
-// Kind is the stable kind of a refusal; compare with errors.Is. Zero is no kind.
+// Kind is the stable category of an authentication error, for use with errors.Is. Zero is invalid.
 type Kind uint8
 
-// The kinds of refusal.
+// The error kinds.
 const (
-	ErrMalformedAuthorization Kind = iota + 1 // the credentials do not parse or name another scope
-	ErrTwoMechanisms                          // a header and a query signature, or one of them twice
+	ErrMalformedAuthorization Kind = iota + 1 // unparsable credentials, or the wrong scope
+	ErrTwoMechanisms                          // both a header and a query signature, or a repeated one
 	ErrUnsupportedMechanism                   // SigV2, SigV4A, Bearer and the like
-	ErrSessionToken                           // temporary credentials: there are none here
+	ErrSessionToken                           // temporary credentials, which are not supported
 	ErrUnknownKey                             // no such access key
-	ErrKeyEnded                               // the access key was valid until a time that is over
+	ErrKeyExpired                             // the access key has expired
 	ErrMissingDate                            // neither X-Amz-Date nor Date
-	ErrMalformedDate                          // a date that does not parse
-	ErrSkew                                   // the request's time is too far from ours
+	ErrMalformedDate                          // an unparsable date
+	ErrSkew                                   // the request time is too far from the server time
 	ErrNotYetValid                            // a presigned URL dated in the future
-	ErrExpired                                // a presigned URL or a policy past its end
-	ErrUnsignedHeader                         // Host or an x-amz-* header that the signature does not cover
+	ErrExpired                                // an expired presigned URL or POST policy
+	ErrUnsignedHeader                         // Host or an x-amz-* header is not signed
 	ErrUnsignedParameter                      // a parameter that Signature Version 2 does not cover
-	ErrMissingContentSHA256                   // the header form without x-amz-content-sha256
-	ErrMalformedContentSHA256                 // x-amz-content-sha256 with a value of no known kind
+	ErrMissingContentSHA256                   // header authentication without x-amz-content-sha256
+	ErrMalformedContentSHA256                 // an unrecognized x-amz-content-sha256 value
 	ErrMalformedURI                           // a path or query with a bad percent escape
-	ErrTooLarge                               // a header, query or policy beyond the limits
+	ErrTooLarge                               // a header, query or policy exceeds a limit
 	ErrSignature                              // the request's signature is wrong
 	ErrMalformedPolicy                        // a POST form or its policy does not parse
-	ErrPolicyViolated                         // a POST form does not fulfil its policy
+	ErrPolicyViolated                         // a POST form does not satisfy its policy
 	ErrPolicyTooSmall                         // the file is smaller than the policy's range
 	ErrPolicyTooLarge                         // the file is larger than the policy's range
 	ErrChunkSignature                         // a chunk's signature is wrong
 	ErrTrailerSignature                       // the trailer's signature is wrong or missing
 	ErrMalformedChunk                         // the chunked framing is broken
-	ErrMalformedTrailer                       // the trailer does not parse or is not what was announced
+	ErrMalformedTrailer                       // the trailer is unparsable or differs from x-amz-trailer
 	ErrIncompleteBody                         // the body ended early
-	ErrBodyTooLong                            // the body is longer than announced
+	ErrBodyTooLong                            // the body is longer than declared
 	ErrMissingDecodedLength                   // a chunked body without x-amz-decoded-content-length
-	ErrMalformedLength                        // a length that is no number or out of range
+	ErrMalformedLength                        // a length that is not a number or is out of range
 	ErrContentSHA256Mismatch                  // the body does not hash to x-amz-content-sha256
 	ErrMalformedMD5                           // Content-MD5 is not the base64 of 16 bytes
 	ErrMD5Mismatch                            // the body does not hash to Content-MD5
-	ErrMalformedChecksum                      // a checksum header that does not parse, or several
+	ErrMalformedChecksum                      // an unparsable or repeated checksum header
 	ErrChecksumMismatch                       // the body does not match its x-amz-checksum
 	ErrUnknownAlgorithm                       // an unknown checksum algorithm or type
 )
 
-// kinds has the S3 code and the message of every Kind. The code is that of the header form.
+// kinds maps each Kind to its message and to its S3 error code for header authentication.
 var kinds = [...]struct{ code, text string }{
 	ErrMalformedAuthorization: {"AuthorizationHeaderMalformed", "the credentials are malformed"},
 	ErrTwoMechanisms:          {"InvalidArgument", "only one authentication mechanism is allowed"},
 	ErrUnsupportedMechanism:   {"InvalidRequest", "the authorization mechanism is not supported"},
 	ErrSessionToken:           {"InvalidToken", "session tokens are not supported"},
 	ErrUnknownKey:             {"InvalidAccessKeyId", "the access key does not exist"},
-	ErrKeyEnded:               {"InvalidAccessKeyId", "the access key has expired"},
+	ErrKeyExpired:             {"InvalidAccessKeyId", "the access key has expired"},
 	ErrMissingDate:            {"AccessDenied", "a signed request needs x-amz-date or Date"},
 	ErrMalformedDate:          {"AccessDenied", "the date of the request is malformed"},
 	ErrSkew:                   {"RequestTimeTooSkewed", "the request's time is too far from the server's"},
@@ -93,7 +93,8 @@ func (k Kind) Error() string {
 	return kinds[k].text
 }
 
-// Code returns the S3 error code of the kind in the header form; [Error.Code] knows the other forms.
+// Code returns the kind's S3 error code for header authentication. [Error.Code] also handles the other
+// mechanisms.
 func (k Kind) Code() string {
 	if k == 0 || int(k) >= len(kinds) {
 		return "InternalError"
@@ -101,18 +102,18 @@ func (k Kind) Code() string {
 	return kinds[k].code
 }
 
-// Error is one refusal. errors.Is finds its Kind, and its Cause when there is one.
+// Error describes why a request or its body was rejected. errors.Is matches its Kind and its Cause.
 type Error struct {
 	Op        string    // operation: "verify", "read body", …
 	Kind      Kind      // never zero
-	Mechanism Mechanism // the form of the credentials; zero when they play no part
-	Subject   string    // the header, parameter or field, with its value or bound; never a secret
-	Hint      string    // next step for the client; may be empty
-	Region    string    // the right region when the request named another one; else empty
+	Mechanism Mechanism // how the request was signed; zero if irrelevant
+	Subject   string    // the offending header, parameter or field; never a secret
+	Hint      string    // remedy for the client; may be empty
+	Region    string    // the correct region, if the request named another
 	Cause     error     // may be nil
 
-	// The canonical request and string to sign of the server, for ErrSignature: the client compares them with
-	// its own.
+	// CanonicalRequest and StringToSign are set for ErrSignature, so that the client can compare the server's
+	// values with its own.
 	CanonicalRequest string
 	StringToSign     string
 }
@@ -140,7 +141,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Unwrap lets errors.Is and errors.As reach the kind and the cause.
+// Unwrap returns the kind and, if present, the cause.
 func (e *Error) Unwrap() []error {
 	if e.Cause == nil {
 		return []error{e.Kind}
@@ -148,7 +149,7 @@ func (e *Error) Unwrap() []error {
 	return []error{e.Kind, e.Cause}
 }
 
-// Code returns the S3 error code. S3 names malformed credentials after the place they were found in.
+// Code returns the S3 error code. For malformed credentials, S3's code depends on the mechanism.
 func (e *Error) Code() string {
 	if e.Kind == ErrMalformedAuthorization || e.Kind == ErrMalformedDate {
 		switch e.Mechanism {
@@ -161,7 +162,7 @@ func (e *Error) Code() string {
 	return e.Kind.Code()
 }
 
-// refuse returns an Error of the verifier.
-func refuse(kind Kind, subject, hint string) *Error {
+// verifyError returns an Error for a request that failed authentication.
+func verifyError(kind Kind, subject, hint string) *Error {
 	return &Error{Op: "verify", Kind: kind, Subject: subject, Hint: hint}
 }

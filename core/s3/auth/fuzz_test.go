@@ -27,12 +27,12 @@ func FuzzChunkReader(f *testing.F) {
 	}
 	f.Add(uint8(UnsignedTrailer), int64(5),
 		[]byte("5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\n\r\n\r\n"))
-	payloads := map[Mode]Payload{}
+	payloads := map[PayloadMode]Payload{}
 	for _, mode := range chunkModes {
 		payloads[mode], _ = newPayload(f, mode)
 	}
 	f.Fuzz(func(t *testing.T, mode uint8, decoded int64, wire []byte) {
-		p, ok := payloads[Mode(mode)]
+		p, ok := payloads[PayloadMode(mode)]
 		if !ok || decoded < 0 {
 			return
 		}
@@ -68,7 +68,7 @@ func FuzzAuthorization(f *testing.F) {
 		r.Header["Authorization"] = []string{authorization}
 		v, err := docVerifier().Verify(r, docTime, docLookup)
 		wantRefusal(t, err)
-		if claimed := Claimed(r); err == nil {
+		if claimed := ClaimedKey(r); err == nil {
 			a, _ := parseAuthorization(authorization)
 			b, _ := parseAuthorization(good)
 			plain, _ := url.PathUnescape(path)
@@ -139,7 +139,8 @@ func FuzzV2(f *testing.F) {
 		params, _ := parseQuery(query)
 		signed, _ := appendResourcesV2([]byte(path), params)
 		byHeader := (authorization == byDate || authorization == byAmzDate) && v.At.Equal(v2Time)
-		if v.Key != docKey || string(signed) != resource || !byHeader && v.Link != linked.Link {
+		if v.Key != docKey || string(signed) != resource || !byHeader &&
+			v.PresignedSignature != linked.PresignedSignature {
 			t.Fatalf("%q of %q, %q with %q verifies", authorization, date, amzDate, query)
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"hash"
 )
 
-// Sums are the digests of a stream. Those not selected are zero.
+// Sums holds the size and digests of a stream. Digests that were not requested are zero.
 type Sums struct {
 	Size     int64 // bytes
 	MD5      [16]byte
@@ -14,24 +14,24 @@ type Sums struct {
 	Checksum Checksum
 }
 
-// HasherOptions select the digests of a Hasher. The zero value computes the MD5, for ETags.
+// HasherOptions selects the digests that a Hasher computes. The zero value computes only the MD5, for ETags.
 type HasherOptions struct {
 	SkipMD5   bool
 	SHA256    bool
-	Algorithm Algorithm // one checksum more; none when zero
+	Algorithm Algorithm // an additional checksum, or zero for none
 }
 
-// Hasher computes the digests of a stream, each once: a SHA256 checksum and a SHA-256 payload hash are
-// computed together, and so are an MD5 checksum and the MD5.
+// Hasher computes several digests of a stream in one pass. A SHA256 checksum shares its computation with the
+// SHA-256 payload hash, and an MD5 checksum with the ETag's MD5.
 type Hasher struct {
 	size      int64
 	algorithm Algorithm
-	md5       hash.Hash // nil: not asked for
-	sha256    hash.Hash // nil: not asked for, neither way
-	checksum  hash.Hash // nil: none, or one of the above
+	md5       hash.Hash // nil if not requested
+	sha256    hash.Hash // nil if needed for neither payload hash nor checksum
+	checksum  hash.Hash // nil if not requested, or shared with md5 or sha256
 }
 
-// NewHasher returns a Hasher of an empty stream.
+// NewHasher returns a Hasher for the digests selected by o.
 func NewHasher(o HasherOptions) *Hasher {
 	h := &Hasher{algorithm: o.Algorithm}
 	if !o.SkipMD5 || o.Algorithm == MD5 {
@@ -57,7 +57,7 @@ func (h *Hasher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Sums returns the digests of what was written so far; more may be written after.
+// Sums returns the digests of the bytes written so far. Writing may continue afterwards.
 func (h *Hasher) Sums() Sums {
 	s := Sums{Size: h.size, Checksum: Checksum{Algorithm: h.algorithm}}
 	if h.md5 != nil {

@@ -94,16 +94,16 @@ func TestMinioPresigner(t *testing.T) {
 func TestMinioAcceptsOurSignature(t *testing.T) {
 	req, _ := http.NewRequest("GET", "http://localhost:3900/b/a%20b?prefix=x", nil)
 	theirs := signer.SignV4(*req, string(docKey), string(docSecret), "", "us-east-1")
-	at, _ := parseStamp(theirs.Header.Get("X-Amz-Date"))
+	at, _ := parseAmzDate(theirs.Header.Get("X-Amz-Date"))
 	ours := &Request{
 		Method: "GET", Path: "/b/a%20b", Query: "prefix=x", Host: "localhost:3900",
 		Header: map[string][]string{},
 	}
-	c := docSigner().claim(at, modeNames[Unsigned])
-	ours.Header["X-Amz-Date"] = []string{c.stamp}
-	c.signed = []string{"host", "x-amz-date"}
+	c := docSigner().newClaim(at, modeNames[Unsigned])
+	ours.Header["X-Amz-Date"] = []string{c.amzDate}
+	c.signedHeaders = []string{"host", "x-amz-date"}
 	c.params, _ = parseQuery(ours.Query)
-	if _, err := docSigner().seal(ours, &c); err != nil {
+	if _, err := docSigner().computeSignature(ours, &c); err != nil {
 		t.Fatal(err)
 	}
 	if want := hex.EncodeToString(c.signature[:]); !strings.Contains(theirs.Header.Get("Authorization"),
@@ -122,7 +122,7 @@ func foreignBody(size int) ([]byte, string) {
 
 func TestMinioStreamingSigners(t *testing.T) {
 	sizes := []int{1, 1000, 65535, 65536, 65537, 200_000}
-	modes := []Mode{SignedChunks, SignedChunksTrailer, UnsignedTrailer}
+	modes := []PayloadMode{SignedChunks, SignedChunksTrailer, UnsignedTrailer}
 	for _, mode := range modes {
 		for _, size := range sizes {
 			content, sum := foreignBody(size)
@@ -145,7 +145,7 @@ func TestMinioStreamingSigners(t *testing.T) {
 			if err != nil || !bytes.Equal(got, content) {
 				t.Errorf("%s, %d bytes: got %d, %s", modeNames[mode], size, len(got), err)
 			}
-			if mode.trailed() && sums.Checksum.String() != sum {
+			if mode.hasTrailer() && sums.Checksum.String() != sum {
 				t.Errorf("%s, %d bytes: checksum %s, want %s", modeNames[mode], size, sums.Checksum, sum)
 			}
 			if sums.Checksum.Algorithm == CRC32C {
@@ -165,17 +165,17 @@ func TestServerSideRequest(t *testing.T) {
 	r := &Request{
 		Method: "PUT", Path: "/b/k%2Bx", Host: "localhost", ContentLength: 2, Header: map[string][]string{},
 	}
-	c := docSigner().claim(docTime, emptySHA256)
-	r.Header["X-Amz-Date"] = []string{c.stamp}
-	r.Header["X-Amz-Content-Sha256"] = []string{c.payload}
+	c := docSigner().newClaim(docTime, emptySHA256)
+	r.Header["X-Amz-Date"] = []string{c.amzDate}
+	r.Header["X-Amz-Content-Sha256"] = []string{c.payloadHash}
 	r.Header["Expect"] = []string{"100-continue"}
-	c.signed = []string{"content-length", "expect", "host", "x-amz-content-sha256", "x-amz-date"}
-	if _, err := docSigner().seal(r, &c); err != nil {
+	c.signedHeaders = []string{"content-length", "expect", "host", "x-amz-content-sha256", "x-amz-date"}
+	if _, err := docSigner().computeSignature(r, &c); err != nil {
 		t.Fatal(err)
 	}
 	raw := "PUT /b/k%2Bx HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\nExpect: 100-continue\r\n" +
-		"x-amz-date: " + c.stamp + "\r\nx-amz-content-sha256: " + c.payload + "\r\nAuthorization: " +
-		docAuth(strings.Join(c.signed, ";"), hex.EncodeToString(c.signature[:])) + "\r\n\r\nhi"
+		"x-amz-date: " + c.amzDate + "\r\nx-amz-content-sha256: " + c.payloadHash + "\r\nAuthorization: " +
+		docAuth(strings.Join(c.signedHeaders, ";"), hex.EncodeToString(c.signature[:])) + "\r\n\r\nhi"
 	req, err := http.ReadRequest(newReader(raw))
 	if err != nil {
 		t.Fatal(err)

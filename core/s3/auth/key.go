@@ -8,14 +8,14 @@ import (
 	"hash"
 )
 
-// emptySHA256 is the hash of nothing in hexadecimal.
+// emptySHA256 is the SHA-256 of the empty string, in hexadecimal.
 const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 // signingKey is the key derived from a secret for one day, region and service.
 type signingKey [32]byte
 
-// mac returns the HMAC-SHA256 of a message.
-func mac(key []byte, message ...string) (sum [32]byte) {
+// hmacSHA256 returns the HMAC-SHA256 of the concatenated message strings.
+func hmacSHA256(key []byte, message ...string) (sum [32]byte) {
 	h := hmac.New(sha256.New, key)
 	var buf [128]byte
 	for _, m := range message {
@@ -29,12 +29,12 @@ func mac(key []byte, message ...string) (sum [32]byte) {
 	return sum
 }
 
-// deriveKey derives the signing key.
-func deriveKey(secret Secret, s scope) signingKey {
-	day := mac([]byte("AWS4"+string(secret)), s.day)
-	region := mac(day[:], s.region)
-	service := mac(region[:], s.service)
-	return mac(service[:], terminator)
+// deriveKey derives the SigV4 signing key for a secret and credential scope.
+func deriveKey(secret Secret, s credentialScope) signingKey {
+	day := hmacSHA256([]byte("AWS4"+string(secret)), s.day)
+	region := hmacSHA256(day[:], s.region)
+	service := hmacSHA256(region[:], s.service)
+	return hmacSHA256(service[:], scopeTerminator)
 }
 
 // sign returns the signature over a string to sign.
@@ -45,14 +45,14 @@ func (k *signingKey) sign(stringToSign []byte) (sum [32]byte) {
 	return sum
 }
 
-// equal compares signatures in constant time.
-func equal(a, b *[32]byte) bool { return subtle.ConstantTimeCompare(a[:], b[:]) == 1 }
+// constantTimeEqual compares two signatures or hashes in constant time.
+func constantTimeEqual(a, b *[32]byte) bool { return subtle.ConstantTimeCompare(a[:], b[:]) == 1 }
 
-// appendStringToSign appends the string to sign over a hashed canonical request.
-func appendStringToSign(dst []byte, stamp string, s scope, canonical []byte) []byte {
-	dst = append(dst, algorithm...)
+// appendStringToSign appends the SigV4 string to sign for a canonical request.
+func appendStringToSign(dst []byte, amzDate string, s credentialScope, canonical []byte) []byte {
+	dst = append(dst, algorithmV4...)
 	dst = append(dst, '\n')
-	dst = append(dst, stamp...)
+	dst = append(dst, amzDate...)
 	dst = append(dst, '\n')
 	dst = s.append(dst)
 	dst = append(dst, '\n')
@@ -60,42 +60,43 @@ func appendStringToSign(dst []byte, stamp string, s scope, canonical []byte) []b
 	return hex.AppendEncode(dst, sum[:])
 }
 
-// chain signs the chunks of one body: every signature covers the one before it, the first the request's.
-// The zero value is not usable; newChain makes one.
-type chain struct {
-	h     hash.Hash // HMAC with the signing key
-	stamp string
-	scope string
-	prev  [32]byte
-	buf   []byte
+// signatureChain signs the chunks of one body. Each signature covers the previous signature, starting from
+// the request's. Create it with newSignatureChain.
+type signatureChain struct {
+	h       hash.Hash // HMAC with the signing key
+	amzDate string
+	scope   string
+	prev    [32]byte
+	buf     []byte
 }
 
-// newChain starts a chain at the request's signature.
-func newChain(k *signingKey, stamp string, s scope, seed [32]byte) *chain {
-	return &chain{
-		h: hmac.New(sha256.New, k[:]), stamp: stamp, scope: string(s.append(nil)), prev: seed,
+// newSignatureChain returns a chain seeded with the request's signature.
+func newSignatureChain(k *signingKey, amzDate string, s credentialScope, seed [32]byte) *signatureChain {
+	return &signatureChain{
+		h: hmac.New(sha256.New, k[:]), amzDate: amzDate, scope: string(s.append(nil)), prev: seed,
 		buf: make([]byte, 0, 320),
 	}
 }
 
-// chunk returns the signature of a chunk whose data hash to sum, and advances the chain.
-func (c *chain) chunk(sum [32]byte) [32]byte {
-	c.begin("AWS4-HMAC-SHA256-PAYLOAD\n")
+// signChunk returns the signature of a chunk, given the SHA-256 of its data, and advances the chain.
+func (c *signatureChain) signChunk(sum [32]byte) [32]byte {
+	c.beginStringToSign("AWS4-HMAC-SHA256-PAYLOAD\n")
 	c.buf = append(c.buf, emptySHA256...)
 	c.buf = append(c.buf, '\n')
-	return c.finish(sum)
+	return c.finishSignature(sum)
 }
 
-// trailer returns the signature of a trailer whose canonical lines hash to sum, and advances the chain.
-func (c *chain) trailer(sum [32]byte) [32]byte {
-	c.begin("AWS4-HMAC-SHA256-TRAILER\n")
-	return c.finish(sum)
+// signTrailer returns the signature of a trailer, given the SHA-256 of its canonical lines, and advances the
+// chain.
+func (c *signatureChain) signTrailer(sum [32]byte) [32]byte {
+	c.beginStringToSign("AWS4-HMAC-SHA256-TRAILER\n")
+	return c.finishSignature(sum)
 }
 
-// begin writes the common beginning of the strings to sign.
-func (c *chain) begin(kind string) {
+// beginStringToSign writes the prefix that the strings to sign of chunks and trailers share.
+func (c *signatureChain) beginStringToSign(kind string) {
 	c.buf = append(c.buf[:0], kind...)
-	c.buf = append(c.buf, c.stamp...)
+	c.buf = append(c.buf, c.amzDate...)
 	c.buf = append(c.buf, '\n')
 	c.buf = append(c.buf, c.scope...)
 	c.buf = append(c.buf, '\n')
@@ -103,8 +104,8 @@ func (c *chain) begin(kind string) {
 	c.buf = append(c.buf, '\n')
 }
 
-// finish returns the signature and advances the chain.
-func (c *chain) finish(sum [32]byte) [32]byte {
+// finishSignature appends sum to the string to sign, signs it, and advances the chain.
+func (c *signatureChain) finishSignature(sum [32]byte) [32]byte {
 	c.buf = hex.AppendEncode(c.buf, sum[:])
 	c.h.Reset()
 	c.h.Write(c.buf)

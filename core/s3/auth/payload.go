@@ -1,18 +1,18 @@
 package auth
 
-// Mode says how a signature covers the body.
-type Mode uint8
+// PayloadMode is the way in which a signature covers the request body, as selected by x-amz-content-sha256.
+type PayloadMode uint8
 
-// The modes. Zero does not cover it.
+// The payload modes. The zero value, Unsigned, does not cover the body.
 const (
-	Unsigned            Mode = iota // the body as it comes
-	Hashed                          // the body's SHA-256 is in the signature
-	SignedChunks                    // aws-chunked, every chunk signed
-	SignedChunksTrailer             // aws-chunked, every chunk and the trailer signed
-	UnsignedTrailer                 // aws-chunked, a trailer, nothing signed
+	Unsigned            PayloadMode = iota // a plain body, not signed
+	Hashed                                 // the body's SHA-256 is in the signature
+	SignedChunks                           // aws-chunked, every chunk signed
+	SignedChunksTrailer                    // aws-chunked, every chunk and the trailer signed
+	UnsignedTrailer                        // aws-chunked, a trailer, nothing signed
 )
 
-// modeNames are the values of x-amz-content-sha256; Hashed has the hash itself.
+// modeNames maps payload modes to values of x-amz-content-sha256. For Hashed, the value is the hash itself.
 var modeNames = [...]string{
 	Unsigned:            "UNSIGNED-PAYLOAD",
 	Hashed:              "",
@@ -22,20 +22,21 @@ var modeNames = [...]string{
 }
 
 // Chunked reports whether the body comes in the aws-chunked encoding.
-func (m Mode) Chunked() bool { return m >= SignedChunks }
+func (m PayloadMode) Chunked() bool { return m >= SignedChunks }
 
-// signed reports whether chunks carry signatures.
-func (m Mode) signed() bool { return m == SignedChunks || m == SignedChunksTrailer }
+// hasSignedChunks reports whether chunks carry signatures.
+func (m PayloadMode) hasSignedChunks() bool { return m == SignedChunks || m == SignedChunksTrailer }
 
-// trailed reports whether a trailer may follow the chunks.
-func (m Mode) trailed() bool { return m == SignedChunksTrailer || m == UnsignedTrailer }
+// hasTrailer reports whether a trailer may follow the chunks.
+func (m PayloadMode) hasTrailer() bool { return m == SignedChunksTrailer || m == UnsignedTrailer }
 
-// Payload says how the signature covers one body. The zero Payload does not cover it.
+// Payload holds the state needed to verify a body against its request's signature. The zero Payload is an
+// unsigned body.
 type Payload struct {
-	Mode   Mode
+	Mode   PayloadMode
 	SHA256 [32]byte // Hashed only
 
-	chain *chain // at the request's signature; signed chunks only
+	chain *signatureChain // seeded with the request's signature; signed chunks only
 }
 
 // parsePayload parses a value of x-amz-content-sha256.
@@ -50,11 +51,11 @@ func parsePayload(value string) (Payload, error) {
 	case modeNames[UnsignedTrailer]:
 		return Payload{Mode: UnsignedTrailer}, nil
 	case "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD-TRAILER":
-		return Payload{}, refuse(ErrUnsupportedMechanism, "SigV4A", "sign chunks with AWS4-HMAC-SHA256")
+		return Payload{}, verifyError(ErrUnsupportedMechanism, "SigV4A", "sign chunks with AWS4-HMAC-SHA256")
 	}
 	p := Payload{Mode: Hashed}
 	if !decodeHash(&p.SHA256, value) {
-		return Payload{}, refuse(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
+		return Payload{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
 			"give UNSIGNED-PAYLOAD, a STREAMING- value or 64 hexadecimal digits")
 	}
 	return p, nil

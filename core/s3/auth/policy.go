@@ -13,45 +13,46 @@ import (
 // Policy is a parsed POST policy document.
 type Policy struct {
 	Expiration time.Time
-	// SizeMin and SizeMax bound the file in bytes, both included; SizeMax -1 means no bound.
+	// SizeMin and SizeMax are the inclusive limits on the file size, in bytes. A SizeMax of -1 means no
+	// limit.
 	SizeMin, SizeMax int64
 
 	conditions []condition
 }
 
-// condition is one condition on one field.
+// condition is a POST policy's requirement on the value of one form field.
 type condition struct {
 	prefix bool   // starts-with instead of eq
 	field  string // lower-case, without '$'
 	value  string
 }
 
-// ParsePolicy parses a policy document in base64.
+// ParsePolicy parses a base64-encoded POST policy document.
 //
-// Errors: ErrMalformedPolicy with the part that does not parse.
+// Errors: ErrMalformedPolicy, naming the invalid part.
 func ParsePolicy(document string) (Policy, error) {
 	p := Policy{SizeMax: -1}
 	raw, err := base64.StdEncoding.DecodeString(document)
 	if err != nil || len(document) > PolicyMax {
-		return p, badPolicy("policy", "encode the document in base64, at most 20 KiB")
+		return p, policyError("policy", "encode the document in base64, at most 20 KiB")
 	}
 	var doc struct {
 		Expiration string            `json:"expiration"`
 		Conditions []json.RawMessage `json:"conditions"`
 	}
 	if err := decodeJSON(raw, &doc); err != nil {
-		e := badPolicy("policy", "")
+		e := policyError("policy", "")
 		e.Cause = err
 		return p, e
 	}
 	if p.Expiration, err = time.Parse(time.RFC3339, doc.Expiration); err != nil {
-		return p, badPolicy("expiration", "write YYYY-MM-DDTHH:MM:SSZ")
+		return p, policyError("expiration", "write YYYY-MM-DDTHH:MM:SSZ")
 	}
 	if len(doc.Conditions) > policyConditionsMax {
-		return p, badPolicy("conditions", "at most 256")
+		return p, policyError("conditions", "at most 256")
 	}
 	for i, raw := range doc.Conditions {
-		if err := p.add(raw); err != nil {
+		if err := p.addCondition(raw); err != nil {
 			err.Subject = "condition " + strconv.Itoa(i+1)
 			return p, err
 		}
@@ -59,10 +60,10 @@ func ParsePolicy(document string) (Policy, error) {
 	return p, nil
 }
 
-// badPolicy refuses a part of a policy.
-func badPolicy(subject, hint string) *Error { return refuse(ErrMalformedPolicy, subject, hint) }
+// policyError returns an ErrMalformedPolicy for the named part of a policy.
+func policyError(subject, hint string) *Error { return verifyError(ErrMalformedPolicy, subject, hint) }
 
-// decodeJSON decodes exactly one value, numbers as they are written.
+// decodeJSON decodes exactly one JSON value, keeping numbers as json.Number.
 func decodeJSON(raw []byte, to any) error {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
@@ -70,27 +71,27 @@ func decodeJSON(raw []byte, to any) error {
 		return err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return badPolicy("policy", "one JSON object")
+		return policyError("policy", "one JSON object")
 	}
 	return nil
 }
 
-// add parses one condition: {"field": "value"} or [op, a, b].
-func (p *Policy) add(raw json.RawMessage) *Error {
+// addCondition parses one condition: {"field": "value"} or [op, a, b].
+func (p *Policy) addCondition(raw json.RawMessage) *Error {
 	if len(raw) > 0 && raw[0] == '{' {
 		return p.addObject(raw)
 	}
 	var list []any
 	if err := decodeJSON(raw, &list); err != nil || len(list) != 3 {
-		return badPolicy("", "a condition is an object of one field or a list of three")
+		return policyError("", "a condition is an object of one field or a list of three")
 	}
 	op, _ := list[0].(string)
 	switch strings.ToLower(op) {
 	case "eq", "starts-with":
 		field, ok := list[1].(string)
-		value, ok2 := scalar(list[2])
+		value, ok2 := jsonScalar(list[2])
 		if !ok || !ok2 || len(field) < 2 || field[0] != '$' {
-			return badPolicy("", `write ["`+strings.ToLower(op)+`", "$field", "value"]`)
+			return policyError("", `write ["`+strings.ToLower(op)+`", "$field", "value"]`)
 		}
 		prefix := strings.EqualFold(op, "starts-with")
 		p.conditions = append(p.conditions, condition{prefix, strings.ToLower(field[1:]), value})
@@ -98,33 +99,33 @@ func (p *Policy) add(raw json.RawMessage) *Error {
 	case "content-length-range":
 		return p.addRange(list[1], list[2])
 	}
-	return badPolicy("", "known operators: eq, starts-with, content-length-range")
+	return policyError("", "known operators: eq, starts-with, content-length-range")
 }
 
-// addObject parses {"field": "value"}.
+// addObject parses an exact-match condition of the form {"field": "value"}.
 func (p *Policy) addObject(raw json.RawMessage) *Error {
 	var object map[string]any
 	if err := decodeJSON(raw, &object); err != nil || len(object) != 1 {
-		return badPolicy("", "an object has one field")
+		return policyError("", "an object has one field")
 	}
 	for field, v := range object { //det:ok exactly one entry
-		value, ok := scalar(v)
+		value, ok := jsonScalar(v)
 		if !ok || field == "" {
-			return badPolicy("", "the value is a string")
+			return policyError("", "the value is a string")
 		}
 		p.conditions = append(p.conditions, condition{false, strings.ToLower(field), value})
 	}
 	return nil
 }
 
-// addRange narrows the bounds of the file's size.
+// addRange applies a content-length-range condition to the limits on the file size.
 func (p *Policy) addRange(low, high any) *Error {
-	l, ok1 := scalar(low)
-	h, ok2 := scalar(high)
+	l, ok1 := jsonScalar(low)
+	h, ok2 := jsonScalar(high)
 	lo, err1 := strconv.ParseInt(l, 10, 64)
 	hi, err2 := strconv.ParseInt(h, 10, 64)
 	if !ok1 || !ok2 || err1 != nil || err2 != nil || lo < 0 || hi < lo {
-		return badPolicy("", `write ["content-length-range", least, most]`)
+		return policyError("", `write ["content-length-range", least, most]`)
 	}
 	p.SizeMin = max(p.SizeMin, lo)
 	if p.SizeMax < 0 || hi < p.SizeMax {
@@ -133,8 +134,8 @@ func (p *Policy) addRange(low, high any) *Error {
 	return nil
 }
 
-// scalar returns a JSON string, or a number as it is written.
-func scalar(v any) (string, bool) {
+// jsonScalar returns the value of a JSON string or the literal text of a JSON number.
+func jsonScalar(v any) (string, bool) {
 	switch v := v.(type) {
 	case string:
 		return v, true
@@ -144,13 +145,13 @@ func scalar(v any) (string, bool) {
 	return "", false
 }
 
-// Check reports whether a form fulfils the policy at a time: it has not expired, every condition holds, and
-// every field has a condition, except for those that need none.
+// Check verifies that a form satisfies the policy: the policy has not expired, every condition holds, and
+// every field that is not exempt is covered by a condition.
 //
-// Errors: ErrExpired, ErrPolicyViolated with the condition or field.
+// Errors: ErrExpired; ErrPolicyViolated, naming the condition or field.
 func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
 	if !now.Before(p.Expiration) {
-		return refuse(ErrExpired, "policy", "it ended at "+p.Expiration.UTC().Format(time.RFC3339))
+		return verifyError(ErrExpired, "policy", "it ended at "+p.Expiration.UTC().Format(time.RFC3339))
 	}
 	named := make(map[string]bool, len(p.conditions))
 	for _, c := range p.conditions {
@@ -163,38 +164,39 @@ func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
 		default:
 			value, _ = f.get(c.field)
 		}
-		if !c.holds(value) {
-			return refuse(ErrPolicyViolated, c.String(), "")
+		if !c.matches(value) {
+			return verifyError(ErrPolicyViolated, c.String(), "")
 		}
 	}
 	for _, field := range f {
-		if name := strings.ToLower(field.Name); !exempt(name) && !named[name] {
-			return refuse(ErrPolicyViolated, field.Name, "name the field in a condition of the policy")
+		if name := strings.ToLower(field.Name); !isExemptField(name) && !named[name] {
+			return verifyError(ErrPolicyViolated, field.Name, "name the field in a condition of the policy")
 		}
 	}
 	if !named["bucket"] || !named["key"] {
-		return refuse(ErrPolicyViolated, "bucket and key", "name both in conditions of the policy")
+		return verifyError(ErrPolicyViolated, "bucket and key", "name both in conditions of the policy")
 	}
 	return nil
 }
 
-// CheckSize reports whether a file of so many bytes fulfils the policy.
+// CheckSize verifies that a file of the given size in bytes satisfies the policy.
 //
 // Errors: ErrPolicyTooSmall, ErrPolicyTooLarge.
 func (p *Policy) CheckSize(size int64) error {
 	if size < p.SizeMin {
-		return refuse(ErrPolicyTooSmall, strconv.FormatInt(size, 10)+" bytes",
+		return verifyError(ErrPolicyTooSmall, strconv.FormatInt(size, 10)+" bytes",
 			"at least "+strconv.FormatInt(p.SizeMin, 10))
 	}
 	if p.SizeMax >= 0 && size > p.SizeMax {
-		return refuse(ErrPolicyTooLarge, strconv.FormatInt(size, 10)+" bytes",
+		return verifyError(ErrPolicyTooLarge, strconv.FormatInt(size, 10)+" bytes",
 			"at most "+strconv.FormatInt(p.SizeMax, 10))
 	}
 	return nil
 }
 
-// exempt reports whether a field needs no condition: the fields of the signature, and those that S3 ignores.
-func exempt(lower string) bool {
+// isExemptField reports whether a form field needs no policy condition, because it is part of the signature
+// or S3 ignores it.
+func isExemptField(lower string) bool {
 	switch lower {
 	case "policy", "x-amz-signature", "signature", "awsaccesskeyid", "file", "bucket":
 		return true
@@ -202,9 +204,9 @@ func exempt(lower string) bool {
 	return strings.HasPrefix(lower, "x-ignore-")
 }
 
-// holds reports whether a field's value fulfils the condition. For Content-Type a prefix must match each
-// element of a comma-separated list.
-func (c condition) holds(value string) bool {
+// matches reports whether a field's value satisfies the condition. For Content-Type, a prefix must match
+// every element of a comma-separated list.
+func (c condition) matches(value string) bool {
 	if !c.prefix {
 		return value == c.value
 	}
@@ -219,7 +221,7 @@ func (c condition) holds(value string) bool {
 	return true
 }
 
-// String writes the condition as a policy does.
+// String formats the condition in the syntax of a policy document.
 func (c condition) String() string {
 	op := "eq"
 	if c.prefix {

@@ -6,13 +6,13 @@ import (
 	"unicode"
 )
 
-// Field is one field of a POST form; the file is none.
+// Field is a field of a POST form, other than the file.
 type Field struct{ Name, Value string }
 
-// Form is the fields of a POST form in the order they came. Names compare without case.
+// Form holds the fields of a POST form in the order received. Names are case-insensitive.
 type Form []Field
 
-// get returns the value of a field that may occur once at most.
+// get returns the first value of a field and the number of its occurrences.
 func (f Form) get(name string) (value string, n int) {
 	for _, field := range f {
 		if strings.EqualFold(field.Name, name) {
@@ -25,18 +25,21 @@ func (f Form) get(name string) (value string, n int) {
 	return value, n
 }
 
-// PostVerified is the signer of a POST form, and the policy that its file must still fulfil.
+// PostVerified identifies the signer of a POST form, and holds the policy that the uploaded file must still
+// satisfy.
 type PostVerified struct {
 	Verified
 	Policy Policy
 }
 
-// VerifyPost checks the signature over a form's policy, the expiry of the policy, and its conditions on the
-// form. Bucket is the bucket posted to; key is what conditions call "key", with ${filename} replaced.
+// VerifyPost verifies the signature of a form's policy, the policy's expiration, and its conditions on the
+// form. bucket is the target bucket, and key is the object key with ${filename} substituted.
 //
-// A form without a signature is Anonymous, whatever its policy says. The caller checks the file's size with
-// [Policy.CheckSize] when it knows it. Errors: as Verify, and ErrMalformedPolicy, ErrPolicyViolated,
-// ErrExpired. Source: "Browser-Based Uploads Using POST" in the S3 API reference.
+// A form without a signature is Anonymous, regardless of its policy. The caller must check the file size with
+// [Policy.CheckSize] once it is known.
+//
+// Errors: as Verify, and ErrMalformedPolicy, ErrPolicyViolated, ErrExpired.
+// Source: "Browser-Based Uploads Using POST" in the S3 API reference.
 func (v *Verifier) VerifyPost(
 	f Form, bucket, key string, now time.Time, lookup Lookup,
 ) (PostVerified, error) {
@@ -64,60 +67,61 @@ func (v *Verifier) VerifyPost(
 	return PostVerified{signer, policy}, nil
 }
 
-// verifyForm checks the signature of a form and returns the policy that it is over, in base64.
+// verifyForm verifies the SigV4 signature of a form and returns the signed policy, in base64.
 func (v *Verifier) verifyForm(f Form, lookup Lookup) (Verified, string, error) {
 	c, document, err := v.parseForm(f)
 	if err != nil {
 		return Verified{}, "", err
 	}
-	secret, _, err := v.signer(&c, []byte(document), lookup)
+	secret, _, err := v.matchSecret(&c, []byte(document), lookup)
 	if err != nil {
 		return Verified{}, "", err
 	}
 	if secret == "" {
-		e := refuse(ErrSignature, "x-amz-signature", "sign the policy field exactly as it is sent")
+		e := verifyError(ErrSignature, "x-amz-signature", "sign the policy field exactly as it is sent")
 		e.Mechanism, e.StringToSign = ByForm, document
 		return Verified{}, "", e
 	}
-	return Verified{Mechanism: ByForm, Key: c.key, Secret: secret, At: c.at, Link: string(c.signature[:])},
+	return Verified{Mechanism: ByForm, Key: c.key, Secret: secret, At: c.signedAt,
+			PresignedSignature: string(c.signature[:])},
 		document, nil
 }
 
-// checkFields refuses fields given twice and session tokens. It refuses names beyond ASCII too: whether two
-// of those differ only in case depends on how they are compared.
+// checkFields rejects duplicate fields and session tokens. It also rejects non-ASCII field names, for which
+// case-insensitive comparison is ambiguous.
 func checkFields(f Form) error {
 	for i, field := range f {
 		if strings.ContainsFunc(field.Name, func(r rune) bool { return r > unicode.MaxASCII }) {
-			return refuse(ErrMalformedPolicy, field.Name, "name fields in ASCII")
+			return verifyError(ErrMalformedPolicy, field.Name, "name fields in ASCII")
 		}
 		for _, before := range f[:i] {
 			if strings.EqualFold(before.Name, field.Name) {
-				return refuse(ErrMalformedPolicy, field.Name, "give every field once")
+				return verifyError(ErrMalformedPolicy, field.Name, "give every field once")
 			}
 		}
 		if strings.EqualFold(field.Name, "x-amz-security-token") {
-			return refuse(ErrSessionToken, field.Name, "use a permanent access key")
+			return verifyError(ErrSessionToken, field.Name, "use a permanent access key")
 		}
 	}
 	return nil
 }
 
 // parseForm parses a form's credentials and returns them with the policy in base64.
-func (v *Verifier) parseForm(f Form) (claim, string, error) {
-	c := claim{mechanism: ByForm}
+func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
+	c := authClaim{mechanism: ByForm}
 	names := [...]string{"policy", "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"}
 	var values [len(names)]string
 	for i, name := range names {
 		value, n := f.get(name)
 		if n == 0 {
-			return c, "", refuse(ErrMalformedPolicy, name, "the field is missing")
+			return c, "", verifyError(ErrMalformedPolicy, name, "the field is missing")
 		}
 		values[i] = value
 	}
 	if len(values[0]) > PolicyMax {
-		return c, "", refuse(ErrMalformedPolicy, "policy", "at most 20 KiB")
+		return c, "", verifyError(ErrMalformedPolicy, "policy", "at most 20 KiB")
 	}
-	if values[1] != algorithm {
+	if values[1] != algorithmV4 {
 		return c, "", checkScheme(values[1])
 	}
 	if err := c.setCredential(values[2]); err != nil {
@@ -126,11 +130,11 @@ func (v *Verifier) parseForm(f Form) (claim, string, error) {
 	if err := v.checkScope(&c); err != nil {
 		return c, "", err
 	}
-	if err := c.setStamp(values[3]); err != nil {
+	if err := c.setAmzDate(values[3]); err != nil {
 		return c, "", err
 	}
-	if c.scope.day != c.stamp[:len(dayLayout)] {
-		return c, "", c.malformed("x-amz-credential", "its date differs from x-amz-date")
+	if c.scope.day != c.amzDate[:len(dayLayout)] {
+		return c, "", c.malformedError("x-amz-credential", "its date differs from x-amz-date")
 	}
 	return c, values[0], c.setSignature(values[4])
 }

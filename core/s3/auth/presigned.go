@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The parameters of a presigned URL, in the order of queryClaim.values.
+// The query parameters of a presigned URL, as indexes into presignedNames.
 const (
 	paramAlgorithm = iota
 	paramCredential
@@ -14,12 +14,12 @@ const (
 	paramExpires
 	paramSignature
 	paramSignedHeaders
-	paramsRequired // the parameters above must be there
+	paramsRequired // the parameters above are required
 	paramContentSHA256
 	paramsKnown
 )
 
-// presignedNames are the names of those parameters.
+// presignedNames holds the names of the query parameters of a presigned URL.
 var presignedNames = [paramsKnown]string{
 	paramAlgorithm:     "X-Amz-Algorithm",
 	paramCredential:    "X-Amz-Credential",
@@ -30,8 +30,8 @@ var presignedNames = [paramsKnown]string{
 	paramContentSHA256: "X-Amz-Content-Sha256",
 }
 
-// queryMechanism recognises a signed query by its parameters.
-func queryMechanism(params []param) Mechanism {
+// queryMechanism returns ByQuery if the query has SigV4 signature parameters, and Anonymous otherwise.
+func queryMechanism(params []queryParam) Mechanism {
 	for _, p := range params {
 		switch p.name {
 		case "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature":
@@ -41,23 +41,23 @@ func queryMechanism(params []param) Mechanism {
 	return Anonymous
 }
 
-// parsePresigned parses the credentials of a presigned URL. Params is the whole query.
-func parsePresigned(params []param) (claim, error) {
-	c := claim{mechanism: ByQuery}
+// parsePresigned parses the credentials of a presigned URL from its complete query.
+func parsePresigned(params []queryParam) (authClaim, error) {
+	c := authClaim{mechanism: ByQuery}
 	values, err := c.presignedValues(params)
 	if err != nil {
 		return c, err
 	}
-	if values[paramAlgorithm] != algorithm {
+	if values[paramAlgorithm] != algorithmV4 {
 		return c, checkScheme(values[paramAlgorithm])
 	}
 	if err := c.setCredential(values[paramCredential]); err != nil {
 		return c, err
 	}
-	if err := c.setStamp(values[paramDate]); err != nil {
+	if err := c.setAmzDate(values[paramDate]); err != nil {
 		return c, err
 	}
-	if err := c.setSigned(values[paramSignedHeaders]); err != nil {
+	if err := c.setSignedHeaders(values[paramSignedHeaders]); err != nil {
 		return c, err
 	}
 	if err := c.setSignature(values[paramSignature]); err != nil {
@@ -65,33 +65,33 @@ func parsePresigned(params []param) (claim, error) {
 	}
 	seconds, err := strconv.ParseUint(values[paramExpires], 10, 32)
 	if err != nil || seconds < 1 || seconds > uint64(ExpiresMax/time.Second) {
-		return c, c.malformed("X-Amz-Expires", "give 1 to 604800 seconds")
+		return c, c.malformedError("X-Amz-Expires", "give 1 to 604800 seconds")
 	}
 	c.expires = time.Duration(seconds) * time.Second
-	c.payload = values[paramContentSHA256]
+	c.payloadHash = values[paramContentSHA256]
 	return c, nil
 }
 
-// presignedValues collects the decoded parameters and refuses missing and repeated ones.
-func (c *claim) presignedValues(params []param) (values [paramsKnown]string, err error) {
+// presignedValues returns the decoded signature parameters, rejecting missing and repeated parameters.
+func (c *authClaim) presignedValues(params []queryParam) (values [paramsKnown]string, err error) {
 	var seen [paramsKnown]bool
 	for _, p := range params {
 		if p.name == "X-Amz-Security-Token" || p.name == "X-Amz-S3session-Token" {
-			return values, refuse(ErrSessionToken, p.name, "use a permanent access key")
+			return values, verifyError(ErrSessionToken, p.name, "use a permanent access key")
 		}
 		i := slices.Index(presignedNames[:], p.name)
 		if i < 0 {
 			continue
 		}
 		if seen[i] {
-			return values, c.malformed(p.name, "give the parameter once")
+			return values, c.malformedError(p.name, "give the parameter once")
 		}
 		seen[i] = true
-		values[i] = unescape(p.value)
+		values[i] = unescapeComponent(p.value)
 	}
 	for i := range paramsRequired {
 		if !seen[i] {
-			return values, c.malformed(presignedNames[i], "the parameter is missing")
+			return values, c.malformedError(presignedNames[i], "the parameter is missing")
 		}
 	}
 	return values, nil

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Signer signs requests as a client. With a Key, all fields but PathTwice must be set.
+// Signer signs client requests with Signature Version 4. If Key is set, all other fields except PathTwice are
+// required.
 type Signer struct {
 	Key       KeyID
 	Secret    Secret
@@ -19,118 +20,123 @@ type Signer struct {
 	PathTwice bool // as in Verifier
 }
 
-// PayloadHash returns the value of x-amz-content-sha256 for a mode; sum is the body's hash, used when Hashed.
-func PayloadHash(m Mode, sum [32]byte) string {
+// PayloadHash returns the x-amz-content-sha256 value for a payload mode. sum is the body's SHA-256, used only
+// for Hashed.
+func PayloadHash(m PayloadMode, sum [32]byte) string {
 	if m == Hashed {
 		return hex.EncodeToString(sum[:])
 	}
 	return modeNames[m]
 }
 
-// Sign sets X-Amz-Date, X-Amz-Content-Sha256 and Authorization in r.Header, which must not be nil. Payload is
-// from [PayloadHash]. The signature covers Host, Date, Range, all Content-* but the length, and all x-amz-*
-// headers. Without a Key the request stays anonymous: it gets no Authorization.
+// Sign sets X-Amz-Date, X-Amz-Content-Sha256 and Authorization in r.Header, which must not be nil. payload
+// comes from [PayloadHash]. The signature covers Host, Date, Range, all Content-* headers except
+// Content-Length, and all x-amz-* headers. If Key is empty, the request stays anonymous and gets no
+// Authorization header.
 //
-// The result signs the chunks of the body when payload announces signed chunks, else it is nil. Errors:
-// ErrMalformedURI for a path or query with a bad escape.
+// If payload selects signed chunks, Sign returns the ChunkSigner for the body; otherwise it returns nil.
+//
+// Errors: ErrMalformedURI for a path or query with an invalid escape.
 func (s *Signer) Sign(r *Request, now time.Time, payload string) (*ChunkSigner, error) {
-	c := s.claim(now, payload)
-	r.Header["X-Amz-Date"] = []string{c.stamp}
+	c := s.newClaim(now, payload)
+	r.Header["X-Amz-Date"] = []string{c.amzDate}
 	r.Header["X-Amz-Content-Sha256"] = []string{payload}
 	if s.Key == "" {
 		return nil, nil
 	}
-	c.signed = signable(r)
+	c.signedHeaders = headersToSign(r)
 	var err error
 	if c.params, err = parseQuery(r.Query); err != nil {
 		return nil, err
 	}
-	key, err := s.seal(r, &c)
+	key, err := s.computeSignature(r, &c)
 	if err != nil {
 		return nil, err
 	}
-	r.Header["Authorization"] = []string{algorithm + " Credential=" + s.credential(&c) + ", SignedHeaders=" +
-		strings.Join(c.signed, ";") + ", Signature=" + hex.EncodeToString(c.signature[:])}
+	r.Header["Authorization"] = []string{algorithmV4 + " Credential=" + s.formatCredential(&c) + ", SignedHeaders=" +
+		strings.Join(c.signedHeaders, ";") + ", Signature=" + hex.EncodeToString(c.signature[:])}
 	if payload == modeNames[SignedChunks] || payload == modeNames[SignedChunksTrailer] {
-		return &ChunkSigner{newChain(&key, c.stamp, c.scope, c.signature)}, nil
+		return &ChunkSigner{newSignatureChain(&key, c.amzDate, c.scope, c.signature)}, nil
 	}
 	return nil, nil
 }
 
-// Presign returns the query that makes r valid for a duration from now, in whole seconds. The signature
-// covers the same headers of r as Sign; a client must send them with the URL. The body is unsigned.
+// Presign returns the query string of a presigned URL for r that is valid for lifetime, in whole seconds. The
+// signature covers the same headers as in Sign, and the client must send them with the URL. The body is
+// unsigned.
 //
-// Errors: ErrMalformedURI, ErrMalformedAuthorization for a duration out of range.
-func (s *Signer) Presign(r *Request, now time.Time, life time.Duration) (string, error) {
-	c := s.claim(now, modeNames[Unsigned])
+// Errors: ErrMalformedURI; ErrMalformedAuthorization if lifetime is out of range.
+func (s *Signer) Presign(r *Request, now time.Time, lifetime time.Duration) (string, error) {
+	c := s.newClaim(now, modeNames[Unsigned])
 	c.mechanism = ByQuery
-	if life < time.Second || life > ExpiresMax {
-		return "", c.malformed("X-Amz-Expires", "give 1 to 604800 seconds")
+	if lifetime < time.Second || lifetime > ExpiresMax {
+		return "", c.malformedError("X-Amz-Expires", "give 1 to 604800 seconds")
 	}
-	c.signed = signable(r)
+	c.signedHeaders = headersToSign(r)
 	var err error
 	if c.params, err = parseQuery(r.Query); err != nil {
 		return "", err
 	}
 	add := func(i int, value string) {
-		c.params = append(c.params, param{presignedNames[i], EscapeQuery(value)})
+		c.params = append(c.params, queryParam{presignedNames[i], EscapeQuery(value)})
 	}
-	add(paramAlgorithm, algorithm)
-	add(paramCredential, s.credential(&c))
-	add(paramDate, c.stamp)
-	add(paramExpires, strconv.FormatInt(int64(life/time.Second), 10))
-	add(paramSignedHeaders, strings.Join(c.signed, ";"))
-	if _, err := s.seal(r, &c); err != nil {
+	add(paramAlgorithm, algorithmV4)
+	add(paramCredential, s.formatCredential(&c))
+	add(paramDate, c.amzDate)
+	add(paramExpires, strconv.FormatInt(int64(lifetime/time.Second), 10))
+	add(paramSignedHeaders, strings.Join(c.signedHeaders, ";"))
+	if _, err := s.computeSignature(r, &c); err != nil {
 		return "", err
 	}
 	query := appendQuery(nil, c.params)
 	return string(query) + "&X-Amz-Signature=" + hex.EncodeToString(c.signature[:]), nil
 }
 
-// SignPolicy returns the fields of a POST form that sign a policy document in base64, the policy included.
+// SignPolicy signs a base64-encoded POST policy, and returns the form fields that carry the policy and its
+// signature.
 func (s *Signer) SignPolicy(document string, now time.Time) Form {
-	c := s.claim(now, "")
+	c := s.newClaim(now, "")
 	key := deriveKey(s.Secret, c.scope)
 	sum := key.sign([]byte(document))
 	return Form{
-		{"policy", document}, {"x-amz-algorithm", algorithm}, {"x-amz-credential", s.credential(&c)},
-		{"x-amz-date", c.stamp}, {"x-amz-signature", hex.EncodeToString(sum[:])},
+		{"policy", document}, {"x-amz-algorithm", algorithmV4}, {"x-amz-credential", s.formatCredential(&c)},
+		{"x-amz-date", c.amzDate}, {"x-amz-signature", hex.EncodeToString(sum[:])},
 	}
 }
 
-// claim starts a claim at a time.
-func (s *Signer) claim(now time.Time, payload string) claim {
+// newClaim returns an unsigned claim for the signer's key and scope at the given time.
+func (s *Signer) newClaim(now time.Time, payload string) authClaim {
 	stamp := now.UTC().Format(amzLayout)
-	return claim{
-		mechanism: ByHeader, key: s.Key, stamp: stamp, payload: payload,
-		scope: scope{stamp[:len(dayLayout)], s.Region, s.Service},
+	return authClaim{
+		mechanism: ByHeader, key: s.Key, amzDate: stamp, payloadHash: payload,
+		scope: credentialScope{stamp[:len(dayLayout)], s.Region, s.Service},
 	}
 }
 
-// credential returns the credential with its scope.
-func (s *Signer) credential(c *claim) string {
+// formatCredential returns the access key ID followed by the credential scope.
+func (s *Signer) formatCredential(c *authClaim) string {
 	return string(c.scope.append([]byte(string(s.Key) + "/")))
 }
 
-// seal computes the claim's signature.
-func (s *Signer) seal(r *Request, c *claim) (signingKey, error) {
+// computeSignature stores the request's signature in c and returns the signing key.
+func (s *Signer) computeSignature(r *Request, c *authClaim) (signingKey, error) {
 	canonical, err := appendCanonical(nil, r, c, s.PathTwice)
 	if err != nil {
 		return signingKey{}, err
 	}
 	key := deriveKey(s.Secret, c.scope)
-	c.signature = key.sign(appendStringToSign(nil, c.stamp, c.scope, canonical))
+	c.signature = key.sign(appendStringToSign(nil, c.amzDate, c.scope, canonical))
 	return key, nil
 }
 
-// signable returns the lower-case names of the headers that Sign covers, sorted.
-func signable(r *Request) []string {
+// headersToSign returns the sorted, lower-case names of the headers that Sign covers.
+func headersToSign(r *Request) []string {
 	names := []string{"host"}
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		lower := strings.ToLower(name)
 		switch {
 		case lower == "content-length" || len(r.Header[name]) == 0:
-		case isAmz(lower), strings.HasPrefix(lower, "content-"), lower == "date", lower == "range":
+		case isAmzHeader(lower), strings.HasPrefix(lower, "content-"), lower == "date", lower == "range":
 			names = append(names, lower)
 		}
 	}
@@ -140,25 +146,25 @@ func signable(r *Request) []string {
 
 // ChunkSigner writes the chunks of a body in the aws-chunked encoding. A nil ChunkSigner writes unsigned
 // chunks.
-type ChunkSigner struct{ chain *chain }
+type ChunkSigner struct{ chain *signatureChain }
 
-// AppendChunk appends one chunk with its framing; data must not be empty, for an empty chunk ends the body.
+// AppendChunk appends one framed chunk. data must not be empty, because an empty chunk ends the body.
 func (s *ChunkSigner) AppendChunk(dst, data []byte) []byte {
 	dst = s.appendHeader(dst, data)
 	dst = append(dst, data...)
 	return append(dst, '\r', '\n')
 }
 
-// AppendEnd appends the last, empty chunk and ends the body. For the modes with a trailer, trailed is true
-// and fields may be empty; their names must be lower-case.
-func (s *ChunkSigner) AppendEnd(dst []byte, trailed bool, fields []TrailerField) []byte {
+// AppendEnd appends the final, empty chunk. hasTrailer must be true for payload modes with a trailer, even if
+// fields is empty. Field names must be lower-case.
+func (s *ChunkSigner) AppendEnd(dst []byte, hasTrailer bool, fields []TrailerField) []byte {
 	dst = s.appendHeader(dst, nil)
-	if trailed {
+	if hasTrailer {
 		for _, f := range fields {
 			dst = append(dst, f.Name+":"+f.Value+"\r\n"...)
 		}
 		if s != nil {
-			sum := s.chain.trailer(sha256.Sum256(appendTrailer(nil, fields)))
+			sum := s.chain.signTrailer(sha256.Sum256(appendTrailer(nil, fields)))
 			dst = append(dst, "x-amz-trailer-signature:"...)
 			dst = append(hex.AppendEncode(dst, sum[:]), '\r', '\n')
 		}
@@ -166,11 +172,11 @@ func (s *ChunkSigner) AppendEnd(dst []byte, trailed bool, fields []TrailerField)
 	return append(dst, '\r', '\n')
 }
 
-// appendHeader appends the line before a chunk.
+// appendHeader appends the chunk header line for data.
 func (s *ChunkSigner) appendHeader(dst, data []byte) []byte {
 	dst = strconv.AppendInt(dst, int64(len(data)), 16)
 	if s != nil {
-		sum := s.chain.chunk(sha256.Sum256(data))
+		sum := s.chain.signChunk(sha256.Sum256(data))
 		dst = append(dst, ";chunk-signature="...)
 		dst = hex.AppendEncode(dst, sum[:])
 	}

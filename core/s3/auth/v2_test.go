@@ -94,7 +94,7 @@ func TestDocumentedV2Examples(t *testing.T) {
 	}
 }
 
-func TestGoodLinksV2(t *testing.T) {
+func TestValidPresignedURLsV2(t *testing.T) {
 	for name, r := range map[string]*Request{
 		"plain":   linkV2("GET", "/b/k", "", "/b/k"),
 		"escapes": linkV2("GET", "/b/a%20%2Fb+c", "", "/b/a%20%2Fb+c"),
@@ -117,8 +117,9 @@ func TestGoodLinksV2(t *testing.T) {
 	}
 }
 
-// TestBadLinksV2 tries to turn a link into another request, and to use links that Version 2 cannot make safe.
-func TestBadLinksV2(t *testing.T) {
+// TestInvalidPresignedURLsV2 tries to turn a presigned URL into a different request, and to use URLs that
+// Version 2 cannot make safe.
+func TestInvalidPresignedURLsV2(t *testing.T) {
 	good := func() *Request {
 		return linkV2("GET", "/b/k", "x-amz-meta-a=1&x-amz-meta-b=2&versionId=1",
 			"x-amz-meta-a:1\nx-amz-meta-b:2\n/b/k?versionId=1")
@@ -187,8 +188,8 @@ func TestBadLinksV2(t *testing.T) {
 	}
 }
 
-// TestLinkLifetimeV2: as with Version 4, a presigned URL is not valid for more than seven days.
-func TestLinkLifetimeV2(t *testing.T) {
+// TestPresignedURLLifetimeV2 checks that, as with Version 4, a presigned URL is valid for at most seven days.
+func TestPresignedURLLifetimeV2(t *testing.T) {
 	end := v2Time.Add(time.Hour) // of linkV2
 	for ahead, want := range map[time.Duration]error{ExpiresMax: nil,
 		ExpiresMax + time.Second: ErrMalformedAuthorization} {
@@ -223,7 +224,7 @@ func TestDatesV2(t *testing.T) {
 	}
 }
 
-// TestMinioSignsV2 verifies what another implementation signs.
+// TestMinioSignsV2 verifies requests signed by an independent implementation.
 func TestMinioSignsV2(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringOfN(rapid.RuneFrom([]rune("aZ09-._~ +%=&?#:;,é")), 1, 12, -1)

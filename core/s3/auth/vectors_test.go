@@ -119,7 +119,7 @@ func TestDocumentedPresignedExample(t *testing.T) {
 }
 
 // chunkedExample returns the request and the body of the chunked examples: 66560 letters in chunks of 64 KiB.
-func chunkedExample(mode Mode, signed, seed string, chunks [3]string, tail string) (*Request, string) {
+func chunkedExample(mode PayloadMode, signed, seed string, chunks [3]string, tail string) (*Request, string) {
 	r := &Request{
 		Method: "PUT", Path: "/examplebucket/chunkObject.txt", Host: "s3.amazonaws.com", ContentLength: 66824,
 		Header: map[string][]string{
@@ -131,7 +131,7 @@ func chunkedExample(mode Mode, signed, seed string, chunks [3]string, tail strin
 			"Authorization":                {docAuth(signed, seed)},
 		},
 	}
-	if mode.trailed() {
+	if mode.hasTrailer() {
 		r.Header["X-Amz-Trailer"] = []string{"x-amz-checksum-crc32c"}
 	}
 	var b strings.Builder

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Lookup returns the secrets of an access key: one, or while it is replaced the new one and the former one.
-// It returns ErrUnknownKey or ErrKeyEnded, maybe wrapped, if the key is not valid, and any other error if it
-// could not find out. It may wait; Verify holds no lock while it runs.
+// Lookup returns the valid secrets of an access key: normally one, or the new and the previous secret during
+// a rotation. It returns ErrUnknownKey or ErrKeyExpired, possibly wrapped, if the key is not valid, and any
+// other error if the lookup failed. It may block; Verify holds no lock while calling it.
 type Lookup func(KeyID) ([]Secret, error)
 
 // Locker guards the Verifier's cache. It is held for tens of nanoseconds and never across a Lookup.
@@ -19,44 +19,48 @@ type Locker interface {
 	Unlock()
 }
 
-// Verifier checks requests to one region and service.
+// Verifier authenticates requests for one region and service.
 //
-// Region and Service must be set. A nil Lock means no cache of derived keys: each request costs four more
-// HMACs. The fields must not change after first use; a Verifier must not be copied then.
+// Region and Service are required. If Lock is nil, derived keys are not cached and each request costs four
+// more HMACs. After first use, a Verifier must not be modified or copied.
 type Verifier struct {
 	Region  string
 	Service string // "s3", "k2v"
-	// PathTwice escapes the path a second time before it is signed, as every AWS service but S3 does.
+	// PathTwice escapes the path a second time before signing, as every AWS service except S3 does.
 	PathTwice bool
-	// V2 says which requests may be signed by Signature Version 2.
+	// V2 selects the requests for which Signature Version 2 is accepted.
 	V2 SigV2
-	// Lock guards the cache; nil means none.
+	// Lock guards the cache of derived keys. If nil, the cache is disabled.
 	Lock Locker
 
 	cache keyCache
 }
 
-// Verified is the signer of a request, and how the signature covers its body.
+// Verified is the result of authenticating a request: its signer, and how the signature covers its body.
 type Verified struct {
 	Mechanism Mechanism
 	Key       KeyID  // empty when Anonymous
-	Secret    Secret // the one of the key's that signed
+	Secret    Secret // the secret that produced the signature
 	Payload   Payload
-	// At is the time of signing; zero when Anonymous, and for URLs signed by Version 2, which do not have it.
+	// At is the signing time. It is zero for anonymous requests and for Version 2 presigned URLs, which do
+	// not include it.
 	At time.Time
-	// SignedHeaders are the lower-case names that a signature by Version 4 covers, sorted; else nil.
+	// SignedHeaders lists the sorted, lower-case names of the headers that a Version 4 signature covers. It
+	// is nil for other requests.
 	SignedHeaders []string
-	// Link is the signature of a presigned URL or form, which its owner may have given away; else empty.
-	Link string
+	// PresignedSignature is the signature of a presigned URL or POST form, which the signer may have shared
+	// with others. It is empty for other requests.
+	PresignedSignature string
 }
 
-// Verify checks the signature of a request, given the time.
+// Verify checks the signature of a request at the time now.
 //
-// A request without credentials is no error: the result says Anonymous. All checks that need no secret come
-// before the look-up, so that refusing garbage needs bounded memory and no wait. Errors: *Error with the
-// kinds of credentials, dates, headers and signature; errors of lookup, wrapped. Cost: under 10 µs and about
-// 10 allocations with a cached key; linear in the size of the head. Source: "Authenticating Requests (AWS
-// Signature Version 4)" in the S3 API reference.
+// A request without credentials is not an error: its Mechanism is Anonymous. All checks that need no secret
+// precede the key lookup, so invalid requests are rejected without blocking and in bounded memory.
+//
+// Errors: an *Error for invalid credentials, dates, headers or signature; errors of lookup, wrapped.
+// Cost: under 10 µs and about 10 allocations with a cached key; linear in the size of the request head.
+// Source: "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
 func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, error) {
 	params, err := parseQuery(r.Query)
 	if err != nil {
@@ -65,14 +69,14 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, e
 	if isV2(r, params) {
 		return v.verifyV2(r, params, now, lookup)
 	}
-	c, err := parse(r, params)
+	c, err := parseClaim(r, params)
 	if err != nil {
 		return Verified{}, err
 	}
 	if c.mechanism == Anonymous {
-		return anonymous(r)
+		return verifyAnonymous(r)
 	}
-	payload, err := v.check(r, &c, now)
+	payload, err := v.validateClaim(r, &c, now)
 	if err != nil {
 		return Verified{}, err
 	}
@@ -80,50 +84,52 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, e
 	if err != nil {
 		return Verified{}, err
 	}
-	toSign := appendStringToSign(make([]byte, 0, 256), c.stamp, c.scope, canonical)
-	secret, key, err := v.signer(&c, toSign, lookup)
+	toSign := appendStringToSign(make([]byte, 0, 256), c.amzDate, c.scope, canonical)
+	secret, key, err := v.matchSecret(&c, toSign, lookup)
 	if err != nil {
 		return Verified{}, err
 	}
 	if secret == "" {
-		e := refuse(ErrSignature, "", "compare the canonical request and the string to sign with your own")
+		e := verifyError(ErrSignature, "", "compare the canonical request and the string to sign with your own")
 		e.Mechanism, e.CanonicalRequest, e.StringToSign = c.mechanism, string(canonical), string(toSign)
 		return Verified{}, e
 	}
-	if payload.Mode.signed() {
-		payload.chain = newChain(&key, c.stamp, c.scope, c.signature)
+	if payload.Mode.hasSignedChunks() {
+		payload.chain = newSignatureChain(&key, c.amzDate, c.scope, c.signature)
 	}
 	verified := Verified{
-		Mechanism: c.mechanism, Key: c.key, Secret: secret, Payload: payload, At: c.at,
-		SignedHeaders: c.signed,
+		Mechanism: c.mechanism, Key: c.key, Secret: secret, Payload: payload, At: c.signedAt,
+		SignedHeaders: c.signedHeaders,
 	}
 	if c.mechanism == ByQuery {
-		verified.Link = string(c.signature[:])
+		verified.PresignedSignature = string(c.signature[:])
 	}
 	return verified, nil
 }
 
-// signer returns the secret that made the claim's signature over a text, and the signing key derived from it.
-// The secret is empty if none did.
-func (v *Verifier) signer(c *claim, text []byte, lookup Lookup) (Secret, signingKey, error) {
-	secrets, err := secretsOf(c.key, lookup)
+// matchSecret returns the secret of the access key that produces the claimed signature over text, and the
+// signing key derived from it. The secret is empty if there is no match.
+func (v *Verifier) matchSecret(c *authClaim, text []byte, lookup Lookup) (Secret, signingKey, error) {
+	secrets, err := lookupSecrets(c.key, lookup)
 	if err != nil {
 		return "", signingKey{}, err
 	}
 	for _, secret := range secrets {
-		key := v.key(c.key, secret, c.scope)
-		if made := key.sign(text); equal(&made, &c.signature) {
+		key := v.cachedSigningKey(c.key, secret, c.scope)
+		if made := key.sign(text); constantTimeEqual(&made, &c.signature) {
 			return secret, key, nil
 		}
 	}
 	return "", signingKey{}, nil
 }
 
-// Credential is what the client has shown: a presigned URL or form, or else the access key.
-func (v *Verified) Credential() string { return cmp.Or(v.Link, string(v.Key)) }
+// Credential returns the credential that the client presented: the signature of a presigned URL or POST form,
+// or else the access key ID.
+func (v *Verified) Credential() string { return cmp.Or(v.PresignedSignature, string(v.Key)) }
 
-// Claimed returns the key that a request names, whether its signature is right or not; empty: none.
-func Claimed(r *Request) KeyID {
+// ClaimedKey returns the access key ID named by a request, without verifying the signature. It returns "" if
+// there is none.
+func ClaimedKey(r *Request) KeyID {
 	params, err := parseQuery(r.Query)
 	if err != nil {
 		return ""
@@ -132,17 +138,17 @@ func Claimed(r *Request) KeyID {
 		c, _ := parseV2(r, params)
 		return c.key
 	}
-	c, _ := parse(r, params)
+	c, _ := parseClaim(r, params)
 	return c.key
 }
 
-// parse finds the credentials of a request, in the header or in the query.
-func parse(r *Request, params []param) (c claim, err error) {
+// parseClaim parses a request's SigV4 credentials from the Authorization header or the query.
+func parseClaim(r *Request, params []queryParam) (c authClaim, err error) {
 	inQuery := queryMechanism(params)
-	authorization, n := r.header("Authorization")
+	authorization, n := r.firstHeader("Authorization")
 	switch {
 	case n > 1 || n == 1 && inQuery == ByQuery:
-		return claim{}, refuse(ErrTwoMechanisms, "Authorization", "sign by one header or by the query")
+		return authClaim{}, verifyError(ErrTwoMechanisms, "Authorization", "sign by one header or by the query")
 	case n == 1:
 		c, err = parseAuthorization(authorization)
 	case inQuery == ByQuery:
@@ -152,9 +158,10 @@ func parse(r *Request, params []param) (c claim, err error) {
 	return c, err
 }
 
-// anonymous describes a request without credentials, or with none that could sign chunks.
-func anonymous(r *Request) (Verified, error) {
-	value, err := r.only("X-Amz-Content-Sha256")
+// verifyAnonymous returns the result for a request without SigV4 credentials, which may use any payload mode
+// except signed chunks.
+func verifyAnonymous(r *Request) (Verified, error) {
+	value, err := r.singleHeader("X-Amz-Content-Sha256")
 	if err != nil || value == "" {
 		return Verified{}, err
 	}
@@ -162,18 +169,18 @@ func anonymous(r *Request) (Verified, error) {
 	if err != nil {
 		return Verified{}, err
 	}
-	if p.Mode.signed() {
-		return Verified{}, refuse(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
+	if p.Mode.hasSignedChunks() {
+		return Verified{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
 			"signed chunks need a request signed by Version 4")
 	}
 	return Verified{Payload: p}, nil
 }
 
-// check makes all checks that need no secret: scope, dates, signed headers, payload mode.
-func (v *Verifier) check(r *Request, c *claim, now time.Time) (Payload, error) {
+// validateClaim performs all checks that need no secret: scope, dates, signed headers and payload mode.
+func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Payload, error) {
 	for _, name := range [...]string{"X-Amz-Security-Token", "X-Amz-S3session-Token"} {
-		if _, n := r.header(name); n > 0 {
-			return Payload{}, refuse(ErrSessionToken, name, "use a permanent access key")
+		if _, n := r.firstHeader(name); n > 0 {
+			return Payload{}, verifyError(ErrSessionToken, name, "use a permanent access key")
 		}
 	}
 	if err := v.checkScope(c); err != nil {
@@ -187,49 +194,49 @@ func (v *Verifier) check(r *Request, c *claim, now time.Time) (Payload, error) {
 	if err := c.checkTime(now); err != nil {
 		return Payload{}, err
 	}
-	if err := c.checkSigned(r); err != nil {
+	if err := c.checkSignedHeaders(r); err != nil {
 		return Payload{}, err
 	}
 	return c.readPayload(r)
 }
 
 // checkScope compares the credential's region and service with the verifier's.
-func (v *Verifier) checkScope(c *claim) error {
+func (v *Verifier) checkScope(c *authClaim) error {
 	if c.scope.region != v.Region {
-		e := c.malformed("Credential", "the region is wrong; expecting '"+v.Region+"'")
+		e := c.malformedError("Credential", "the region is wrong; expecting '"+v.Region+"'")
 		e.Region = v.Region
 		return e
 	}
 	if c.scope.service != v.Service {
-		return c.malformed("Credential", "the service is wrong; expecting '"+v.Service+"'")
+		return c.malformedError("Credential", "the service is wrong; expecting '"+v.Service+"'")
 	}
 	return nil
 }
 
-// readDate reads the time of signing from the headers: x-amz-date, or Date when there is none.
-func (c *claim) readDate(r *Request) error {
-	value, err := r.only("X-Amz-Date")
+// readDate reads the signing time from the x-amz-date header, falling back to Date.
+func (c *authClaim) readDate(r *Request) error {
+	value, err := r.singleHeader("X-Amz-Date")
 	if err != nil {
 		return err
 	}
 	if value != "" {
-		return c.setStamp(value)
+		return c.setAmzDate(value)
 	}
-	if value, err = r.only("Date"); err != nil {
+	if value, err = r.singleHeader("Date"); err != nil {
 		return err
 	}
 	if value == "" {
-		return refuse(ErrMissingDate, "X-Amz-Date", "send YYYYMMDDTHHMMSSZ")
+		return verifyError(ErrMissingDate, "X-Amz-Date", "send YYYYMMDDTHHMMSSZ")
 	}
 	at, ok := parseDate(value)
 	if !ok {
-		return refuse(ErrMalformedDate, "Date", "send X-Amz-Date as YYYYMMDDTHHMMSSZ")
+		return verifyError(ErrMalformedDate, "Date", "send X-Amz-Date as YYYYMMDDTHHMMSSZ")
 	}
-	c.at, c.stamp = at, at.Format(amzLayout)
+	c.signedAt, c.amzDate = at, at.Format(amzLayout)
 	return nil
 }
 
-// parseDate parses a time in any form that clients send.
+// parseDate parses a request date in any of the formats that clients send.
 func parseDate(value string) (time.Time, bool) {
 	for _, layout := range [...]string{"Mon, 02 Jan 2006 15:04:05 GMT", time.RFC1123Z, amzLayout} {
 		if at, err := time.Parse(layout, value); err == nil {
@@ -239,58 +246,58 @@ func parseDate(value string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// checkTime compares the claim's times with each other and with now.
-func (c *claim) checkTime(now time.Time) error {
-	if c.scope.day != c.stamp[:len(dayLayout)] {
-		return c.malformed("Credential", "its date differs from that of the request")
+// checkTime checks that the credential's date matches the signing time, and that the request is valid at now.
+func (c *authClaim) checkTime(now time.Time) error {
+	if c.scope.day != c.amzDate[:len(dayLayout)] {
+		return c.malformedError("Credential", "its date differs from that of the request")
 	}
-	ahead := c.at.Sub(now)
+	ahead := c.signedAt.Sub(now)
 	switch {
 	case c.mechanism == ByQuery && ahead > SkewMax:
-		return refuse(ErrNotYetValid, "X-Amz-Date="+c.stamp, "")
+		return verifyError(ErrNotYetValid, "X-Amz-Date="+c.amzDate, "")
 	case c.mechanism == ByQuery && -ahead > c.expires:
-		return refuse(ErrExpired, "presigned URL", "it ended at "+c.at.Add(c.expires).Format(time.RFC3339))
+		return verifyError(ErrExpired, "presigned URL", "it ended at "+c.signedAt.Add(c.expires).Format(time.RFC3339))
 	case c.mechanism == ByHeader:
-		return checkSkew(c.at, now)
+		return checkSkew(c.signedAt, now)
 	}
 	return nil
 }
 
-// checkSkew refuses a time of signing that differs too much from the server's.
+// checkSkew rejects a signing time that differs from the server's time by more than SkewMax.
 func checkSkew(at, now time.Time) error {
 	if at.Sub(now).Abs() <= SkewMax {
 		return nil
 	}
-	return refuse(ErrSkew, "X-Amz-Date="+at.Format(amzLayout),
+	return verifyError(ErrSkew, "X-Amz-Date="+at.Format(amzLayout),
 		"the server's time is "+now.UTC().Format(time.RFC3339)+"; at most 15 minutes may lie between")
 }
 
-// checkSigned refuses a request whose Host or x-amz-* headers are not all signed.
-func (c *claim) checkSigned(r *Request) error {
+// checkSignedHeaders rejects a request unless Host and all of its x-amz-* headers are signed.
+func (c *authClaim) checkSignedHeaders(r *Request) error {
 	unsigned := ""
-	if !c.covers("Host") {
+	if !c.signsHeader("Host") {
 		unsigned = "host"
 	}
 	for name := range r.Header { //det:ok the least name wins in any order
-		if isAmz(name) && !c.covers(name) {
+		if isAmzHeader(name) && !c.signsHeader(name) {
 			if lower := strings.ToLower(name); unsigned == "" || lower < unsigned {
 				unsigned = lower
 			}
 		}
 	}
 	if unsigned != "" {
-		return refuse(ErrUnsignedHeader, unsigned, "sign host and every x-amz-* header that is sent")
+		return verifyError(ErrUnsignedHeader, unsigned, "sign host and every x-amz-* header that is sent")
 	}
 	return nil
 }
 
-// covers reports whether SignedHeaders has a header, in any case.
-func (c *claim) covers(name string) bool {
-	_, ok := slices.BinarySearchFunc(c.signed, name, compareLower)
+// signsHeader reports whether SignedHeaders includes name, ignoring case.
+func (c *authClaim) signsHeader(name string) bool {
+	_, ok := slices.BinarySearchFunc(c.signedHeaders, name, compareLower)
 	return ok
 }
 
-// compareLower compares a lower-case name with another of any case, as if both were lower-case.
+// compareLower orders a lower-case name against another name, ignoring the case of the latter.
 func compareLower(lower, name string) int {
 	for i := range min(len(lower), len(name)) {
 		b := name[i]
@@ -305,34 +312,34 @@ func compareLower(lower, name string) int {
 }
 
 // readPayload reads the payload mode from the header, or from the query of a presigned URL.
-func (c *claim) readPayload(r *Request) (Payload, error) {
-	value, err := r.only("X-Amz-Content-Sha256")
+func (c *authClaim) readPayload(r *Request) (Payload, error) {
+	value, err := r.singleHeader("X-Amz-Content-Sha256")
 	if err != nil {
 		return Payload{}, err
 	}
 	if c.mechanism == ByHeader {
 		if value == "" {
-			return Payload{}, refuse(ErrMissingContentSHA256, "X-Amz-Content-Sha256",
+			return Payload{}, verifyError(ErrMissingContentSHA256, "X-Amz-Content-Sha256",
 				"send the body's hash or UNSIGNED-PAYLOAD")
 		}
-		c.payload = value
+		c.payloadHash = value
 		return parsePayload(value)
 	}
-	if c.payload == "" {
-		c.payload = value
+	if c.payloadHash == "" {
+		c.payloadHash = value
 	}
-	if c.payload == "" {
-		c.payload = modeNames[Unsigned]
+	if c.payloadHash == "" {
+		c.payloadHash = modeNames[Unsigned]
 	}
-	p, err := parsePayload(c.payload)
-	if err == nil && p.Mode.signed() {
-		err = refuse(ErrMalformedContentSHA256, "X-Amz-Content-Sha256", "a presigned URL cannot sign chunks")
+	p, err := parsePayload(c.payloadHash)
+	if err == nil && p.Mode.hasSignedChunks() {
+		err = verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256", "a presigned URL cannot sign chunks")
 	}
 	return p, err
 }
 
-// key returns the signing key derived from a secret of an access key, from the cache if it is there.
-func (v *Verifier) key(id KeyID, secret Secret, s scope) signingKey {
+// cachedSigningKey returns the signing key for a secret and scope, deriving and caching it on a miss.
+func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) signingKey {
 	if v.Lock == nil {
 		return deriveKey(secret, s)
 	}
@@ -349,12 +356,12 @@ func (v *Verifier) key(id KeyID, secret Secret, s scope) signingKey {
 	return k
 }
 
-// secretsOf looks up the secrets of an access key.
-func secretsOf(id KeyID, lookup Lookup) ([]Secret, error) {
+// lookupSecrets calls lookup and converts its errors to the errors of this package.
+func lookupSecrets(id KeyID, lookup Lookup) ([]Secret, error) {
 	secrets, err := lookup(id)
-	for _, kind := range [...]Kind{ErrUnknownKey, ErrKeyEnded} {
+	for _, kind := range [...]Kind{ErrUnknownKey, ErrKeyExpired} {
 		if errors.Is(err, kind) {
-			return nil, refuse(kind, string(id), "")
+			return nil, verifyError(kind, string(id), "")
 		}
 	}
 	if err != nil {
@@ -363,11 +370,11 @@ func secretsOf(id KeyID, lookup Lookup) ([]Secret, error) {
 	return secrets, nil
 }
 
-// lookupError is a failed Lookup.
+// lookupError wraps a failure of a Lookup, which is not the client's fault.
 type lookupError struct{ cause error }
 
 // Error names the operation that failed.
 func (e *lookupError) Error() string { return "auth: look up access key: " + e.cause.Error() }
 
-// Unwrap returns what the Lookup returned.
+// Unwrap returns the Lookup's error.
 func (e *lookupError) Unwrap() error { return e.cause }

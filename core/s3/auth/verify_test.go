@@ -234,7 +234,7 @@ func TestAnonymous(t *testing.T) {
 	nobody := func(KeyID) ([]Secret, error) { panic("looked up a key for an anonymous request") }
 	for _, c := range []struct {
 		hash string
-		mode Mode
+		mode PayloadMode
 		kind Kind
 	}{
 		{"", Unsigned, 0},
@@ -268,7 +268,7 @@ func TestSignerWithoutKeyIsAnonymous(t *testing.T) {
 	}
 }
 
-func TestLookupFailureIsNoRefusal(t *testing.T) {
+func TestLookupFailureIsNotClientError(t *testing.T) {
 	cause := errors.New("no quorum")
 	_, err := docVerifier().Verify(signed(t), docTime, func(KeyID) ([]Secret, error) { return nil, cause })
 	var e *Error
@@ -278,15 +278,15 @@ func TestLookupFailureIsNoRefusal(t *testing.T) {
 }
 
 func TestDateHeaderAlone(t *testing.T) {
-	c := docSigner().claim(docTime, modeNames[Unsigned])
+	c := docSigner().newClaim(docTime, modeNames[Unsigned])
 	r := &Request{Method: "GET", Path: "/", Host: docHost, Header: map[string][]string{
-		"Date": {"Fri, 24 May 2013 00:00:00 GMT"}, "X-Amz-Content-Sha256": {c.payload},
+		"Date": {"Fri, 24 May 2013 00:00:00 GMT"}, "X-Amz-Content-Sha256": {c.payloadHash},
 	}}
-	c.signed = []string{"date", "host", "x-amz-content-sha256"}
-	if _, err := docSigner().seal(r, &c); err != nil {
+	c.signedHeaders = []string{"date", "host", "x-amz-content-sha256"}
+	if _, err := docSigner().computeSignature(r, &c); err != nil {
 		t.Fatal(err)
 	}
-	r.Header["Authorization"] = []string{docAuth(strings.Join(c.signed, ";"), fmt.Sprintf("%x", c.signature))}
+	r.Header["Authorization"] = []string{docAuth(strings.Join(c.signedHeaders, ";"), fmt.Sprintf("%x", c.signature))}
 	if _, err := docVerifier().Verify(r, docTime, docLookup); err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +305,7 @@ func (l *countingLock) Lock() {
 
 func (l *countingLock) Unlock() { l.held-- }
 
-func TestCacheFollowsTheSecret(t *testing.T) {
+func TestChangedSecretInvalidatesCache(t *testing.T) {
 	lock := &countingLock{}
 	v := docVerifier()
 	v.Lock = lock
@@ -416,8 +416,8 @@ func tamper(t *rapid.T, r *Request) {
 	}
 }
 
-// TestClaimed: a request names its key, with a right signature or a wrong one.
-func TestClaimed(t *testing.T) {
+// TestClaimedKey checks that the access key ID is extracted whether or not the signature is valid.
+func TestClaimedKey(t *testing.T) {
 	wrong := signed(t)
 	edit("Signature=", "Signature=00")(wrong)
 	old := &Request{Method: "GET", Path: "/b/k", Query: "AWSAccessKeyId=old&Expires=1&Signature=x"}
@@ -428,14 +428,15 @@ func TestClaimed(t *testing.T) {
 		{signed(t), docSigner().Key}, {wrong, docSigner().Key}, {presigned(t), docSigner().Key}, {old, "old"},
 		{&Request{Method: "GET", Path: "/b/k"}, ""}, {&Request{Query: "%"}, ""},
 	} {
-		if got := Claimed(c.r); got != c.want {
+		if got := ClaimedKey(c.r); got != c.want {
 			t.Errorf("%s %v: claims %q, want %q", c.r.Query, c.r.Header, got, c.want)
 		}
 	}
 }
 
-// TestTwoSecrets: while the secret of a key is replaced, requests of every form may be signed by either.
-func TestTwoSecrets(t *testing.T) {
+// TestBothSecretsValidDuringRotation checks that every mechanism accepts either secret while a key is being
+// rotated.
+func TestBothSecretsValidDuringRotation(t *testing.T) {
 	link := linkV2("GET", "/b/k", "", "/b/k")
 	for name, verify := range map[string]func(Lookup) (Verified, error){
 		"header": func(l Lookup) (Verified, error) { return docVerifier().Verify(signed(t), docTime, l) },
@@ -451,7 +452,7 @@ func TestTwoSecrets(t *testing.T) {
 		}
 	}
 	_, err := docVerifier().Verify(signed(t), docTime,
-		func(KeyID) ([]Secret, error) { return nil, ErrKeyEnded })
+		func(KeyID) ([]Secret, error) { return nil, ErrKeyExpired })
 	if e := (*Error)(nil); !errors.As(err, &e) || e.Code() != "InvalidAccessKeyId" {
 		t.Errorf("a key that has expired: %v", err)
 	}

@@ -1,8 +1,8 @@
-// Package client speaks to S3 endpoints of other stores.
+// Package client is an S3 client for the endpoints of other object stores.
 //
-// A [Bucket] signs by Signature Version 4, with the bucket in the path. It sends bodies as they are read, and
-// has the answer confirm what was sent, by MD5 or CRC-64/NVME. It never tries twice: callers know what may be
-// repeated, and when.
+// A [Bucket] makes path-style requests signed with Signature Version 4. It streams request bodies, and
+// verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
+// caller knows which requests are safe to repeat, and when.
 package client
 
 import (
@@ -22,26 +22,31 @@ import (
 )
 
 const (
-	// documentMax bounds an answer that is read whole: a listing of 1,000 long keys has less.
-	documentMax = 8 << 20
-	// requestMax bounds a request, and speedMin adds time for each byte of its body.
-	requestMax = 2 * time.Minute
-	speedMin   = 64 << 10 // bytes per second
+	// responseDocumentMax limits a response body that is read into memory. It is enough for a listing of
+	// 1,000 long keys.
+	responseDocumentMax = 8 << 20
+	// The timeout of a request is requestTimeoutBase plus the time to transfer its content at
+	// transferRateMin.
+	requestTimeoutBase = 2 * time.Minute
+	transferRateMin    = 64 << 10 // bytes per second
 )
 
-// Bucket is a bucket of another store. The fields up to Name are needed. Safe for concurrent use.
+// Bucket is a client for one bucket on a remote S3 endpoint. Env, HTTP, Endpoint and Name are required. It is
+// safe for concurrent use.
 type Bucket struct {
-	Env      rt.Env // its wall clock signs, and its tasks wait
+	Env      rt.Env // provides the signing time and timeouts
 	HTTP     outbound.Client
-	Endpoint string // http://host or https://host, with a port if it is another one
+	Endpoint string // http://host or https://host, with an optional port
 	Name     string
-	Region   string // empty: us-east-1
-	Key      string // of access; empty: requests are not signed
+	Region   string // defaults to us-east-1
+	Key      string // access key ID; if empty, requests are anonymous
 	Secret   string
-	// NoReadThrough asks a granary to answer without the source of an import.
+	// NoReadThrough asks a granary endpoint to serve only its own data, without reading through to the source
+	// of an import.
 	NoReadThrough bool
-	// RefuseDotSegments fails requests for keys with a "." or ".." segment with ErrDotSegment. Set it if
-	// others choose the keys: a store or proxy that normalizes paths would resolve them outside the bucket.
+	// RefuseDotSegments fails requests for keys with a "." or ".." segment with ErrDotSegment. Set it when
+	// the keys are untrusted, because a store or proxy that normalizes paths could resolve them outside the
+	// bucket.
 	RefuseDotSegments bool
 }
 
@@ -55,14 +60,14 @@ func hasDotSegment(key string) bool {
 	return strings.Contains(key, "/./") || strings.Contains(key, "/../")
 }
 
-// HeaderReadThrough is the header that asks for that, with the value off.
+// HeaderReadThrough is the request header that implements Bucket.NoReadThrough, with the value "off".
 const HeaderReadThrough = "X-Granary-Read-Through"
 
-// Error is the answer of a store that refuses a request.
+// Error is an error response from the remote endpoint.
 type Error struct {
-	Op      string `xml:"-"` // method and key, or bucket
+	Op      string `xml:"-"` // HTTP method and object key or bucket
 	Status  int    `xml:"-"`
-	Code    string `xml:"Code"` // as S3 has it; empty if the answer has none
+	Code    string `xml:"Code"` // S3 error code; empty if the response has none
 	Message string `xml:"Message"`
 }
 
@@ -77,105 +82,109 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Absent reports whether an error says that what was asked for does not exist.
-func Absent(err error) bool {
+// IsNotFound reports whether err is a response with status 404.
+func IsNotFound(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Status == http.StatusNotFound
 }
 
-// Refused reports whether an error says that the request itself is wrong: the same one would fail again.
-func Refused(err error) bool {
+// IsRejected reports whether err is a permanent client error, so that repeating the request would fail again:
+// any 4xx status except 408 and 429.
+func IsRejected(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Status/100 == 4 && e.Status != http.StatusRequestTimeout &&
 		e.Status != http.StatusTooManyRequests
 }
 
-// Unsupported reports whether an error says that the other store does not know the operation, or a header.
-func Unsupported(err error) bool {
+// IsUnsupported reports whether err indicates that the remote endpoint does not implement the operation or
+// one of its headers.
+func IsUnsupported(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && (e.Status == http.StatusNotImplemented ||
 		e.Status == http.StatusMethodNotAllowed || e.Code == "NotImplemented")
 }
 
-// request is one request about a bucket, or an object in it if key is not empty.
+// request describes an S3 request on the bucket or, if key is not empty, on an object.
 type request struct {
-	method, key string
-	query       url.Values
-	header      http.Header
-	body        io.Reader // nil: none
-	size        int64     // of the body
-	answer      int64     // size of the answer, if it is content
+	method, key  string
+	query        url.Values
+	header       http.Header
+	body         io.Reader // may be nil
+	size         int64     // length of body
+	responseSize int64     // expected length of object content in the response
 }
 
-// do sends a request, and gives the answer to use, which must not keep its body. use may be nil.
+// doRequest signs and sends a request, and passes a successful response to handle, which may be nil and must
+// not retain the response body.
 //
-// Errors: *Error for any status but 2xx, ErrDotSegment, those of use.
-func (b *Bucket) do(ctx context.Context, q request, use func(*http.Response) error) error {
+// Errors: *Error for any status other than 2xx; ErrDotSegment; the error from handle.
+func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Response) error) error {
 	if b.RefuseDotSegments && hasDotSegment(q.key) {
-		return fmt.Errorf("%s: %w", b.about(q), ErrDotSegment)
+		return fmt.Errorf("%s: %w", b.describeRequest(q), ErrDotSegment)
 	}
-	content := time.Duration(max(q.size, q.answer)/speedMin) * time.Second
-	ctx, cancel := b.Env.WithTimeout(ctx, requestMax+content)
+	transferTime := time.Duration(max(q.size, q.responseSize)/transferRateMin) * time.Second
+	ctx, cancel := b.Env.WithTimeout(ctx, requestTimeoutBase+transferTime)
 	defer cancel()
-	r, sent, err := b.sign(ctx, q)
+	r, sent, err := b.newSignedRequest(ctx, q)
 	if err != nil {
 		return err
 	}
-	answer, err := b.HTTP.Do(r)
+	resp, err := b.HTTP.Do(r)
 	if err == nil {
-		err = b.read(q, answer, use)
-		answer.Body.Close()
+		err = b.handleResponse(q, resp, handle)
+		resp.Body.Close()
 	}
-	_, _ = sent.Get(rt.Forever) // until nobody reads the body any more
+	_, _ = sent.Get(rt.Forever) // wait until the HTTP client has released the request body
 	if err == nil || errors.As(err, new(*Error)) {
 		return err
 	}
-	if of := new(url.Error); errors.As(err, &of) {
-		err = of.Err // the rest is the URL
+	if urlErr := new(url.Error); errors.As(err, &urlErr) {
+		err = urlErr.Err // drop the URL from the message
 	}
-	return fmt.Errorf("%s: %w", b.about(q), err)
+	return fmt.Errorf("%s: %w", b.describeRequest(q), err)
 }
 
-// about says what a request asks.
-func (b *Bucket) about(q request) string {
+// describeRequest returns the method and target of a request, for error messages.
+func (b *Bucket) describeRequest(q request) string {
 	if q.key == "" {
 		return fmt.Sprintf("%s bucket %q", q.method, b.Name)
 	}
 	return fmt.Sprintf("%s %q", q.method, q.key)
 }
 
-// read gives an answer to use, or makes it an error.
-func (b *Bucket) read(q request, answer *http.Response, use func(*http.Response) error) error {
-	if answer.StatusCode/100 == 2 {
-		if use == nil {
+// handleResponse passes a 2xx response to handle, and converts any other response to an *Error.
+func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*http.Response) error) error {
+	if resp.StatusCode/100 == 2 {
+		if handle == nil {
 			return nil
 		}
-		return use(answer)
+		return handle(resp)
 	}
-	e := &Error{Op: b.about(q), Status: answer.StatusCode}
-	if err := document(answer, e); err != nil || answer.StatusCode/100 == 3 {
-		e.Message = answer.Header.Get("Location") // a redirect to another region or host is not followed
+	e := &Error{Op: b.describeRequest(q), Status: resp.StatusCode}
+	if err := decodeXML(resp, e); err != nil || resp.StatusCode/100 == 3 {
+		e.Message = resp.Header.Get("Location") // a redirect to another region or host is not followed
 	}
 	return e
 }
 
-// document reads an XML document.
-func document(answer *http.Response, into any) error {
-	raw, err := io.ReadAll(io.LimitReader(answer.Body, documentMax))
+// decodeXML decodes the XML body of a response.
+func decodeXML(resp *http.Response, into any) error {
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, responseDocumentMax))
 	if err != nil {
 		return err
 	}
 	return xml.Unmarshal(raw, into)
 }
 
-// sign makes a signed request. sent is set when its body is not read any more.
-func (b *Bucket) sign(ctx context.Context, q request) (r *http.Request, sent *rt.Future[struct{}],
+// newSignedRequest builds and signs the HTTP request for q. sent is set once the HTTP client has finished
+// reading the body.
+func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Request, sent *rt.Future[struct{}],
 	err error) {
 	target := strings.TrimSuffix(b.Endpoint, "/") + "/" + auth.EscapePath(b.Name)
 	if q.key != "" {
 		target += "/" + auth.EscapePath(q.key)
 	}
-	body := &body{Reader: q.body, closed: rt.NewFuture[struct{}](b.Env)}
+	body := &requestBody{Reader: q.body, closed: rt.NewFuture[struct{}](b.Env)}
 	r, err = http.NewRequestWithContext(ctx, q.method, target, body)
 	if err != nil {
 		return nil, nil, err
@@ -202,15 +211,15 @@ func (b *Bucket) sign(ctx context.Context, q request) (r *http.Request, sent *rt
 	return r, body.closed, err
 }
 
-// body is that of a request. An HTTP client closes it when it does not read it any more, which may be after
-// the answer has come.
-type body struct {
+// requestBody is a request body that signals when it is closed. The HTTP client closes it after its last
+// read, which may be after the response has arrived.
+type requestBody struct {
 	io.Reader
 	closed *rt.Future[struct{}]
 }
 
 // Close implements io.Closer.
-func (b *body) Close() error {
+func (b *requestBody) Close() error {
 	b.closed.Set(struct{}{}, nil)
 	return nil
 }

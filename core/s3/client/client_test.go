@@ -30,8 +30,9 @@ func against(t *testing.T, h http.HandlerFunc, f func(ctx context.Context, b *Bu
 	}
 }
 
-// TestConfirmed: what was sent is confirmed by its MD5, or by its CRC-64/NVME if the ETag is something else.
-func TestConfirmed(t *testing.T) {
+// TestPutVerifiesDigest checks that an upload is verified by its MD5, or by its CRC-64/NVME if the ETag is
+// not an MD5.
+func TestPutVerifiesDigest(t *testing.T) {
 	for _, tt := range []struct {
 		header, value string
 		err           error
@@ -53,8 +54,9 @@ func TestConfirmed(t *testing.T) {
 	}
 }
 
-// TestRefusals: each refusal says what was asked, and why it was refused, also if it comes behind status 200.
-func TestRefusals(t *testing.T) {
+// TestErrorResponses checks that an error names the request and the reason, even if it is sent with status
+// 200.
+func TestErrorResponses(t *testing.T) {
 	const doc = "<Error><Code>Busy</Code><Message>later</Message></Error>"
 	head := func(ctx context.Context, b *Bucket) error { _, _, err := b.Head(ctx, "k", ""); return err }
 	for _, tt := range []struct {
@@ -65,7 +67,7 @@ func TestRefusals(t *testing.T) {
 	}{
 		{503, doc, func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
 			`DELETE "k": status 503: Busy: later`},
-		{200, doc, func(ctx context.Context, b *Bucket) error { return b.Complete(ctx, "k", "u", nil, nil) },
+		{200, doc, func(ctx context.Context, b *Bucket) error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
 			`POST "k": status 200: Busy: later`},
 		{404, "", head, `HEAD "k": status 404`},
 		{503, "<Error><Op>x</Op><Status>404</Status></Error>",
@@ -82,14 +84,14 @@ func TestRefusals(t *testing.T) {
 		}, func(ctx context.Context, b *Bucket) {
 			if err := tt.do(ctx, b); err == nil || err.Error() != tt.want {
 				t.Errorf("%v, want %s", err, tt.want)
-			} else if Absent(err) != (tt.status == 404) || Refused(err) != (tt.status == 404) {
+			} else if IsNotFound(err) != (tt.status == 404) || IsRejected(err) != (tt.status == 404) {
 				t.Errorf("%v is of the wrong kind", err)
 			}
 		})
 	}
 }
 
-// TestListVersions: versions and delete markers come in the order of the document.
+// TestListVersions checks that versions and delete markers are returned in document order.
 func TestListVersions(t *testing.T) {
 	against(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery != "encoding-type=url&key-marker=a%20b&prefix=a&version-id-marker=v9&versions=" {
@@ -104,7 +106,7 @@ func TestListVersions(t *testing.T) {
 		page, err := b.ListVersions(ctx, "a", "a b", "v9")
 		got := fmt.Sprint(page.NextKey, page.NextVersion, err)
 		for _, v := range page.Versions {
-			got += fmt.Sprint("|", v.Key, v.VersionId, v.ETag, v.Size, v.Marker())
+			got += fmt.Sprint("|", v.Key, v.VersionId, v.ETag, v.Size, v.IsDeleteMarker())
 		}
 		if want := "a+bv1<nil>|a bv3007 false|a+bv20 true|a+bv10 false"; got != want {
 			t.Errorf("%s, want %s", got, want)
@@ -112,16 +114,16 @@ func TestListVersions(t *testing.T) {
 	})
 }
 
-// TestETagOfParts compares with what S3 makes of two parts.
-func TestETagOfParts(t *testing.T) {
+// TestMultipartETag compares with the ETag that S3 computes for two parts.
+func TestMultipartETag(t *testing.T) {
 	parts := []Part{{ETag: "0cc175b9c0f1b6a831c399e269772661"},
 		{ETag: "92eb5ffee6ae2fec3ad71c777531578f"}}
-	if got, want := ETagOf(parts), "96e024ba2074fe77e8e965ba43a704be-2"; got != want {
+	if got, want := MultipartETag(parts), "96e024ba2074fe77e8e965ba43a704be-2"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
 
-// TestGet: an answer with other bytes than those that were asked for is refused.
+// TestGet checks that a response that does not match the requested range is rejected.
 func TestGet(t *testing.T) {
 	against(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Range") != "bytes=1-2" || r.Header.Get("If-Match") != `"e"` {

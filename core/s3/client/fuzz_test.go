@@ -58,20 +58,20 @@ func FuzzAnswers(f *testing.F) {
 			for _, v := range page.Versions {
 				kind := v.XMLName.Local
 				if strings.Trim(v.ETag, `"`) != v.ETag ||
-					kind != "Version" && kind != "Contents" && !v.Marker() {
+					kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
 					t.Errorf("%q lists %+v", body, v)
 				}
 			}
 			h, _, err := b.Head(ctx, "k", "")
 			check(h, err)
 			check(b.Put(ctx, "k", nil, strings.NewReader("x"), 1))
-			check(b.Buckets(ctx))
+			check(b.ListBuckets(ctx))
 			check(b.Tags(ctx, "k", ""))
-			check(b.Create(ctx, "k", nil))
-			check(b.Uploads(ctx, "k"))
-			parts, err := b.Parts(ctx, "k", "u", 0)
-			check(ETagOf(parts), err)
-			check(nil, b.Complete(ctx, "k", "u", nil, parts))
+			check(b.CreateUpload(ctx, "k", nil))
+			check(b.ListUploads(ctx, "k"))
+			parts, err := b.ListParts(ctx, "k", "u", 0)
+			check(MultipartETag(parts), err)
+			check(nil, b.CompleteUpload(ctx, "k", "u", nil, parts))
 		})
 	})
 }

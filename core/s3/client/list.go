@@ -11,59 +11,60 @@ import (
 	"time"
 )
 
-// Version is a version of an object in a listing, or a delete marker.
+// Version is an entry in a listing: an object, an object version or a delete marker.
 type Version struct {
 	XMLName      xml.Name
 	Key          string
 	VersionId    string // empty in a listing of objects
 	IsLatest     bool   // false in a listing of objects
 	LastModified time.Time
-	ETag         string // no quotes
+	ETag         string // without quotes
 	Size         int64
 }
 
-// Marker reports whether it is a delete marker.
-func (v *Version) Marker() bool { return v.XMLName.Local == "DeleteMarker" }
+// IsDeleteMarker reports whether v is a delete marker.
+func (v *Version) IsDeleteMarker() bool { return v.XMLName.Local == "DeleteMarker" }
 
-// Page is a page of a listing, ordered by key, the newest version first.
+// Page is one page of a listing, sorted by key and then from the newest version to the oldest.
 type Page struct {
 	Versions []Version
 	Prefixes []string // common prefixes, if a delimiter was given
-	// NextKey and NextVersion are the markers of the next page; empty at the end.
+	// NextKey and NextVersion are the markers for requesting the next page. They are empty on the last page.
 	NextKey, NextVersion string
 }
 
-// get reads a document about the bucket.
-func (b *Bucket) get(ctx context.Context, query url.Values, doc any) error {
-	return b.do(ctx, request{method: http.MethodGet, query: query},
-		func(answer *http.Response) error { return document(answer, doc) })
+// getDocument sends a GET request for the bucket and decodes the XML response into doc.
+func (b *Bucket) getDocument(ctx context.Context, query url.Values, doc any) error {
+	return b.doRequest(ctx, request{method: http.MethodGet, query: query},
+		func(answer *http.Response) error { return decodeXML(answer, doc) })
 }
 
-// ListVersions returns a page of the versions of all keys with a prefix, behind the markers.
+// ListVersions returns a page of the versions of all keys with a prefix, starting after the markers.
 func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMarker string) (Page, error) {
 	q := url.Values{"versions": {""}, "prefix": {prefix}}
 	if keyMarker != "" {
 		q.Set("key-marker", keyMarker)
 		q.Set("version-id-marker", versionMarker)
 	}
-	return b.list(ctx, q)
+	return b.listPage(ctx, q)
 }
 
-// List returns a page of the objects whose keys have a prefix. marker is NextKey of the page before.
+// List returns a page of the objects whose keys start with prefix. marker is the NextKey of the previous
+// page.
 func (b *Bucket) List(ctx context.Context, prefix, marker string) (Page, error) {
-	return b.ListBy(ctx, Query{Prefix: prefix, Marker: marker})
+	return b.ListBy(ctx, ListQuery{Prefix: prefix, Marker: marker})
 }
 
-// Query asks for a page of a listing of objects.
-type Query struct {
+// ListQuery holds the parameters of a ListObjectsV2 request.
+type ListQuery struct {
 	Prefix, Delimiter string
-	After             string // only keys behind this one
-	Marker            string // NextKey of the page before
-	Max               int    // 0: as many as the store likes
+	After             string // list only keys after this key
+	Marker            string // NextKey of the previous page
+	Max               int    // maximum number of keys; 0 for the endpoint's default
 }
 
-// ListBy returns the page that a query asks for.
-func (b *Bucket) ListBy(ctx context.Context, by Query) (Page, error) {
+// ListBy returns the page of objects selected by a ListQuery.
+func (b *Bucket) ListBy(ctx context.Context, by ListQuery) (Page, error) {
 	q := url.Values{"list-type": {"2"}, "prefix": {by.Prefix}}
 	if by.Delimiter != "" {
 		q.Set("delimiter", by.Delimiter)
@@ -76,10 +77,10 @@ func (b *Bucket) ListBy(ctx context.Context, by Query) (Page, error) {
 	if by.Max > 0 {
 		q.Set("max-keys", strconv.Itoa(by.Max))
 	}
-	return b.list(ctx, q)
+	return b.listPage(ctx, q)
 }
 
-func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) {
+func (b *Bucket) listPage(ctx context.Context, q url.Values) (page Page, err error) {
 	q.Set("encoding-type", "url")
 	var doc struct {
 		EncodingType, NextKeyMarker, NextVersionIdMarker, NextContinuationToken string
@@ -88,11 +89,11 @@ func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) 
 		CommonPrefixes []struct{ Prefix string }
 		All            []Version `xml:",any"`
 	}
-	if err := b.get(ctx, q, &doc); err != nil {
+	if err := b.getDocument(ctx, q, &doc); err != nil {
 		return page, err
 	}
 	unescape := url.QueryUnescape
-	if doc.EncodingType != "url" { // some stores do not know it
+	if doc.EncodingType != "url" { // some stores ignore encoding-type
 		unescape = func(s string) (string, error) { return s, nil }
 	}
 	for _, p := range doc.CommonPrefixes {
@@ -102,7 +103,7 @@ func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) 
 		page.Prefixes = append(page.Prefixes, p.Prefix)
 	}
 	for _, v := range doc.All {
-		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.Marker() {
+		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
 			continue
 		}
 		if v.Key, err = unescape(v.Key); err != nil {
@@ -122,41 +123,41 @@ func (b *Bucket) list(ctx context.Context, q url.Values) (page Page, err error) 
 	return page, err
 }
 
-// Buckets returns the names of the buckets that the key may see. The bucket's own name does not matter.
-func (b *Bucket) Buckets(ctx context.Context) (names []string, err error) {
+// ListBuckets returns the names of the buckets visible to the access key. It ignores b.Name.
+func (b *Bucket) ListBuckets(ctx context.Context) (names []string, err error) {
 	all := *b
 	all.Name = ""
 	var doc struct {
 		Name []string `xml:"Buckets>Bucket>Name"`
 	}
-	err = all.get(ctx, nil, &doc)
+	err = all.getDocument(ctx, nil, &doc)
 	return doc.Name, err
 }
 
 // CreateBucket creates the bucket.
 func (b *Bucket) CreateBucket(ctx context.Context) error {
-	return b.do(ctx, request{method: http.MethodPut}, nil)
+	return b.doRequest(ctx, request{method: http.MethodPut}, nil)
 }
 
 // DeleteBucket deletes the bucket, which must be empty.
 func (b *Bucket) DeleteBucket(ctx context.Context) error {
-	return b.do(ctx, request{method: http.MethodDelete}, nil)
+	return b.doRequest(ctx, request{method: http.MethodDelete}, nil)
 }
 
-// Setting returns the document of a setting of the bucket, such as policy, and the header of the answer.
-func (b *Bucket) Setting(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
-	err = b.do(ctx, request{method: http.MethodGet, query: url.Values{name: {""}}},
+// GetSetting returns the document of a bucket sub-resource, such as "policy", and the response header.
+func (b *Bucket) GetSetting(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
+	err = b.doRequest(ctx, request{method: http.MethodGet, query: url.Values{name: {""}}},
 		func(answer *http.Response) error {
 			h = answer.Header
-			doc, err = io.ReadAll(io.LimitReader(answer.Body, documentMax))
+			doc, err = io.ReadAll(io.LimitReader(answer.Body, responseDocumentMax))
 			return err
 		})
 	return doc, h, err
 }
 
-// Set replaces the document of a setting of the bucket. It returns the header of the answer.
-func (b *Bucket) Set(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
-	err = b.do(ctx, written(request{method: http.MethodPut, query: url.Values{name: {""}}}, doc),
+// PutSetting replaces the document of a bucket sub-resource and returns the response header.
+func (b *Bucket) PutSetting(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
+	err = b.doRequest(ctx, withDocument(request{method: http.MethodPut, query: url.Values{name: {""}}}, doc),
 		func(answer *http.Response) error {
 			h = answer.Header
 			return nil
@@ -164,32 +165,33 @@ func (b *Bucket) Set(ctx context.Context, name string, doc []byte) (h http.Heade
 	return h, err
 }
 
-// Enabled is the versioning of a bucket that keeps the versions of objects that are replaced.
-const Enabled = "Enabled"
+// VersioningEnabled is the status of a bucket with versioning enabled.
+const VersioningEnabled = "Enabled"
 
-// Versioning returns whether the bucket keeps versions: Enabled, Suspended, or nothing if it never did.
+// Versioning returns the bucket's versioning status: "Enabled", "Suspended", or "" if versioning was never
+// enabled or is not supported.
 func (b *Bucket) Versioning(ctx context.Context) (string, error) {
 	var doc struct{ Status string }
-	err := b.get(ctx, url.Values{"versioning": {""}}, &doc)
-	if Unsupported(err) {
+	err := b.getDocument(ctx, url.Values{"versioning": {""}}, &doc)
+	if IsUnsupported(err) {
 		err = nil
 	}
 	return doc.Status, err
 }
 
-// KeepVersions has the bucket keep versions from now on.
-func (b *Bucket) KeepVersions(ctx context.Context) error {
-	return b.put(ctx, "", url.Values{"versioning": {""}}, struct {
+// EnableVersioning enables versioning on the bucket.
+func (b *Bucket) EnableVersioning(ctx context.Context) error {
+	return b.putDocument(ctx, "", url.Values{"versioning": {""}}, struct {
 		XMLName xml.Name `xml:"VersioningConfiguration"`
 		Status  string
-	}{Status: Enabled})
+	}{Status: VersioningEnabled})
 }
 
-// KeepsLocks reports whether versions in the bucket can be locked.
-func (b *Bucket) KeepsLocks(ctx context.Context) (bool, error) {
+// ObjectLockEnabled reports whether the bucket has Object Lock enabled.
+func (b *Bucket) ObjectLockEnabled(ctx context.Context) (bool, error) {
 	var doc struct{ ObjectLockEnabled string }
-	err := b.get(ctx, url.Values{"object-lock": {""}}, &doc)
-	if Absent(err) || Unsupported(err) {
+	err := b.getDocument(ctx, url.Values{"object-lock": {""}}, &doc)
+	if IsNotFound(err) || IsUnsupported(err) {
 		err = nil
 	}
 	return doc.ObjectLockEnabled == "Enabled", err

@@ -19,21 +19,21 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// ErrUnconfirmed means that an answer does not confirm that the body arrived as it was sent.
+// ErrUnconfirmed means that the response to an upload has no digest matching the data sent.
 var ErrUnconfirmed = errors.New("the answer has neither the MD5 nor the CRC-64/NVME of what was sent")
 
-// Stored says what became of an object.
-type Stored struct {
-	ETag    string // no quotes
-	Version string // empty: the bucket keeps none
+// PutResult identifies the object version that an upload created.
+type PutResult struct {
+	ETag    string // without quotes
+	Version string // version ID; empty if the bucket is unversioned
 }
 
-func storedOf(h http.Header) Stored {
-	return Stored{ETag: strings.Trim(h.Get("Etag"), `"`), Version: h.Get("X-Amz-Version-Id")}
+func parsePutResult(h http.Header) PutResult {
+	return PutResult{ETag: strings.Trim(h.Get("Etag"), `"`), Version: h.Get("X-Amz-Version-Id")}
 }
 
-// version is the parameter of a version's id, and others without a value.
-func version(id string, others ...string) url.Values {
+// versionQuery returns a query with the versionId parameter, unless id is empty, and the named sub-resources.
+func versionQuery(id string, others ...string) url.Values {
 	v := url.Values{}
 	if id != "" {
 		v.Set("versionId", id)
@@ -44,12 +44,12 @@ func version(id string, others ...string) url.Values {
 	return v
 }
 
-// send sends content, and has the answer confirm it.
-func (b *Bucket) send(ctx context.Context, q request) (stored Stored, err error) {
+// putVerified uploads the request's body and verifies its digest against the response.
+func (b *Bucket) putVerified(ctx context.Context, q request) (stored PutResult, err error) {
 	sums := auth.NewHasher(auth.HasherOptions{Algorithm: auth.CRC64NVME})
 	q.method, q.body = http.MethodPut, io.TeeReader(q.body, sums)
-	err = b.do(ctx, q, func(answer *http.Response) error {
-		stored = storedOf(answer.Header)
+	err = b.doRequest(ctx, q, func(answer *http.Response) error {
+		stored = parsePutResult(answer.Header)
 		sent := sums.Sums()
 		if stored.ETag != hex.EncodeToString(sent.MD5[:]) &&
 			answer.Header.Get(auth.CRC64NVME.Header()) != sent.Checksum.String() {
@@ -60,28 +60,28 @@ func (b *Bucket) send(ctx context.Context, q request) (stored Stored, err error)
 	return stored, err
 }
 
-// Put stores an object of size bytes. After ErrUnconfirmed it is there, and may be damaged.
-func (b *Bucket) Put(ctx context.Context, key string, h http.Header, body io.Reader, size int64) (Stored,
+// Put uploads an object of size bytes. After ErrUnconfirmed, the object exists but may be corrupted.
+func (b *Bucket) Put(ctx context.Context, key string, h http.Header, body io.Reader, size int64) (PutResult,
 	error) {
-	return b.send(ctx, request{key: key, header: h, body: body, size: size})
+	return b.putVerified(ctx, request{key: key, header: h, body: body, size: size})
 }
 
-// Head describes an object, or a version of it if id is not empty.
+// Head returns the header and size of an object, or of one version if id is not empty.
 func (b *Bucket) Head(ctx context.Context, key, id string) (h http.Header, size int64, err error) {
-	return b.head(ctx, key, version(id))
+	return b.headObject(ctx, key, versionQuery(id))
 }
 
-// HeadPart describes the first part of an object, or of a version of it. Its size is that of the object if
-// the store knows no parts.
+// HeadPart is like Head, but for the first part of the object. If the endpoint does not track parts, size is
+// the size of the whole object.
 func (b *Bucket) HeadPart(ctx context.Context, key, id string) (h http.Header, size int64, err error) {
-	query := version(id)
+	query := versionQuery(id)
 	query.Set("partNumber", "1")
-	return b.head(ctx, key, query)
+	return b.headObject(ctx, key, query)
 }
 
-func (b *Bucket) head(ctx context.Context, key string, query url.Values) (h http.Header, size int64,
+func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (h http.Header, size int64,
 	err error) {
-	err = b.do(ctx, request{method: http.MethodHead, key: key, query: query},
+	err = b.doRequest(ctx, request{method: http.MethodHead, key: key, query: query},
 		func(answer *http.Response) error {
 			h, size = answer.Header, answer.ContentLength
 			return nil
@@ -89,11 +89,11 @@ func (b *Bucket) head(ctx context.Context, key string, query url.Values) (h http
 	return h, size, err
 }
 
-// ErrLength means that a store has sent another number of bytes than it was asked for.
+// ErrLength means that the length of a response differs from the length requested.
 var ErrLength = errors.New("the answer has another length")
 
-// Get gives n bytes of a version, from an offset on, to use. Without a version's id it gives those of the
-// object, as long as that has the ETag, if one is given. The body ends when use returns.
+// Get passes a reader of n bytes of v, starting at off, to use. If v has no version ID, it reads the current
+// object, conditional on v.ETag if that is set. The reader is valid until use returns.
 func (b *Bucket) Get(ctx context.Context, v *Version, off, n int64, use func(io.Reader) error) error {
 	h := http.Header{}
 	if v.VersionId == "" && v.ETag != "" {
@@ -102,8 +102,8 @@ func (b *Bucket) Get(ctx context.Context, v *Version, off, n int64, use func(io.
 	if n > 0 {
 		h.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+n-1))
 	}
-	return b.do(ctx, request{method: http.MethodGet, key: v.Key, query: version(v.VersionId), header: h,
-		answer: n}, func(answer *http.Response) error {
+	return b.doRequest(ctx, request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h,
+		responseSize: n}, func(answer *http.Response) error {
 		if answer.ContentLength != n {
 			return fmt.Errorf("%w: %d bytes, not %d", ErrLength, answer.ContentLength, n)
 		}
@@ -111,29 +111,29 @@ func (b *Bucket) Get(ctx context.Context, v *Version, off, n int64, use func(io.
 	})
 }
 
-// Copy makes a version of an object the present one.
-func (b *Bucket) Copy(ctx context.Context, key, id string) error {
+// RestoreVersion makes an earlier version of an object current by copying it onto the same key.
+func (b *Bucket) RestoreVersion(ctx context.Context, key, id string) error {
 	from := auth.EscapePath(b.Name+"/"+key) + "?versionId=" + url.QueryEscape(id)
-	return b.do(ctx, request{method: http.MethodPut, key: key,
-		header: http.Header{"X-Amz-Copy-Source": {from}}}, late("PUT", key))
+	return b.doRequest(ctx, request{method: http.MethodPut, key: key,
+		header: http.Header{"X-Amz-Copy-Source": {from}}}, checkEmbeddedError("PUT", key))
 }
 
-// Delete deletes an object, or a version of it for good if id is not empty.
+// Delete deletes an object, or permanently deletes one version if id is not empty.
 func (b *Bucket) Delete(ctx context.Context, key, id string) error {
-	return b.do(ctx, request{method: http.MethodDelete, key: key, query: version(id)}, nil)
+	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id)}, nil)
 }
 
-// put sends a document about an object.
-func (b *Bucket) put(ctx context.Context, key string, query url.Values, doc any) error {
+// putDocument sends doc as XML in a PUT request for an object or, if key is empty, for the bucket.
+func (b *Bucket) putDocument(ctx context.Context, key string, query url.Values, doc any) error {
 	raw, err := xml.Marshal(doc)
 	if err != nil {
 		return err
 	}
-	return b.do(ctx, written(request{method: http.MethodPut, key: key, query: query}, raw), nil)
+	return b.doRequest(ctx, withDocument(request{method: http.MethodPut, key: key, query: query}, raw), nil)
 }
 
-// written returns a request with a document as its body.
-func written(q request, doc []byte) request {
+// withDocument returns q with doc as its body and the matching Content-MD5 header.
+func withDocument(q request, doc []byte) request {
 	sum := md5.Sum(doc)
 	q.header = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
 	q.body, q.size = bytes.NewReader(doc), int64(len(doc))
@@ -145,8 +145,8 @@ func (b *Bucket) Tags(ctx context.Context, key, id string) (tagging.Set, error) 
 	var doc struct {
 		Tag []struct{ Key, Value string } `xml:"TagSet>Tag"`
 	}
-	err := b.do(ctx, request{method: http.MethodGet, key: key, query: version(id, "tagging")},
-		func(answer *http.Response) error { return document(answer, &doc) })
+	err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: versionQuery(id, "tagging")},
+		func(answer *http.Response) error { return decodeXML(answer, &doc) })
 	var tags tagging.Set
 	for _, t := range doc.Tag {
 		tags = append(tags, tagging.Tag(t))
@@ -165,22 +165,23 @@ func (b *Bucket) SetTags(ctx context.Context, key, id string, tags tagging.Set) 
 		doc.Tags = append(doc.Tags, pair(t))
 	}
 	if len(tags) == 0 {
-		return b.do(ctx, request{method: http.MethodDelete, key: key, query: version(id, "tagging")}, nil)
+		return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id, "tagging")}, nil)
 	}
-	return b.put(ctx, key, version(id, "tagging"), doc)
+	return b.putDocument(ctx, key, versionQuery(id, "tagging"), doc)
 }
 
-// SetRetention sets the retention of a version, as its headers say it: mode and date.
+// SetRetention sets the Object Lock retention of a version. mode and until have the format of the
+// corresponding headers.
 func (b *Bucket) SetRetention(ctx context.Context, key, id, mode, until string) error {
-	return b.put(ctx, key, version(id, "retention"), struct {
+	return b.putDocument(ctx, key, versionQuery(id, "retention"), struct {
 		XMLName               xml.Name `xml:"Retention"`
 		Mode, RetainUntilDate string
 	}{Mode: mode, RetainUntilDate: until})
 }
 
-// SetHold puts a version on legal hold, or ends that.
-func (b *Bucket) SetHold(ctx context.Context, key, id string, on bool) error {
-	return b.put(ctx, key, version(id, "legal-hold"), struct {
+// SetLegalHold places or removes a legal hold on a version.
+func (b *Bucket) SetLegalHold(ctx context.Context, key, id string, on bool) error {
+	return b.putDocument(ctx, key, versionQuery(id, "legal-hold"), struct {
 		XMLName xml.Name `xml:"LegalHold"`
 		Status  string
 	}{Status: map[bool]string{true: "ON", false: "OFF"}[on]})
@@ -189,57 +190,57 @@ func (b *Bucket) SetHold(ctx context.Context, key, id string, on bool) error {
 // Part is a part of a multipart upload.
 type Part struct {
 	PartNumber int
-	ETag       string // no quotes
+	ETag       string // without quotes
 	Size       int64
 }
 
-// Create begins a multipart upload, and returns its id.
-func (b *Bucket) Create(ctx context.Context, key string, h http.Header) (upload string, err error) {
+// CreateUpload starts a multipart upload and returns its ID.
+func (b *Bucket) CreateUpload(ctx context.Context, key string, h http.Header) (upload string, err error) {
 	var doc struct{ UploadId string }
-	err = b.do(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h},
-		func(answer *http.Response) error { return document(answer, &doc) })
+	err = b.doRequest(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h},
+		func(answer *http.Response) error { return decodeXML(answer, &doc) })
 	if err == nil && doc.UploadId == "" {
 		err = fmt.Errorf("POST %q: the answer has no id of an upload", key)
 	}
 	return doc.UploadId, err
 }
 
-// PutPart stores a part of an upload.
+// PutPart uploads part n of a multipart upload.
 func (b *Bucket) PutPart(ctx context.Context, key, upload string, n int, h http.Header, body io.Reader,
 	size int64) (Part, error) {
-	stored, err := b.send(ctx, request{key: key, header: h, body: body, size: size,
+	stored, err := b.putVerified(ctx, request{key: key, header: h, body: body, size: size,
 		query: url.Values{"uploadId": {upload}, "partNumber": {strconv.Itoa(n)}}})
 	return Part{PartNumber: n, ETag: stored.ETag, Size: size}, err
 }
 
-// Parts returns up to 1,000 parts of an upload, those behind a number.
-func (b *Bucket) Parts(ctx context.Context, key, upload string, after int) ([]Part, error) {
+// ListParts returns up to 1,000 parts of a multipart upload with part numbers greater than after.
+func (b *Bucket) ListParts(ctx context.Context, key, upload string, after int) ([]Part, error) {
 	var doc struct{ Part []Part }
-	err := b.do(ctx, request{method: http.MethodGet, key: key, query: url.Values{"uploadId": {upload},
+	err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: url.Values{"uploadId": {upload},
 		"part-number-marker": {strconv.Itoa(after)}}},
-		func(answer *http.Response) error { return document(answer, &doc) })
+		func(answer *http.Response) error { return decodeXML(answer, &doc) })
 	for i := range doc.Part {
 		doc.Part[i].ETag = strings.Trim(doc.Part[i].ETag, `"`)
 	}
 	return doc.Part, err
 }
 
-// ETagOf returns the ETag of an object that is made of parts.
-func ETagOf(parts []Part) string {
+// MultipartETag computes the ETag of the object that results from completing an upload with these parts.
+func MultipartETag(parts []Part) string {
 	sum := md5.New()
 	for _, p := range parts {
-		raw, _ := hex.DecodeString(p.ETag) // another form gives another ETag
+		raw, _ := hex.DecodeString(p.ETag) // a part ETag that is not an MD5 just yields a different result
 		sum.Write(raw)
 	}
 	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
-// Uploads returns the ids of up to 1,000 unfinished uploads of a key.
-func (b *Bucket) Uploads(ctx context.Context, key string) (ids []string, err error) {
+// ListUploads returns the IDs of up to 1,000 incomplete multipart uploads for a key.
+func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err error) {
 	var doc struct {
 		Upload []struct{ Key, UploadId string }
 	}
-	err = b.get(ctx, url.Values{"uploads": {""}, "prefix": {key}}, &doc)
+	err = b.getDocument(ctx, url.Values{"uploads": {""}, "prefix": {key}}, &doc)
 	for _, u := range doc.Upload {
 		if u.Key == key {
 			ids = append(ids, u.UploadId)
@@ -248,8 +249,8 @@ func (b *Bucket) Uploads(ctx context.Context, key string) (ids []string, err err
 	return ids, err
 }
 
-// Complete makes an object of the parts of an upload. h may have a condition.
-func (b *Bucket) Complete(ctx context.Context, key, upload string, h http.Header, parts []Part) error {
+// CompleteUpload completes a multipart upload with the given parts. h may hold conditional headers.
+func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.Header, parts []Part) error {
 	type part struct {
 		PartNumber int
 		ETag       string
@@ -265,28 +266,28 @@ func (b *Bucket) Complete(ctx context.Context, key, upload string, h http.Header
 	if err != nil {
 		return err
 	}
-	return b.do(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}},
-		header: h, body: bytes.NewReader(raw), size: int64(len(raw))}, late("POST", key))
+	return b.doRequest(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}},
+		header: h, body: bytes.NewReader(raw), size: int64(len(raw))}, checkEmbeddedError("POST", key))
 }
 
-// late reads an answer that may tell of a failure after its status.
-func late(method, key string) func(*http.Response) error {
-	return func(answer *http.Response) error {
-		var said struct {
+// checkEmbeddedError returns a response handler that detects an error document sent with a success status.
+func checkEmbeddedError(method, key string) func(*http.Response) error {
+	return func(resp *http.Response) error {
+		var result struct {
 			XMLName xml.Name
 			Error
 		}
-		err := document(answer, &said)
-		if err == nil && said.XMLName.Local == "Error" {
-			said.Op, said.Status = fmt.Sprintf("%s %q", method, key), answer.StatusCode
-			err = &said.Error
+		err := decodeXML(resp, &result)
+		if err == nil && result.XMLName.Local == "Error" {
+			result.Op, result.Status = fmt.Sprintf("%s %q", method, key), resp.StatusCode
+			err = &result.Error
 		}
 		return err
 	}
 }
 
-// Abort ends an upload, and frees its parts.
-func (b *Bucket) Abort(ctx context.Context, key, upload string) error {
-	return b.do(ctx, request{method: http.MethodDelete, key: key,
+// AbortUpload aborts a multipart upload and frees its parts.
+func (b *Bucket) AbortUpload(ctx context.Context, key, upload string) error {
+	return b.doRequest(ctx, request{method: http.MethodDelete, key: key,
 		query: url.Values{"uploadId": {upload}}}, nil)
 }

@@ -8,48 +8,49 @@ import (
 	"strings"
 )
 
-// Kinds of errors of a preflight, for errors.Is.
+// Errors returned by Rules.Preflight, for use with errors.Is.
 var (
-	ErrIncomplete = errors.New("not a preflight request")
-	ErrRefused    = errors.New("no CORS rule of the bucket allows this request")
+	ErrNotPreflight = errors.New("not a preflight request")
+	ErrRefused      = errors.New("no CORS rule of the bucket allows this request")
 )
 
-// The headers of browsers.
+// The CORS request headers that browsers send.
 const (
 	headerOrigin  = "Origin"
 	headerMethod  = "Access-Control-Request-Method"
 	headerHeaders = "Access-Control-Request-Headers"
 )
 
-// requestedMax bounds the headers that a preflight may ask for: each is compared with those of every rule.
-const requestedMax = 100
+// requestedHeadersMax limits the headers that a preflight may request, because each is compared against every
+// rule.
+const requestedHeadersMax = 100
 
-// CrossOrigin reports whether a page of an origin made a request; it may be of the same origin.
-func CrossOrigin(in http.Header) bool { return in.Get(headerOrigin) != "" }
+// HasOrigin reports whether a request has an Origin header, and so may be a cross-origin request.
+func HasOrigin(in http.Header) bool { return in.Get(headerOrigin) != "" }
 
-// Answer sets the headers that let a page read the answer to its request, if a rule allows the origin and
-// method. Where there are rules the answer differs by origin, which caches are told.
-func (rs Rules) Answer(out, in http.Header, method string) {
+// SetResponseHeaders adds the CORS headers to the response to an actual (non-preflight) request, if a rule
+// allows its origin and method. If the bucket has any rules, it also sets Vary: Origin for caches.
+func (rs Rules) SetResponseHeaders(out, in http.Header, method string) {
 	if len(rs) == 0 {
 		return
 	}
 	out.Set("Vary", headerOrigin)
-	if r, origin := rs.find(in, method, nil); r != nil {
-		r.allow(out, origin)
+	if r, origin := rs.findRule(in, method, nil); r != nil {
+		r.setAllowOrigin(out, origin)
 		if len(r.Expose) > 0 {
 			out.Set("Access-Control-Expose-Headers", strings.Join(r.Expose, ", "))
 		}
 	}
 }
 
-// Preflight sets the headers in the answer to a preflight request, which let the page make the request that
-// it is about.
+// Preflight sets the response headers for a preflight request, which permit the browser to send the actual
+// request.
 //
-// Errors: ErrIncomplete if it is none, ErrRefused; out is untouched then.
+// Errors: ErrNotPreflight; ErrRefused if no rule allows the request. out is unchanged on error.
 func (rs Rules) Preflight(out, in http.Header) error {
 	method := in.Get(headerMethod)
-	if !CrossOrigin(in) || method == "" {
-		return ErrIncomplete
+	if !HasOrigin(in) || method == "" {
+		return ErrNotPreflight
 	}
 	var names []string
 	for name := range strings.SplitSeq(strings.Join(in.Values(headerHeaders), ","), ",") {
@@ -57,15 +58,15 @@ func (rs Rules) Preflight(out, in http.Header) error {
 			names = append(names, name)
 		}
 	}
-	if len(names) > requestedMax {
+	if len(names) > requestedHeadersMax {
 		return ErrRefused
 	}
-	r, origin := rs.find(in, method, names)
+	r, origin := rs.findRule(in, method, names)
 	if r == nil {
 		return ErrRefused
 	}
 	out.Set("Vary", strings.Join([]string{headerOrigin, headerHeaders, headerMethod}, ", "))
-	r.allow(out, origin)
+	r.setAllowOrigin(out, origin)
 	out.Set("Access-Control-Allow-Methods", strings.Join(r.Methods, ", "))
 	if len(names) > 0 {
 		out.Set("Access-Control-Allow-Headers", strings.Join(names, ", "))
@@ -76,17 +77,17 @@ func (rs Rules) Preflight(out, in http.Header) error {
 	return nil
 }
 
-// find returns the first rule for a request, and the origin as its pages are told of it; nil if there is
-// none. names are in lower case.
-func (rs Rules) find(in http.Header, method string, names []string) (r *Rule, origin string) {
+// findRule returns the first rule that matches a request, or nil, and the value for
+// Access-Control-Allow-Origin. names are the requested headers, in lower case.
+func (rs Rules) findRule(in http.Header, method string, names []string) (r *Rule, origin string) {
 	origin = in.Get(headerOrigin)
 	if origin == "" {
 		return nil, ""
 	}
 	for i := range rs {
 		r := &rs[i]
-		at := slices.IndexFunc(r.Origins, func(pattern string) bool { return match(pattern, origin) })
-		if at < 0 || !slices.Contains(r.Methods, method) || !r.headers(names) {
+		at := slices.IndexFunc(r.Origins, func(pattern string) bool { return matchWildcard(pattern, origin) })
+		if at < 0 || !slices.Contains(r.Methods, method) || !r.allowsHeaders(names) {
 			continue
 		}
 		if r.Origins[at] == "*" {
@@ -97,11 +98,11 @@ func (rs Rules) find(in http.Header, method string, names []string) (r *Rule, or
 	return nil, ""
 }
 
-// headers reports whether a page may send all of these headers.
-func (r *Rule) headers(names []string) bool {
+// allowsHeaders reports whether the rule allows all of the named request headers.
+func (r *Rule) allowsHeaders(names []string) bool {
 	for _, name := range names {
 		if !slices.ContainsFunc(r.Headers, func(pattern string) bool {
-			return match(strings.ToLower(pattern), name)
+			return matchWildcard(strings.ToLower(pattern), name)
 		}) {
 			return false
 		}
@@ -109,17 +110,17 @@ func (r *Rule) headers(names []string) bool {
 	return true
 }
 
-// allow says that the origin may. One that is named may also send what the browser adds by itself, as S3 has
-// it; that opens nothing, since requests are signed.
-func (r *Rule) allow(out http.Header, origin string) {
+// setAllowOrigin sets Access-Control-Allow-Origin. Like S3, it also allows credentials unless the origin is
+// "*". This grants no access, because requests are authenticated by signature.
+func (r *Rule) setAllowOrigin(out http.Header, origin string) {
 	out.Set("Access-Control-Allow-Origin", origin)
 	if origin != "*" {
 		out.Set("Access-Control-Allow-Credentials", "true")
 	}
 }
 
-// match reports whether s fits a pattern, in which one * stands for any text.
-func match(pattern, s string) bool {
+// matchWildcard reports whether s matches a pattern with at most one *, which stands for any text.
+func matchWildcard(pattern, s string) bool {
 	before, after, wild := strings.Cut(pattern, "*")
 	if !wild {
 		return pattern == s

@@ -73,8 +73,8 @@ func TestPreflight(t *testing.T) {
 			ErrRefused},
 		{"more headers than anybody sends", []string{origin("null"), method("POST"),
 			headers(strings.Repeat("x,", 101))}, nil, ErrRefused},
-		{"no origin", []string{method("PUT")}, nil, ErrIncomplete},
-		{"no method", []string{origin("https://shop.example")}, nil, ErrIncomplete},
+		{"no origin", []string{method("PUT")}, nil, ErrNotPreflight},
+		{"no method", []string{origin("https://shop.example")}, nil, ErrNotPreflight},
 	}
 	for _, tt := range tests {
 		out := http.Header{}
@@ -91,7 +91,7 @@ func TestPreflight(t *testing.T) {
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestSetResponseHeaders(t *testing.T) {
 	tests := []struct {
 		name, origin, method string
 		rules                Rules
@@ -112,14 +112,14 @@ func TestAnswer(t *testing.T) {
 		if tt.origin != "" {
 			in.Set("Origin", tt.origin)
 		}
-		tt.rules.Answer(out, in, tt.method)
+		tt.rules.SetResponseHeaders(out, in, tt.method)
 		if d := cmp.Diff(head(tt.out...), out); d != "" {
 			t.Errorf("%s (-want +got):\n%s", tt.name, d)
 		}
 	}
 }
 
-// TestCheck holds each limit: the greatest that is allowed, and what is beyond.
+// TestCheck tests each limit at its maximum and just beyond it.
 func TestCheck(t *testing.T) {
 	with := func(change func(r *Rule)) Rules {
 		r := Rule{Origins: []string{"*"}, Methods: []string{"GET"}}

@@ -1,11 +1,11 @@
-// Package cors decides what pages of other origins may do in a bucket: cross-origin resource sharing, by
-// rules that are those of S3.
+// Package cors evaluates S3's rules for cross-origin resource sharing (CORS).
 //
-// A browser asks before it lets a page make a request that could change something (Rules.Preflight). It looks
-// at the header of every answer before it lets the page read it (Rules.Answer). The rules are for browsers
-// alone: they give nobody a permission, and every request is signed as without them.
+// A browser sends a preflight request before it lets a page make a request that could modify data
+// (Rules.Preflight), and checks the headers of every response before it lets the page read it
+// (Rules.SetResponseHeaders). The rules affect only browsers. They grant no permissions, and requests are
+// authenticated in the same way with or without them.
 //
-// Everything is a pure function of its arguments.
+// All functions are pure.
 //
 // Source: the Fetch standard, "CORS protocol"; S3's "Using cross-origin resource sharing".
 package cors

@@ -9,60 +9,64 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of the rules of a bucket.
+// Limits on a bucket's CORS configuration.
 const (
 	RulesMax = 100
 	IDMax    = 255      // bytes
-	SizeMax  = 64 << 10 // bytes of all texts together
-	// faultsMax is how many faults one error tells.
-	faultsMax = 10
+	SizeMax  = 64 << 10 // total bytes of all strings
+	// problemsMax is the maximum number of problems listed in one error.
+	problemsMax = 10
 )
 
-// Methods are those that rules may name.
+// Methods lists the HTTP methods that a rule may allow.
 var Methods = []string{"GET", "PUT", "HEAD", "POST", "DELETE"}
 
-// Rule lets pages of some origins make some requests. In JSON it is as the aws command line has it.
+// Rule allows certain cross-origin requests from a set of origins. Its JSON form is the one used by the AWS
+// CLI.
 type Rule struct {
-	ID string `cbor:"1,keyasint,omitempty" json:"ID,omitempty"` // for people
-	// Origins are whole origins, as https://example.org, or patterns with one *; * alone is every origin.
+	ID string `cbor:"1,keyasint,omitempty" json:"ID,omitempty"` // descriptive only
+	// Origins lists the allowed origins, such as https://example.org. Each may contain one * wildcard; "*"
+	// alone matches every origin.
 	Origins []string `cbor:"2,keyasint,omitempty" json:"AllowedOrigins"`
 	Methods []string `cbor:"3,keyasint,omitempty" json:"AllowedMethods"`
-	// Headers are those that a page may send beyond the harmless ones, or patterns with one *, in any case.
+	// Headers lists the allowed request headers beyond the CORS-safelisted ones. Names are case-insensitive
+	// and may contain one * wildcard.
 	Headers []string `cbor:"4,keyasint,omitempty" json:"AllowedHeaders,omitempty"`
-	// Expose are the headers of answers that a page may read beyond the harmless ones.
+	// Expose lists the response headers that a page may read beyond the CORS-safelisted ones.
 	Expose []string `cbor:"5,keyasint,omitempty" json:"ExposeHeaders,omitempty"`
-	// MaxAge is how long a browser may remember the answer to a preflight, in seconds; nil leaves it to the
-	// browser.
+	// MaxAge is the number of seconds for which a browser may cache a preflight response. If nil, the
+	// browser's default applies.
 	MaxAge *int32 `cbor:"6,keyasint,omitempty" json:"MaxAgeSeconds,omitempty"`
 }
 
-// Rules are those of a bucket; the first that fits counts. None: no page of another origin may use it.
+// Rules is a bucket's CORS configuration. The first matching rule applies. Without rules, no cross-origin
+// request is allowed.
 type Rules []Rule
 
-// ErrInvalid is the kind of every fault of rules.
+// ErrInvalid is wrapped by every error from Rules.Check.
 var ErrInvalid = errors.New("invalid CORS rules")
 
-// Check says all that is wrong with the rules of a bucket, of which there must be one at least.
+// Check validates a CORS configuration, which must have at least one rule, and reports its problems together.
 //
 // Errors: ErrInvalid.
 func (rs Rules) Check() error {
-	var f faults
+	var f validator
 	if n := len(rs); n < 1 || n > RulesMax {
-		f.add("%d rules; want 1 to %d", n, RulesMax)
+		f.addProblem("%d rules; want 1 to %d", n, RulesMax)
 	}
 	size := 0
 	for i, r := range rs {
-		f.place = fmt.Sprintf("rule %d: ", i+1)
-		f.rule(r)
-		size += r.size()
+		f.prefix = fmt.Sprintf("rule %d: ", i+1)
+		f.checkRule(r)
+		size += r.textSize()
 	}
-	if f.place = ""; size > SizeMax {
-		f.add("%d bytes; at most %d", size, SizeMax)
+	if f.prefix = ""; size > SizeMax {
+		f.addProblem("%d bytes; at most %d", size, SizeMax)
 	}
 	return f.err()
 }
 
-func (r Rule) size() int {
+func (r Rule) textSize() int {
 	n := len(r.ID)
 	for _, list := range [][]string{r.Origins, r.Methods, r.Headers, r.Expose} {
 		for _, s := range list {
@@ -72,77 +76,77 @@ func (r Rule) size() int {
 	return n
 }
 
-// faults collects what is wrong.
-type faults struct {
-	place string
-	told  []string
-	count int
+// validator collects the problems found in a CORS configuration.
+type validator struct {
+	prefix   string
+	problems []string
+	count    int
 }
 
-func (f *faults) add(format string, args ...any) {
-	if f.count++; f.count <= faultsMax {
-		f.told = append(f.told, f.place+fmt.Sprintf(format, args...))
+func (f *validator) addProblem(format string, args ...any) {
+	if f.count++; f.count <= problemsMax {
+		f.problems = append(f.problems, f.prefix+fmt.Sprintf(format, args...))
 	}
 }
 
-func (f *faults) err() error {
+func (f *validator) err() error {
 	if f.count == 0 {
 		return nil
 	}
-	text := strings.Join(f.told, "; ")
-	if more := f.count - len(f.told); more > 0 {
+	text := strings.Join(f.problems, "; ")
+	if more := f.count - len(f.problems); more > 0 {
 		text += fmt.Sprintf("; and %d more faults", more)
 	}
 	return fmt.Errorf("%w: %s", ErrInvalid, text)
 }
 
-func (f *faults) rule(r Rule) {
+func (f *validator) checkRule(r Rule) {
 	if n := len(r.ID); n > IDMax {
-		f.add("ID of %d bytes; at most %d", n, IDMax)
+		f.addProblem("ID of %d bytes; at most %d", n, IDMax)
 	}
 	hidden := func(c rune) bool { return !unicode.IsPrint(c) }
 	if !utf8.ValidString(r.ID) || strings.ContainsFunc(r.ID, hidden) {
-		f.add("ID %.80q: want visible characters", r.ID)
+		f.addProblem("ID %.80q: want visible characters", r.ID)
 	}
 	if len(r.Origins) == 0 {
-		f.add("no AllowedOrigin")
+		f.addProblem("no AllowedOrigin")
 	}
 	if len(r.Methods) == 0 {
-		f.add("no AllowedMethod")
+		f.addProblem("no AllowedMethod")
 	}
 	for _, o := range r.Origins {
-		if f.wildcards("AllowedOrigin", o); o == "" || !visible(o) {
-			f.add("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
+		if f.checkWildcards("AllowedOrigin", o); o == "" || !isVisibleASCII(o) {
+			f.addProblem("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
 		}
 	}
 	for _, m := range r.Methods {
 		if !slices.Contains(Methods, m) {
-			f.add("AllowedMethod %.80q: want one of %s", m, strings.Join(Methods, ", "))
+			f.addProblem("AllowedMethod %.80q: want one of %s", m, strings.Join(Methods, ", "))
 		}
 	}
 	for _, h := range r.Headers {
-		if f.wildcards("AllowedHeader", h); !token(h) {
-			f.add("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
+		if f.checkWildcards("AllowedHeader", h); !isToken(h) {
+			f.addProblem("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
 		}
 	}
 	for _, h := range r.Expose {
-		if strings.Contains(h, "*") || !token(h) {
-			f.add("ExposeHeader %.80q: want the name of a header, without wildcard", h)
+		if strings.Contains(h, "*") || !isToken(h) {
+			f.addProblem("ExposeHeader %.80q: want the name of a header, without wildcard", h)
 		}
 	}
 	if r.MaxAge != nil && *r.MaxAge < 0 {
-		f.add("MaxAgeSeconds %d: want a number from 0", *r.MaxAge)
+		f.addProblem("MaxAgeSeconds %d: want a number from 0", *r.MaxAge)
 	}
 }
 
-func (f *faults) wildcards(what, pattern string) {
+func (f *validator) checkWildcards(element, pattern string) {
 	if n := strings.Count(pattern, "*"); n > 1 {
-		f.add("%s %.80q: %d wildcards; at most one", what, pattern, n)
+		f.addProblem("%s %.80q: %d wildcards; at most one", element, pattern, n)
 	}
 }
 
-// visible reports whether s is of visible ASCII characters.
-func visible(s string) bool {
+// isVisibleASCII reports whether s consists only of visible ASCII characters.
+func isVisibleASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] >= 0x7f {
 			return false
@@ -151,7 +155,7 @@ func visible(s string) bool {
 	return true
 }
 
-// token reports whether s is a token of HTTP, as the names of headers are.
-func token(s string) bool {
-	return s != "" && visible(s) && !strings.ContainsAny(s, `"(),/:;<=>?@[\]{}`)
+// isToken reports whether s is an HTTP token, and therefore a valid header name.
+func isToken(s string) bool {
+	return s != "" && isVisibleASCII(s) && !strings.ContainsAny(s, `"(),/:;<=>?@[\]{}`)
 }

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Day is the length of the days that rules count: a whole number of seconds. Zero means CalendarDay. Only
-// development stores and simulations use a shorter one. It does not affect the Date of a rule.
+// Day is the length of a day for the purposes of lifecycle rules, in whole seconds. Zero means CalendarDay;
+// only development clusters and simulations use shorter days. It does not affect a rule's Date.
 type Day time.Duration
 
-// CalendarDay is the day of S3, which ends at midnight UTC.
+// CalendarDay is the day that S3 uses: 24 hours, ending at midnight UTC.
 const CalendarDay = Day(24 * time.Hour)
 
 // Duration returns the length of the day.
@@ -20,7 +20,7 @@ func (d Day) seconds() int64 { return int64(d.Duration() / time.Second) }
 // Number returns the number of whole days between the Unix epoch and t.
 func (d Day) Number(t time.Time) int64 { return t.Unix() / d.seconds() }
 
-// after returns the first start of a day that is more than the given number of days after t.
-func (d Day) after(t time.Time, days int) time.Time {
-	return time.Unix((d.Number(t)+int64(days)+1)*d.seconds(), 0).UTC() // a Duration ends at 292 years
+// deadlineAfter returns the first day boundary that is more than the given number of days after t.
+func (d Day) deadlineAfter(t time.Time, days int) time.Time {
+	return time.Unix((d.Number(t)+int64(days)+1)*d.seconds(), 0).UTC() // a Duration would overflow at 292 years
 }

@@ -12,10 +12,10 @@ func TestShortDay(t *testing.T) {
 	written, due := midnight.Add(4*time.Second), midnight.Add(30*time.Second)
 	rules := Rules{{Days: 2, NoncurrentDays: 2, UploadDays: 2}}
 	for now, want := range map[time.Time]bool{due.Add(-time.Millisecond): false, due: true} {
-		o := rules.Object(day, now, "key")
-		o.Add(Version{Modified: written})
-		noncurrent := o.Add(Version{Modified: midnight})
-		current, upload := o.Newest() == Expire, rules.DueUpload(day, now, "key", written, written)
+		o := rules.NewEvaluator(day, now, "key")
+		o.AddVersion(Version{Modified: written})
+		noncurrent := o.AddVersion(Version{Modified: midnight})
+		current, upload := o.CurrentAction() == Expire, rules.ShouldAbortUpload(day, now, "key", written, written)
 		if current != want || noncurrent != want || upload != want {
 			t.Errorf("at %v: current %v, noncurrent %v, upload %v, want %v", now, current, noncurrent, upload,
 				want)

@@ -1,8 +1,8 @@
-// Package lifecycle says what is to go of a bucket's objects, by rules that its owner has set: old objects,
-// replaced versions, delete markers that nothing is behind, and abandoned uploads.
+// Package lifecycle evaluates S3 lifecycle rules, which expire current objects, noncurrent versions, expired
+// delete markers and incomplete multipart uploads.
 //
-// Everything is a pure function of the rules, what there is, and the time. Days are counted as S3 does it:
-// from the moment when something was written, and then up to the next midnight UTC.
+// Evaluation is a pure function of the rules, the object's versions and the time. Days are counted as in S3:
+// from the time of the write, rounded up to the next midnight UTC.
 //
 // Source: "Managing the lifecycle of objects" in the S3 user guide.
 package lifecycle
@@ -13,10 +13,11 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// UploadDays is after how many days without a new part an upload is abandoned, if no rule is about it.
-const UploadDays = 7
+// DefaultUploadDays is the number of days without a new part after which a multipart upload is aborted, if no
+// rule applies to it.
+const DefaultUploadDays = 7
 
-// Version is what rules look at of a version of an object.
+// Version holds the properties of an object version that lifecycle rules depend on.
 type Version struct {
 	Marker   bool // a delete marker
 	Size     int64
@@ -24,117 +25,121 @@ type Version struct {
 	Modified time.Time
 }
 
-// Expires returns when the current version of an object expires, and the id of the rule that says so; ok is
-// false if none does.
+// Expires returns the earliest time at which a rule expires the current version of an object, and that rule's
+// ID. ok is false if no rule expires it.
 func (r Rules) Expires(day Day, key string, v Version) (at time.Time, rule string, ok bool) {
 	for i := range r {
-		one := &r[i]
-		if one.Disabled || one.Days == 0 && one.Date == 0 || !one.has(key, &v) {
+		candidate := &r[i]
+		if candidate.Disabled || candidate.Days == 0 && candidate.Date == 0 || !candidate.matches(key, &v) {
 			continue
 		}
-		when := time.Unix(one.Date, 0).UTC()
-		if one.Days > 0 {
-			when = day.after(v.Modified, one.Days)
+		when := time.Unix(candidate.Date, 0).UTC()
+		if candidate.Days > 0 {
+			when = day.deadlineAfter(v.Modified, candidate.Days)
 		}
 		if !ok || when.Before(at) {
-			at, rule, ok = when, one.ID, true
+			at, rule, ok = when, candidate.ID, true
 		}
 	}
 	return at, rule, ok
 }
 
-// Fate is what is to become of the newest version of an object.
-type Fate uint8
+// Action is the lifecycle action that is due for the current version of an object.
+type Action uint8
 
-// The fates.
+// The lifecycle actions.
 const (
-	// Stay: nothing.
-	Stay Fate = iota
-	// Expire: it is to be deleted as clients delete objects. Where versions are kept, that leaves a marker.
+	// Keep leaves the version unchanged.
+	Keep Action = iota
+	// Expire deletes the object as a DeleteObject request would. In a versioned bucket, this adds a delete
+	// marker.
 	Expire
-	// Drop: it is a delete marker that nothing is behind, and goes for good.
-	Drop
+	// RemoveMarker permanently removes a delete marker that has no noncurrent versions left.
+	RemoveMarker
 )
 
-// Object judges the versions of one object at a time: first each by Add, the newest first, then Newest.
-type Object struct {
-	rules    Rules
-	day      Day
-	now      time.Time
-	key      string
-	newest   Version
-	count    int
-	replaced time.Time // when the next version was replaced
+// Evaluator applies lifecycle rules to the versions of one object. Call AddVersion for each version, from
+// newest to oldest, and then CurrentAction.
+type Evaluator struct {
+	rules           Rules
+	day             Day
+	now             time.Time
+	key             string
+	current         Version
+	count           int
+	noncurrentSince time.Time // when the next older version became noncurrent
 }
 
-// Object begins to judge an object.
-func (r Rules) Object(day Day, now time.Time, key string) *Object {
-	return &Object{rules: r, day: day, now: now, key: key}
+// NewEvaluator returns an Evaluator for the object with the given key at the time now.
+func (r Rules) NewEvaluator(day Day, now time.Time, key string) *Evaluator {
+	return &Evaluator{rules: r, day: day, now: now, key: key}
 }
 
-// Add adds the next version, and reports whether it is to go for good, because it was replaced long ago.
-func (o *Object) Add(v Version) (gone bool) {
+// AddVersion adds the next older version, and reports whether it is an expired noncurrent version that must
+// be deleted permanently.
+func (o *Evaluator) AddVersion(v Version) (expired bool) {
 	if o.count == 0 {
-		o.newest = v
+		o.current = v
 	} else {
-		gone = o.rules.noncurrent(o.day, o.now, o.key, &v, o.count-1, o.replaced)
+		expired = o.rules.isNoncurrentExpired(o.day, o.now, o.key, &v, o.count-1, o.noncurrentSince)
 	}
-	o.count, o.replaced = o.count+1, v.Modified
-	return gone
+	o.count, o.noncurrentSince = o.count+1, v.Modified
+	return expired
 }
 
-// Newest returns what is to become of the newest version.
-func (o *Object) Newest() Fate {
+// CurrentAction returns the action that is due for the current version.
+func (o *Evaluator) CurrentAction() Action {
 	if o.count == 0 {
-		return Stay
+		return Keep
 	}
-	at, _, expires := o.rules.Expires(o.day, o.key, o.newest)
+	at, _, expires := o.rules.Expires(o.day, o.key, o.current)
 	expired := expires && !o.now.Before(at)
 	switch {
-	case !o.newest.Marker && expired:
+	case !o.current.Marker && expired:
 		return Expire
-	case o.newest.Marker && o.count == 1 && (expired || o.rules.dropsMarker(o.key, &o.newest)):
-		return Drop
+	case o.current.Marker && o.count == 1 && (expired || o.rules.removesExpiredMarker(o.key, &o.current)):
+		return RemoveMarker
 	}
-	return Stay
+	return Keep
 }
 
-// dropsMarker reports whether a rule drops delete markers that nothing is behind, whatever their age.
-func (r Rules) dropsMarker(key string, v *Version) bool {
+// removesExpiredMarker reports whether a rule with ExpiredObjectDeleteMarker matches v. Such a rule applies
+// regardless of age.
+func (r Rules) removesExpiredMarker(key string, v *Version) bool {
 	for i := range r {
-		if one := &r[i]; !one.Disabled && one.Markers && one.has(key, v) {
+		if rule := &r[i]; !rule.Disabled && rule.Markers && rule.matches(key, v) {
 			return true
 		}
 	}
 	return false
 }
 
-// noncurrent reports whether a version is to go that was replaced at a time. newer counts the replaced ones
-// that are newer.
-func (r Rules) noncurrent(day Day, now time.Time, key string, v *Version, newer int,
-	replaced time.Time) bool {
+// isNoncurrentExpired reports whether a rule expires a noncurrent version. newer is the number of newer
+// noncurrent versions.
+func (r Rules) isNoncurrentExpired(day Day, now time.Time, key string, v *Version, newer int,
+	noncurrentSince time.Time) bool {
 	for i := range r {
-		one := &r[i]
-		if !one.Disabled && one.NoncurrentDays > 0 && newer >= one.NoncurrentKept && one.has(key, v) &&
-			!now.Before(day.after(replaced, one.NoncurrentDays)) {
+		rule := &r[i]
+		if !rule.Disabled && rule.NoncurrentDays > 0 && newer >= rule.NoncurrentKept && rule.matches(key, v) &&
+			!now.Before(day.deadlineAfter(noncurrentSince, rule.NoncurrentDays)) {
 			return true
 		}
 	}
 	return false
 }
 
-// DueUpload reports whether an upload is to be aborted now, which began at a time, and got its last part at
-// another. Where rules are about it, they count from its beginning.
-func (r Rules) DueUpload(day Day, now time.Time, key string, began, last time.Time) bool {
-	ruled := false
+// ShouldAbortUpload reports whether an incomplete multipart upload is due to be aborted. Matching rules count
+// days from initiated. If no rule matches, DefaultUploadDays are counted from lastPart.
+func (r Rules) ShouldAbortUpload(day Day, now time.Time, key string, initiated, lastPart time.Time) bool {
+	hasRule := false
 	for i := range r {
-		one := &r[i]
-		if one.Disabled || one.UploadDays == 0 || !one.has(key, &Version{}) {
+		rule := &r[i]
+		if rule.Disabled || rule.UploadDays == 0 || !rule.matches(key, &Version{}) {
 			continue
 		}
-		if ruled = true; !now.Before(day.after(began, one.UploadDays)) {
+		if hasRule = true; !now.Before(day.deadlineAfter(initiated, rule.UploadDays)) {
 			return true
 		}
 	}
-	return !ruled && !now.Before(day.after(last, UploadDays))
+	return !hasRule && !now.Before(day.deadlineAfter(lastPart, DefaultUploadDays))
 }

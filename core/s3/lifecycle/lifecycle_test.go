@@ -14,8 +14,8 @@ import (
 // at is a time of January 2027.
 func at(date, hour int) time.Time { return time.Date(2027, 1, date, hour, 0, 0, 0, time.UTC) }
 
-// TestExpires: days count from the moment of writing, up to the next midnight UTC, as S3 documents it. The
-// earliest rule counts.
+// TestExpires checks that days count from the write, rounded up to the next midnight UTC as S3 documents, and
+// that the earliest rule applies.
 func TestExpires(t *testing.T) {
 	tags := tagging.Set{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
 	for _, tt := range []struct {
@@ -60,9 +60,9 @@ func TestExpires(t *testing.T) {
 	}
 }
 
-// TestObject says what is to go of an object on the 20th of January, at midnight. Each of its versions is
-// written as v, or M for a delete marker, with the day when it was written.
-func TestObject(t *testing.T) {
+// TestEvaluator checks which versions expire at midnight on 20 January. Each version is written as v, or M
+// for a delete marker, with the day of its creation.
+func TestEvaluator(t *testing.T) {
 	for _, tt := range []struct {
 		rule     Rule
 		versions string
@@ -95,18 +95,18 @@ func TestObject(t *testing.T) {
 		{Rule{Days: 1}, "", ""},
 	} {
 		var got []string
-		o := Rules{tt.rule}.Object(CalendarDay, at(20, 0), "key")
+		o := Rules{tt.rule}.NewEvaluator(CalendarDay, at(20, 0), "key")
 		for i, v := range strings.Fields(tt.versions) {
 			var date int
 			if _, err := fmt.Sscan(v[1:], &date); err != nil {
 				t.Fatal(err)
 			}
-			if o.Add(Version{Marker: v[0] == 'M', Modified: at(date, 12)}) {
+			if o.AddVersion(Version{Marker: v[0] == 'M', Modified: at(date, 12)}) {
 				got = append(got, fmt.Sprint(i))
 			}
 		}
-		if fate := o.Newest(); fate != Stay {
-			got = append([]string{[]string{Expire: "!", Drop: "0"}[fate]}, got...)
+		if fate := o.CurrentAction(); fate != Keep {
+			got = append([]string{[]string{Expire: "!", RemoveMarker: "0"}[fate]}, got...)
 		}
 		if strings.Join(got, " ") != tt.want {
 			t.Errorf("%v of %q: %q, want %q", tt.rule, tt.versions, got, tt.want)
@@ -114,9 +114,9 @@ func TestObject(t *testing.T) {
 	}
 }
 
-// TestDueUpload: without a rule an upload is abandoned 7 days after its last part. Rules count from its
-// beginning, whether that is earlier or later.
-func TestDueUpload(t *testing.T) {
+// TestShouldAbortUpload checks that without a rule an upload is aborted 7 days after its last part, and that
+// rules count from its initiation, whether that gives an earlier or a later time.
+func TestShouldAbortUpload(t *testing.T) {
 	logs := Filter{Prefix: "log/"}
 	for _, tt := range []struct {
 		rules       Rules
@@ -135,7 +135,7 @@ func TestDueUpload(t *testing.T) {
 		{Rules{{UploadDays: 2, Filter: logs}}, "a", 16, 19, false},
 		{Rules{{UploadDays: 30}, {UploadDays: 2, Filter: logs}}, "log/a", 16, 19, true},
 	} {
-		got := tt.rules.DueUpload(CalendarDay, at(20, 0), tt.key, at(tt.began, 12), at(tt.last, 12))
+		got := tt.rules.ShouldAbortUpload(CalendarDay, at(20, 0), tt.key, at(tt.began, 12), at(tt.last, 12))
 		if got != tt.want {
 			t.Errorf("%v of %s, begun on %d, last part on %d: %v", tt.rules, tt.key, tt.began, tt.last, got)
 		}

@@ -9,59 +9,65 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// Limits of S3.
+// Limits on a lifecycle configuration, as in S3.
 const (
-	RulesMax = 1000
-	IDMax    = 255 // bytes of a rule's id
-	KeepMax  = 100 // noncurrent versions that a rule may keep
+	RulesMax          = 1000
+	IDMax             = 255 // length of a rule's ID, in bytes
+	NoncurrentKeptMax = 100 // noncurrent versions that a rule may retain
 )
 
-// daysMax bounds the days of a rule: 1,000 years.
+// daysMax is the maximum number of days in a rule: 1,000 years.
 const daysMax = 365_000
 
-// ErrInvalid means that a rule contradicts itself, or breaks a limit of S3.
+// ErrInvalid means that a rule is contradictory or exceeds an S3 limit.
 var ErrInvalid = errors.New("invalid lifecycle rule")
 
-// Rules are those of a bucket. They act side by side: what one of them says goes.
+// Rules is a bucket's lifecycle configuration. The rules apply independently: a version expires if any rule
+// expires it.
 type Rules []Rule
 
-// Rule says what goes of a bucket's objects, and when. An action whose number is 0 does nothing.
+// Rule is a lifecycle rule: a filter and the expiration actions for the objects that match it. An action with
+// a zero value is disabled.
 type Rule struct {
 	ID       string `cbor:"1,keyasint,omitempty" json:"id"`
 	Disabled bool   `cbor:"2,keyasint,omitempty" json:"disabled,omitempty"`
 	Filter
 
-	// Days after it was written, an object expires.
+	// Days is the age in days at which the current version of an object expires.
 	Days int `cbor:"10,keyasint,omitempty" json:"days,omitempty"`
-	// Date is when all objects expire, also later ones: midnight UTC, in seconds since the Unix epoch.
+	// Date is the time from which all matching objects expire, including objects written later. It is a
+	// midnight UTC, in seconds since the Unix epoch.
 	Date int64 `cbor:"11,keyasint,omitempty" json:"date,omitempty"`
-	// Markers: delete markers go that no older version is behind.
+	// Markers enables the removal of delete markers that have no noncurrent versions left
+	// (ExpiredObjectDeleteMarker).
 	Markers bool `cbor:"12,keyasint,omitempty" json:"markers,omitempty"`
-	// NoncurrentDays after it was replaced, a version goes, but for the newest NoncurrentKept of these.
+	// NoncurrentDays is the number of days after which a noncurrent version is deleted, counted from when it
+	// became noncurrent. The newest NoncurrentKept noncurrent versions are retained.
 	NoncurrentDays int `cbor:"13,keyasint,omitempty" json:"noncurrent_days,omitempty"`
 	NoncurrentKept int `cbor:"14,keyasint,omitempty" json:"noncurrent_kept,omitempty"`
-	// UploadDays after it began, an upload is aborted.
+	// UploadDays is the number of days after initiation at which an incomplete multipart upload is aborted.
 	UploadDays int `cbor:"15,keyasint,omitempty" json:"upload_days,omitempty"`
 }
 
-// Filter chooses objects. The zero Filter has all.
+// Filter selects the objects to which a rule applies. The zero Filter matches all objects.
 type Filter struct {
 	Prefix string `cbor:"3,keyasint,omitempty" json:"prefix,omitempty"`
-	// Tags are all needed.
+	// Tags lists tags that an object must all have.
 	Tags tagging.Set `cbor:"4,keyasint,omitempty" json:"tags,omitempty"`
-	// SizeMin and SizeMax are in bytes, both included; SizeMax 0: no limit.
+	// SizeMin and SizeMax are inclusive limits on the object size, in bytes. A SizeMax of 0 means no limit.
 	SizeMin int64 `cbor:"5,keyasint,omitempty" json:"size_min,omitempty"`
 	SizeMax int64 `cbor:"6,keyasint,omitempty" json:"size_max,omitempty"`
-	// Old says that the document had the prefix outside of a Filter, as before 2016. It returns so.
-	Old bool `cbor:"7,keyasint,omitempty" json:"-"`
+	// LegacyPrefix records that the rule had its Prefix outside a Filter element, as before 2016, so that it
+	// is returned in the same form.
+	LegacyPrefix bool `cbor:"7,keyasint,omitempty" json:"-"`
 }
 
-// byKey reports whether the filter looks at nothing but keys.
-func (f *Filter) byKey() bool { return len(f.Tags) == 0 && f.SizeMin == 0 && f.SizeMax == 0 }
+// isPrefixOnly reports whether the filter has no conditions on tags or size.
+func (f *Filter) isPrefixOnly() bool { return len(f.Tags) == 0 && f.SizeMin == 0 && f.SizeMax == 0 }
 
-// has reports whether the filter has a version.
-func (f *Filter) has(key string, v *Version) bool {
-	if !strings.HasPrefix(key, f.Prefix) || v.Marker && !f.byKey() {
+// matches reports whether the filter selects a version of the object with the given key.
+func (f *Filter) matches(key string, v *Version) bool {
+	if !strings.HasPrefix(key, f.Prefix) || v.Marker && !f.isPrefixOnly() {
 		return false
 	}
 	for _, t := range f.Tags {
@@ -72,16 +78,16 @@ func (f *Filter) has(key string, v *Version) bool {
 	return v.Size >= f.SizeMin && (f.SizeMax == 0 || v.Size <= f.SizeMax)
 }
 
-// Check checks the rules, and gives an id to those without one.
+// Check validates the rules and assigns an ID to each rule that has none.
 //
-// Errors: ErrInvalid, with the rule.
+// Errors: ErrInvalid, naming the rule.
 func (r Rules) Check() error {
 	if len(r) == 0 || len(r) > RulesMax {
 		return fmt.Errorf("%w: %d rules: want 1 to %d", ErrInvalid, len(r), RulesMax)
 	}
 	seen := map[string]bool{}
 	for i := range r {
-		if err := r[i].check(); err != nil {
+		if err := r[i].validate(); err != nil {
 			return fmt.Errorf("%w: rule %d (%.40q): %w", ErrInvalid, i+1, r[i].ID, err)
 		}
 		if id := r[i].ID; id != "" && seen[id] {
@@ -100,8 +106,8 @@ func (r Rules) Check() error {
 	return nil
 }
 
-// check checks one rule.
-func (r *Rule) check() error {
+// validate checks a single rule against the constraints of S3.
+func (r *Rule) validate() error {
 	for _, n := range []int{r.Days, r.NoncurrentDays, r.UploadDays} {
 		if n < 0 || n > daysMax {
 			return fmt.Errorf("%d days: want 1 to %d", n, daysMax)
@@ -116,63 +122,63 @@ func (r *Rule) check() error {
 		return errors.New("the Date must be at midnight UTC")
 	case r.Days != 0 && r.Date != 0 || r.Markers && (r.Days != 0 || r.Date != 0):
 		return errors.New("an Expiration has one of Days, Date and ExpiredObjectDeleteMarker")
-	case r.Markers && !r.byKey():
+	case r.Markers && !r.isPrefixOnly():
 		return errors.New("delete markers have no tags and sizes: filter them by prefix alone")
-	case r.UploadDays != 0 && !r.byKey():
+	case r.UploadDays != 0 && !r.isPrefixOnly():
 		return errors.New("uploads have no tags and sizes: filter them by prefix alone")
-	case r.NoncurrentKept < 0 || r.NoncurrentKept > KeepMax || r.NoncurrentKept > 0 && r.NoncurrentDays == 0:
+	case r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax || r.NoncurrentKept > 0 && r.NoncurrentDays == 0:
 		return fmt.Errorf("NewerNoncurrentVersions %d: want 1 to %d, with NoncurrentDays", r.NoncurrentKept,
-			KeepMax)
+			NoncurrentKeptMax)
 	case r.SizeMin < 0 || r.SizeMax < 0 || r.SizeMax != 0 && r.SizeMin > r.SizeMax:
 		return fmt.Errorf("no object has %d to %d bytes", r.SizeMin, r.SizeMax)
 	}
 	return r.Tags.Check()
 }
 
-// String says in words what the rule does.
+// String describes the rule's actions in English.
 func (r Rule) String() string {
-	var does []string
+	var actions []string
 	add := func(set bool, format string, args ...any) {
 		if set {
-			does = append(does, fmt.Sprintf(format, args...))
+			actions = append(actions, fmt.Sprintf(format, args...))
 		}
 	}
-	add(r.Days > 0, "objects expire after %s", days(r.Days))
+	add(r.Days > 0, "objects expire after %s", formatDays(r.Days))
 	add(r.Date != 0, "objects expire from %s on", time.Unix(r.Date, 0).UTC().Format(time.DateOnly))
 	add(r.Markers, "delete markers go when no older version is left")
 	add(r.NoncurrentDays > 0 && r.NoncurrentKept == 0, "replaced versions go after %s",
-		days(r.NoncurrentDays))
-	add(r.NoncurrentKept > 0, "replaced versions go after %s, but for the newest %d", days(r.NoncurrentDays),
+		formatDays(r.NoncurrentDays))
+	add(r.NoncurrentKept > 0, "replaced versions go after %s, but for the newest %d", formatDays(r.NoncurrentDays),
 		r.NoncurrentKept)
-	add(r.UploadDays > 0, "uploads are aborted after %s", days(r.UploadDays))
-	return strings.Join(does, "; ")
+	add(r.UploadDays > 0, "uploads are aborted after %s", formatDays(r.UploadDays))
+	return strings.Join(actions, "; ")
 }
 
-// days is a number of days in words.
-func days(n int) string {
+// formatDays formats a count as "1 day" or "n days".
+func formatDays(n int) string {
 	if n == 1 {
 		return "1 day"
 	}
 	return fmt.Sprintf("%d days", n)
 }
 
-// String says in words what the filter has.
+// String describes the filter's conditions in English.
 func (f Filter) String() string {
-	var has []string
+	var parts []string
 	if f.Prefix != "" {
-		has = append(has, f.Prefix+"*")
+		parts = append(parts, f.Prefix+"*")
 	}
 	for _, t := range f.Tags {
-		has = append(has, t.Key+"="+t.Value)
+		parts = append(parts, t.Key+"="+t.Value)
 	}
 	if f.SizeMin > 0 {
-		has = append(has, fmt.Sprintf("at least %d bytes", f.SizeMin))
+		parts = append(parts, fmt.Sprintf("at least %d bytes", f.SizeMin))
 	}
 	if f.SizeMax > 0 {
-		has = append(has, fmt.Sprintf("at most %d bytes", f.SizeMax))
+		parts = append(parts, fmt.Sprintf("at most %d bytes", f.SizeMax))
 	}
-	if has == nil {
+	if parts == nil {
 		return "everything"
 	}
-	return strings.Join(has, ", ")
+	return strings.Join(parts, ", ")
 }

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Action is the kind of a request, by the name of its S3 permission: "s3:GetObject".
+// Action is the name of an S3 policy action, such as "s3:GetObject".
 type Action string
 
-// The actions that package bucket treats apart.
+// The actions that package bucket treats specially.
 const (
 	ListAllMyBuckets   Action = "s3:ListAllMyBuckets"
 	CreateBucket       Action = "s3:CreateBucket"
@@ -17,10 +17,10 @@ const (
 	DeleteBucketPolicy Action = "s3:DeleteBucketPolicy"
 )
 
-// Permission is a set of permissions in a grant, as bits.
+// Permission is a bit set of the permissions that a grant gives an access key on a bucket.
 type Permission uint8
 
-// The permissions. An action with several is included in each of them.
+// The permissions of a grant. An action that lists several permissions is allowed by any of them.
 const (
 	Read Permission = 1 << iota
 	Write
@@ -29,7 +29,7 @@ const (
 	Any = Read | Write | Owner
 )
 
-// String names the permissions in a sentence.
+// String formats the permissions for a message, such as "read or write".
 func (p Permission) String() string {
 	if p == Any {
 		return "any"
@@ -43,28 +43,29 @@ func (p Permission) String() string {
 	return strings.Join(names, " or ")
 }
 
-// kind is the kind of resource of an action.
-type kind uint8
+// resourceKind is the kind of resource to which an action applies.
+type resourceKind uint8
 
 const (
-	service kind = iota // no policy of a bucket says anything about it
+	onService resourceKind = iota // not governed by bucket policies
 	onBucket
 	onObject
 )
 
-// rule is one row of the table of actions.
-type rule struct {
-	name Action
-	kind kind
-	by   Permission
+// actionInfo describes an action: its resource kind and the permissions that allow it.
+type actionInfo struct {
+	name      Action
+	kind      resourceKind
+	grantedBy Permission
 }
 
-// rules lists the valid actions of policies. Actions of missing features grant nothing, but tools write them.
+// actionTable lists the actions that are valid in a policy. Actions for unimplemented features have no
+// effect, but are accepted because tools generate them.
 //
 // Source: "Actions, resources, and condition keys for Amazon S3" in the service authorization reference.
-var rules = []rule{
-	{"s3:ListAllMyBuckets", service, 0},
-	{"s3:CreateBucket", service, 0},
+var actionTable = []actionInfo{
+	{"s3:ListAllMyBuckets", onService, 0},
+	{"s3:CreateBucket", onService, 0},
 
 	{"s3:GetObject", onObject, Read},
 	{"s3:GetObjectAcl", onObject, Any},
@@ -152,32 +153,33 @@ var rules = []rule{
 	{"s3:DeleteBucketWebsite", onBucket, Owner},
 }
 
-// folded has the names of the rules in lower case, since policies ignore case.
-var folded = func() []string {
-	names := make([]string, len(rules))
-	for i := range rules {
-		names[i] = strings.ToLower(string(rules[i].name))
+// lowerActionNames holds the names in actionTable in lower case, because actions in policies are
+// case-insensitive.
+var lowerActionNames = func() []string {
+	names := make([]string, len(actionTable))
+	for i := range actionTable {
+		names[i] = strings.ToLower(string(actionTable[i].name))
 	}
 	return names
 }()
 
-// ruleOf finds rules by their names.
-var ruleOf = func() map[Action]rule {
-	m := make(map[Action]rule, len(rules))
-	for _, r := range rules {
+// actionByName indexes actionTable by action name.
+var actionByName = func() map[Action]actionInfo {
+	m := make(map[Action]actionInfo, len(actionTable))
+	for _, r := range actionTable {
 		m[r.name] = r
 	}
 	return m
 }()
 
-// Permissions returns those of which each includes the action in a grant; 0 for what is no action on a
-// bucket or an object. Here, unlike in policies, case counts.
-func (a Action) Permissions() Permission { return ruleOf[a].by }
+// Permissions returns the grant permissions that each allow the action, or 0 if it is not a bucket or object
+// action. Unlike in policies, the name is case-sensitive.
+func (a Action) Permissions() Permission { return actionByName[a].grantedBy }
 
-// OnObject reports whether the action is about an object, not a bucket.
-func (a Action) OnObject() bool { return ruleOf[a].kind == onObject }
+// OnObject reports whether the action applies to an object rather than a bucket.
+func (a Action) OnObject() bool { return actionByName[a].kind == onObject }
 
-// versionActions are the actions that a request needs if it names a version.
+// versionActions maps each action to the action required when the request names a version ID.
 var versionActions = map[Action]Action{
 	"s3:GetObject":           "s3:GetObjectVersion",
 	"s3:GetObjectAttributes": "s3:GetObjectVersionAttributes",
@@ -189,17 +191,17 @@ var versionActions = map[Action]Action{
 	"s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
 }
 
-// OnVersion returns the action that the same request needs if it names a version of the object.
+// OnVersion returns the action that the same request requires when it names a version ID.
 func (a Action) OnVersion() Action { return cmp.Or(versionActions[a], a) }
 
-// lists reports whether the action lists the content of a bucket.
-func (a Action) lists() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }
+// isListing reports whether the action lists the contents of a bucket.
+func (a Action) isListing() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }
 
-// matching returns the actions that a pattern in lower case fits.
-func matching(pattern string) (list []*rule) {
-	for i, name := range folded {
-		if rules[i].kind != service && match(pattern, name) {
-			list = append(list, &rules[i])
+// matchingActions returns the bucket and object actions that match a lower-case pattern.
+func matchingActions(pattern string) (list []*actionInfo) {
+	for i, name := range lowerActionNames {
+		if actionTable[i].kind != onService && matchPattern(pattern, name) {
+			list = append(list, &actionTable[i])
 		}
 	}
 	return list

@@ -13,25 +13,26 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// condition is one key of one operator of a statement.
+// condition is one test in a statement's Condition block: an operator, a condition key and the values to
+// compare.
 type condition struct {
-	op       *operator // nil: whether the request has the key, values is "true" or "false"
+	op       *operator // nil for Null, whose single value is "true" or "false"
 	key      *contextKey
-	ifExists bool // it holds for requests without the key
-	forAll   bool // of a key with several values each must fit, not just one
+	ifExists bool // also true if the request lacks the key
+	forAll   bool // every value of a multivalued key must match
 	values   []string
 }
 
-// Qualifiers of operators, for keys with several values.
+// The set-operator prefixes for multivalued condition keys.
 const (
-	forAll = "ForAllValues:"
-	forAny = "ForAnyValue:"
+	forAllValuesPrefix = "ForAllValues:"
+	forAnyValuePrefix  = "ForAnyValue:"
 )
 
-// holds reports whether the condition holds for a request.
-func (c *condition) holds(r *Request) bool {
-	if c.key.all != nil {
-		have, fits := c.key.all(r), func(v string) bool { return c.fits(r, v) }
+// evaluate reports whether a request satisfies the condition.
+func (c *condition) evaluate(r *Request) bool {
+	if c.key.values != nil {
+		have, fits := c.key.values(r), func(v string) bool { return c.matchesValue(r, v) }
 		switch {
 		case c.op == nil:
 			return len(have) > 0 != (c.values[0] == "true")
@@ -40,24 +41,25 @@ func (c *condition) holds(r *Request) bool {
 		}
 		return c.ifExists && len(have) == 0 || slices.ContainsFunc(have, fits)
 	}
-	have, ok := c.key.of(r)
-	ok = ok && (!c.key.listing || r.Action.lists())
+	have, ok := c.key.value(r)
+	ok = ok && (!c.key.listingOnly || r.Action.isListing())
 	switch {
 	case c.op == nil:
 		return ok != (c.values[0] == "true")
 	case !ok:
-		return c.ifExists || c.op.not
+		return c.ifExists || c.op.negated
 	}
-	return c.fits(r, have)
+	return c.matchesValue(r, have)
 }
 
-// fits reports whether one of the condition's values fits, or with a negating operator none.
-func (c *condition) fits(r *Request, have string) bool {
-	return c.op.not != slices.ContainsFunc(c.values, func(want string) bool {
-		if c.op.fits == nil {
+// matchesValue reports whether a request's value matches any of the condition's values or, for a negated
+// operator, none of them.
+func (c *condition) matchesValue(r *Request, have string) bool {
+	return c.op.negated != slices.ContainsFunc(c.values, func(want string) bool {
+		if c.op.compare == nil {
 			return r.matcher.match(want, have)
 		}
-		return c.op.fits(have, want)
+		return c.op.compare(have, want)
 	})
 }
 
@@ -65,27 +67,27 @@ func (c *condition) fits(r *Request, have string) bool {
 type valueType uint8
 
 const (
-	text valueType = iota
-	number
-	boolean
-	address
-	date // seconds since the Unix epoch; in policies also as ISO 8601
+	stringType valueType = iota
+	numberType
+	boolType
+	addressType
+	dateType // seconds since the Unix epoch; policies may also use ISO 8601
 )
 
-// typeNames name the types in a sentence.
-var typeNames = [...]string{text: "a text", number: "a number", boolean: "true and false",
-	address: "an address", date: "a time"}
+// typeNames holds the descriptions of the value types for error messages.
+var typeNames = [...]string{stringType: "a text", numberType: "a number", boolType: "true and false",
+	addressType: "an address", dateType: "a time"}
 
-// contextKey is a property of a request that conditions may test.
+// contextKey is a condition key: a property of a request that conditions can test.
 type contextKey struct {
-	name    string
-	typ     valueType
-	listing bool // only requests that list have it, whatever others bring
-	of      func(*Request) (string, bool)
-	all     func(*Request) []string // in place of of, for a key with several values
+	name        string
+	typ         valueType
+	listingOnly bool // present only in list requests, even if others send it
+	value       func(*Request) (string, bool)
+	values      func(*Request) []string // used instead of value for a multivalued key
 }
 
-// tagKeys are the keys that end with the key of a tag.
+// tagKeys lists the prefixes of condition keys that end with a tag key.
 var tagKeys = []struct {
 	name string
 	of   func(*Request) tagging.Set
@@ -99,13 +101,13 @@ var tagKeys = []struct {
 	{"s3:RequestObjectTag/", requestTags},
 }
 
-// requestTags returns the tags that a request gives an object. Malformed ones are refused elsewhere.
+// requestTags returns the tags in a request's x-amz-tagging header. A malformed header is rejected elsewhere.
 func requestTags(r *Request) tagging.Set {
 	tags, _ := tagging.Parse(strings.Join(r.Header["X-Amz-Tagging"], "&"))
 	return tags
 }
 
-// requestTagKeys returns the keys of requestTags.
+// requestTagKeys returns the tag keys in a request's x-amz-tagging header.
 func requestTagKeys(r *Request) (keys []string) {
 	for _, t := range requestTags(r) {
 		keys = append(keys, t.Key)
@@ -113,8 +115,8 @@ func requestTagKeys(r *Request) (keys []string) {
 	return keys
 }
 
-// findKey returns the key of a name, nil if there is none.
-func findKey(name string) *contextKey {
+// findContextKey returns the condition key with the given name, or nil if it is not supported.
+func findContextKey(name string) *contextKey {
 	for i := range contextKeys {
 		if strings.EqualFold(contextKeys[i].name, name) {
 			return &contextKeys[i]
@@ -123,41 +125,41 @@ func findKey(name string) *contextKey {
 	for _, k := range tagKeys {
 		if n := len(k.name); len(name) > n && strings.EqualFold(name[:n], k.name) {
 			of := func(r *Request) (string, bool) { return k.of(r).Get(name[n:]) }
-			return &contextKey{name: name, of: of}
+			return &contextKey{name: name, value: of}
 		}
 	}
 	return nil
 }
 
-// contextKeys lists those of fixed names. The case of names does not count.
+// contextKeys lists the condition keys with fixed names. Names are case-insensitive.
 var contextKeys = []contextKey{
-	{"aws:SourceIp", address, false, func(r *Request) (string, bool) {
+	{"aws:SourceIp", addressType, false, func(r *Request) (string, bool) {
 		return r.Peer.String(), r.Peer.IsValid()
 	}, nil},
-	{"aws:SecureTransport", boolean, false, func(r *Request) (string, bool) {
+	{"aws:SecureTransport", boolType, false, func(r *Request) (string, bool) {
 		return strconv.FormatBool(r.TLS), true
 	}, nil},
-	{"aws:CurrentTime", date, false, func(r *Request) (string, bool) {
+	{"aws:CurrentTime", dateType, false, func(r *Request) (string, bool) {
 		return strconv.FormatInt(r.Time.Unix(), 10), !r.Time.IsZero()
 	}, nil},
-	{"aws:Referer", text, false, header("Referer"), nil},
-	{"aws:UserAgent", text, false, header("User-Agent"), nil},
-	{"s3:prefix", text, true, param("prefix"), nil},
-	{"s3:delimiter", text, true, param("delimiter"), nil},
-	{"s3:max-keys", number, true, param("max-keys"), nil},
-	{"s3:x-amz-acl", text, false, header("X-Amz-Acl"), nil},
-	{"s3:x-amz-copy-source", text, false, copySource, nil},
-	{"s3:x-amz-metadata-directive", text, false, header("X-Amz-Metadata-Directive"), nil},
-	{"s3:x-amz-server-side-encryption", text, false, header("X-Amz-Server-Side-Encryption"), nil},
-	{"s3:x-amz-server-side-encryption-customer-algorithm", text, false,
-		header("X-Amz-Server-Side-Encryption-Customer-Algorithm"), nil},
-	{"s3:x-amz-storage-class", text, false, header("X-Amz-Storage-Class"), nil},
-	{"s3:object-lock-remaining-retention-days", number, false, remainingRetentionDays, nil},
-	{"s3:RequestObjectTagKeys", text, false, nil, requestTagKeys},
+	{"aws:Referer", stringType, false, headerGetter("Referer"), nil},
+	{"aws:UserAgent", stringType, false, headerGetter("User-Agent"), nil},
+	{"s3:prefix", stringType, true, paramGetter("prefix"), nil},
+	{"s3:delimiter", stringType, true, paramGetter("delimiter"), nil},
+	{"s3:max-keys", numberType, true, paramGetter("max-keys"), nil},
+	{"s3:x-amz-acl", stringType, false, headerGetter("X-Amz-Acl"), nil},
+	{"s3:x-amz-copy-source", stringType, false, copySource, nil},
+	{"s3:x-amz-metadata-directive", stringType, false, headerGetter("X-Amz-Metadata-Directive"), nil},
+	{"s3:x-amz-server-side-encryption", stringType, false, headerGetter("X-Amz-Server-Side-Encryption"), nil},
+	{"s3:x-amz-server-side-encryption-customer-algorithm", stringType, false,
+		headerGetter("X-Amz-Server-Side-Encryption-Customer-Algorithm"), nil},
+	{"s3:x-amz-storage-class", stringType, false, headerGetter("X-Amz-Storage-Class"), nil},
+	{"s3:object-lock-remaining-retention-days", numberType, false, remainingRetentionDays, nil},
+	{"s3:RequestObjectTagKeys", stringType, false, nil, requestTagKeys},
 }
 
-// header returns what finds a header.
-func header(name string) func(*Request) (string, bool) {
+// headerGetter returns a function that reads the named header from a request.
+func headerGetter(name string) func(*Request) (string, bool) {
 	return func(r *Request) (string, bool) {
 		values := r.Header[name]
 		if len(values) == 0 {
@@ -167,16 +169,16 @@ func header(name string) func(*Request) (string, bool) {
 	}
 }
 
-// copySource finds the source of a copy as BUCKET/KEY, however the client has escaped it.
+// copySource returns the source of a copy request as BUCKET/KEY, independent of the client's escaping.
 func copySource(r *Request) (string, bool) {
-	value, ok := header("X-Amz-Copy-Source")(r)
+	value, ok := headerGetter("X-Amz-Copy-Source")(r)
 	value, _, _ = strings.Cut(value, "?")
 	source, err := url.QueryUnescape(value)
 	return strings.TrimPrefix(source, "/"), ok && err == nil
 }
 
-// param returns what finds a query parameter.
-func param(name string) func(*Request) (string, bool) {
+// paramGetter returns a function that reads the named query parameter from a request.
+func paramGetter(name string) func(*Request) (string, bool) {
 	return func(r *Request) (string, bool) {
 		if r.Param == nil {
 			return "", false
@@ -185,29 +187,29 @@ func param(name string) func(*Request) (string, bool) {
 	}
 }
 
-// operator is the comparison of a condition.
+// operator is a condition operator, such as StringEquals.
 type operator struct {
-	name string
-	typ  valueType
-	not  bool
-	fits func(have, want string) bool // nil: want is a pattern
+	name    string
+	typ     valueType
+	negated bool
+	compare func(have, want string) bool // if nil, want is a wildcard pattern
 }
 
-// operators lists them, but for Null.
+// operators lists the supported condition operators, except Null.
 var operators = slices.Concat([]operator{
-	{"StringEquals", text, false, func(a, b string) bool { return a == b }},
-	{"StringNotEquals", text, true, func(a, b string) bool { return a == b }},
-	{"StringEqualsIgnoreCase", text, false, strings.EqualFold},
-	{"StringNotEqualsIgnoreCase", text, true, strings.EqualFold},
-	{"StringLike", text, false, nil},
-	{"StringNotLike", text, true, nil},
-	{"Bool", boolean, false, func(a, b string) bool { return a == b }},
-	{"IpAddress", address, false, within},
-	{"NotIpAddress", address, true, within},
-}, ordered("Numeric", number), ordered("Date", date))
+	{"StringEquals", stringType, false, func(a, b string) bool { return a == b }},
+	{"StringNotEquals", stringType, true, func(a, b string) bool { return a == b }},
+	{"StringEqualsIgnoreCase", stringType, false, strings.EqualFold},
+	{"StringNotEqualsIgnoreCase", stringType, true, strings.EqualFold},
+	{"StringLike", stringType, false, nil},
+	{"StringNotLike", stringType, true, nil},
+	{"Bool", boolType, false, func(a, b string) bool { return a == b }},
+	{"IpAddress", addressType, false, isInNetwork},
+	{"NotIpAddress", addressType, true, isInNetwork},
+}, comparisonOperators("Numeric", numberType), comparisonOperators("Date", dateType))
 
-// ordered returns the operators of numbers or dates.
-func ordered(stem string, typ valueType) []operator {
+// comparisonOperators returns the six Numeric or Date comparison operators.
+func comparisonOperators(stem string, typ valueType) []operator {
 	by := func(ok func(order int) bool) func(have, want string) bool {
 		return func(have, want string) bool {
 			a, errA := strconv.ParseInt(have, 10, 64)
@@ -225,14 +227,15 @@ func ordered(stem string, typ valueType) []operator {
 	}
 }
 
-// within reports whether an address is in a network.
-func within(have, want string) bool {
+// isInNetwork reports whether the address have is in the network want.
+func isInNetwork(have, want string) bool {
 	a, err := netip.ParseAddr(have)
 	n, errN := parseNetwork(want)
 	return err == nil && errN == nil && n.Contains(a.Unmap())
 }
 
-// parseNetwork parses "10.0.0.0/8", or a single address. One of IPv4 written as IPv6 would fit nobody.
+// parseNetwork parses a CIDR network such as "10.0.0.0/8", or a single address. It rejects IPv4-mapped IPv6
+// addresses, which would never match.
 func parseNetwork(s string) (netip.Prefix, error) {
 	n, err := netip.ParsePrefix(s)
 	if a, single := netip.ParseAddr(s); single == nil {
@@ -244,29 +247,30 @@ func parseNetwork(s string) (netip.Prefix, error) {
 	return n, err
 }
 
-// parse validates a value of this type in a policy and returns it in the form for comparison.
-func (t valueType) parse(value string) (string, error) {
+// parseValue validates a policy's condition value of this type and normalizes it for comparison.
+func (t valueType) parseValue(value string) (string, error) {
 	var err error
 	switch t {
-	case number:
+	case numberType:
 		if _, err = strconv.ParseInt(value, 10, 64); err != nil {
 			err = errors.New("want a whole number")
 		}
-	case boolean:
+	case boolType:
 		if value != "true" && value != "false" {
 			err = errors.New("want true or false")
 		}
-	case address:
+	case addressType:
 		if _, err = parseNetwork(value); err != nil {
 			err = errors.New("want an address or a network, such as 192.0.2.0/24 or 2001:db8::/32")
 		}
-	case date:
+	case dateType:
 		return parseDate(value)
 	}
 	return value, err
 }
 
-// parseDate parses ISO 8601, or seconds since the Unix epoch, which it returns.
+// parseDate parses an ISO 8601 time or a number of seconds since the Unix epoch, and returns it as the
+// latter.
 func parseDate(value string) (string, error) {
 	if _, err := strconv.ParseInt(value, 10, 64); err == nil {
 		return value, nil

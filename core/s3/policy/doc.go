@@ -1,16 +1,16 @@
-// Package policy has the policies of buckets: documents in the language of AWS that allow or deny actions in
-// a bucket, to some keys, under some conditions.
+// Package policy parses and evaluates S3 bucket policies: JSON documents in the AWS policy language that
+// allow or deny actions on a bucket to access keys, subject to conditions.
 //
-//  1. [Parse] parses a document once, when it is written. It refuses unknown elements by name, so a stored
-//     policy does all that it says.
-//  2. [Policy.Judge] returns whether the policy allows or denies a request, or does not mention it, and which
-//     statement decides. A denial takes precedence over all permissions.
-//  3. [Policy.Public] reports whether the policy gives access to everybody.
+//  1. [Parse] validates a document when it is written. It rejects and names any unsupported element, so every
+//     part of a stored policy is enforced.
+//  2. [Policy.Evaluate] returns whether the policy allows, denies or does not apply to a request, and the
+//     deciding statement. An explicit Deny overrides every Allow.
+//  3. [Policy.IsPublic] reports whether the policy grants public access.
 //
-// The table of actions, in action.go, also says which permission of a grant includes an action. Package
-// bucket decides about a request, from grants and policy together.
+// The action table in action.go also maps each action to the grant permissions that allow it. Package bucket
+// combines grants and the policy into the final access decision.
 //
-// Everything here is a pure function of its arguments.
+// All functions are pure.
 //
 // Source: "Bucket policies" and "Policies and permissions" in the S3 user guide; "IAM JSON policy elements".
 package policy

@@ -8,21 +8,21 @@ import (
 	"io"
 )
 
-// member is one name of a JSON object with its value.
-type member struct {
+// jsonMember is a name-value pair of a JSON object.
+type jsonMember struct {
 	name  string
-	value any // string, json.Number, bool, nil, []any or object
+	value any // string, json.Number, bool, nil, []any or jsonObject
 }
 
-// object is a JSON object with its order. Unlike a map it keeps repeated names, of which the second would
-// hide a condition.
-type object []member
+// jsonObject is a JSON object with its members in document order. Unlike a map, it lets the parser detect a
+// duplicate name, which could otherwise hide a condition.
+type jsonObject []jsonMember
 
-// depthMax bounds the nesting of a document; a policy needs 5.
+// depthMax limits the nesting depth of a document. A valid policy needs 5 levels.
 const depthMax = 8
 
-// readJSON reads a document of one object.
-func readJSON(document []byte) (object, error) {
+// readJSON parses a document that consists of a single JSON object.
+func readJSON(document []byte) (jsonObject, error) {
 	d := json.NewDecoder(bytes.NewReader(document))
 	d.UseNumber()
 	v, err := readValue(d, 0)
@@ -32,16 +32,16 @@ func readJSON(document []byte) (object, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return nil, errors.New("something follows the document")
 	}
-	o, ok := v.(object)
+	o, ok := v.(jsonObject)
 	if !ok {
 		return nil, errors.New("not a JSON object")
 	}
 	return o, nil
 }
 
-// readValue reads the next value.
+// readValue reads the next JSON value at the given nesting depth.
 func readValue(d *json.Decoder, depth int) (any, error) {
-	t, err := next(d)
+	t, err := nextToken(d)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func readValue(d *json.Decoder, depth int) (any, error) {
 			}
 			list = append(list, v)
 		}
-		_, err = next(d)
+		_, err = nextToken(d)
 		return list, err
 	case json.Delim('{'):
 		return readObject(d, depth)
@@ -66,15 +66,15 @@ func readValue(d *json.Decoder, depth int) (any, error) {
 	return t, nil
 }
 
-// readObject reads an object behind its brace.
+// readObject reads the members of a JSON object after its opening brace.
 func readObject(d *json.Decoder, depth int) (any, error) {
-	o := object{}
+	o := jsonObject{}
 	for d.More() {
-		name, err := next(d)
+		name, err := nextToken(d)
 		if err != nil {
 			return nil, err
 		}
-		m := member{name: name.(string)} // the decoder takes nothing else there
+		m := jsonMember{name: name.(string)} // the decoder accepts only strings as names
 		for _, before := range o {
 			if before.name == m.name {
 				return nil, fmt.Errorf("%.80q is there twice in one object", m.name)
@@ -85,12 +85,12 @@ func readObject(d *json.Decoder, depth int) (any, error) {
 		}
 		o = append(o, m)
 	}
-	_, err := next(d)
+	_, err := nextToken(d)
 	return o, err
 }
 
-// next returns the next token of a document that must go on.
-func next(d *json.Decoder) (json.Token, error) {
+// nextToken returns the next JSON token, treating the end of the input as an error.
+func nextToken(d *json.Decoder) (json.Token, error) {
 	t, err := d.Token()
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF

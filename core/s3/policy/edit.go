@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Statement is a new statement, in the form of documents.
+// Statement is a policy statement in its JSON form, for adding to a policy with Policy.With.
 type Statement struct {
 	Sid       string
 	Effect    string
@@ -17,118 +17,121 @@ type Statement struct {
 	Condition map[string]map[string][]string `json:",omitempty"`
 }
 
-// Use is the access that a statement of Folder gives.
-type Use string
+// Access is the kind of access that a FolderStatement grants.
+type Access string
 
-// The uses, as the names of the statements have them.
+// The kinds of access. Their values appear in the Sid of the statement.
 const (
-	Reads  Use = "reads"
-	Lists  Use = "lists"
-	Writes Use = "writes"
+	AccessRead  Access = "reads"
+	AccessList  Access = "lists"
+	AccessWrite Access = "writes"
 )
 
-// uses are the actions of each use. They tell no stranger who has a grant, as the action GetObjectAcl does.
-var uses = map[Use][]Action{
-	Reads: {"s3:GetObject", "s3:GetObjectAttributes", "s3:GetObjectTagging"},
-	Lists: {"s3:ListBucket", "s3:ListBucketVersions"},
-	Writes: {"s3:PutObject", "s3:PutObjectTagging", "s3:DeleteObject", "s3:DeleteObjectTagging",
+// accessActions maps each kind of access to its actions. GetObjectAcl is omitted, because it would reveal the
+// bucket's grants.
+var accessActions = map[Access][]Action{
+	AccessRead: {"s3:GetObject", "s3:GetObjectAttributes", "s3:GetObjectTagging"},
+	AccessList: {"s3:ListBucket", "s3:ListBucketVersions"},
+	AccessWrite: {"s3:PutObject", "s3:PutObjectTagging", "s3:DeleteObject", "s3:DeleteObjectTagging",
 		"s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"},
 }
 
-// Folder returns the statement that gives an access key, or everybody if key is empty, access to the objects
-// whose keys begin with a prefix. An empty prefix is the whole bucket.
-func Folder(bucket, prefix, key string, use Use) Statement {
-	s := Statement{Sid: FolderName(prefix, key, use), Effect: "Allow", Principal: "*",
-		Action: slices.Clone(uses[use]), Resource: []string{arn + bucket + "/" + prefix + "*"}}
+// FolderStatement returns a statement that grants access to the objects under a key prefix, or to the whole
+// bucket if prefix is empty. The principal is the given access key, or everyone if key is empty.
+func FolderStatement(bucket, prefix, key string, access Access) Statement {
+	s := Statement{Sid: FolderSid(prefix, key, access), Effect: "Allow", Principal: "*",
+		Action: slices.Clone(accessActions[access]), Resource: []string{arnPrefix + bucket + "/" + prefix + "*"}}
 	if key != "" {
 		s.Principal = map[string][]string{"AWS": {key}}
 	}
 	switch {
-	case use == Lists:
-		s.Resource = []string{arn + bucket}
+	case access == AccessList:
+		s.Resource = []string{arnPrefix + bucket}
 		if prefix != "" {
 			s.Condition = map[string]map[string][]string{"StringLike": {"s3:prefix": {prefix + "*"}}}
 		}
-	case key != "": // clients look whether there is the bucket, and where
+	case key != "": // clients check the bucket's existence and region
 		s.Action = append(s.Action, "s3:GetBucketLocation")
-		s.Resource = append(s.Resource, arn+bucket)
+		s.Resource = append(s.Resource, arnPrefix+bucket)
 	}
 	return s
 }
 
-// FolderName returns the Sid of a statement by Folder.
-func FolderName(prefix, key string, use Use) string {
+// FolderSid returns the Sid of the statement that FolderStatement generates.
+func FolderSid(prefix, key string, access Access) string {
 	if key == "" {
 		key = "everybody"
 	}
-	return strings.TrimSpace(key + " " + string(use) + " " + prefix)
+	return strings.TrimSpace(key + " " + string(access) + " " + prefix)
 }
 
-// With returns the policy with more statements, which replace those with the same Sid.
+// With returns the policy with the given statements added, replacing any statements with the same Sid.
 //
 // Errors: ErrMalformed.
 func (p *Policy) With(bucket string, statements ...Statement) (*Policy, error) {
-	return p.edit(bucket, statements, func(s *statement) bool {
+	return p.editStatements(bucket, statements, func(s *statement) bool {
 		return slices.ContainsFunc(statements, func(add Statement) bool { return add.Sid == s.sid })
 	})
 }
 
-// Without returns the policy without the statements of these Sids; nil if no other is left.
+// Without returns the policy without the statements with the given Sids, or nil if no statement remains.
 //
 // Errors: ErrMalformed.
 func (p *Policy) Without(bucket string, sids ...string) (*Policy, error) {
-	return p.edit(bucket, nil, func(s *statement) bool { return slices.Contains(sids, s.sid) })
+	return p.editStatements(bucket, nil, func(s *statement) bool { return slices.Contains(sids, s.sid) })
 }
 
-// Private returns the policy without the statements that make it public; nil if no other is left.
+// WithoutPublic returns the policy without the statements that make it public, or nil if no statement
+// remains.
 //
 // Errors: ErrMalformed.
-func (p *Policy) Private(bucket string) (*Policy, error) {
-	p, err := p.edit(bucket, nil, func(s *statement) bool { return exceedsConfinement(s.openNetworks()) })
-	if err != nil || !p.Public() {
+func (p *Policy) WithoutPublic(bucket string) (*Policy, error) {
+	p, err := p.editStatements(bucket, nil, func(s *statement) bool { return exceedsPublicThreshold(s.openNetworks()) })
+	if err != nil || !p.IsPublic() {
 		return p, err
 	}
-	// The remaining statements are public only together.
-	return p.edit(bucket, nil, func(s *statement) bool { return len(s.openNetworks()) > 0 })
+	// The remaining statements are public only in combination.
+	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.openNetworks()) > 0 })
 }
 
-// WithoutKey returns the policy without the statements that are about one key alone; nil if no other is left.
-// It returns p itself if there are none.
+// WithoutKey returns the policy without the statements whose only principal is key, or nil if no statement
+// remains. It returns p itself if there are no such statements.
 //
 // Errors: ErrMalformed.
 func (p *Policy) WithoutKey(bucket, key string) (*Policy, error) {
 	alone := func(s *statement) bool {
 		of := s.principals
-		return !of.not && !of.everyone && len(of.keys) == 1 && of.keys[0] == key
+		return !of.negated && !of.everyone && len(of.keys) == 1 && of.keys[0] == key
 	}
 	if p == nil || !slices.ContainsFunc(p.statements, func(s statement) bool { return alone(&s) }) {
 		return p, nil
 	}
-	return p.edit(bucket, nil, alone)
+	return p.editStatements(bucket, nil, alone)
 }
 
-// document is a policy as JSON, with its statements as they were written.
-type document struct {
+// rawDocument is the JSON form of a policy, with each statement preserved as written.
+type rawDocument struct {
 	Version   string
 	ID        string `json:"Id,omitempty"`
-	Statement statements
+	Statement rawStatements
 }
 
-// statements are those of a document. A single one may stand without brackets.
-type statements []json.RawMessage
+// rawStatements is the Statement element of a policy: a list of statements, or a single statement without
+// brackets.
+type rawStatements []json.RawMessage
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (l *statements) UnmarshalJSON(b []byte) error {
+func (l *rawStatements) UnmarshalJSON(b []byte) error {
 	if b[0] == '{' {
-		*l = statements{slices.Clone(b)}
+		*l = rawStatements{slices.Clone(b)}
 		return nil
 	}
 	return json.Unmarshal(b, (*[]json.RawMessage)(l))
 }
 
-// edit drops statements and adds others.
-func (p *Policy) edit(bucket string, add []Statement, drop func(*statement) bool) (*Policy, error) {
-	d := document{Version: "2012-10-17"}
+// editStatements returns a new policy without the statements selected by drop and with the statements in add.
+func (p *Policy) editStatements(bucket string, add []Statement, drop func(*statement) bool) (*Policy, error) {
+	d := rawDocument{Version: "2012-10-17"}
 	if p != nil {
 		if err := json.Unmarshal([]byte(p.document), &d); err != nil ||
 			len(d.Statement) != len(p.statements) {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestEdit: statements of folders are added, replaced and taken away, and those of others stay as they were.
+// TestEdit checks that folder statements can be added, replaced and removed without changing other
+// statements.
 func TestEdit(t *testing.T) {
 	step := func(p *Policy, err error) *Policy {
 		t.Helper()
@@ -18,12 +19,13 @@ func TestEdit(t *testing.T) {
 		`"Resource":"arn:aws:s3:::b/x"}`
 	p := step(Parse("b", `{"Id":"I","Statement":`+theirs+`}`))
 	for range 2 { // the second time changes nothing
-		p = step(p.With("b", Folder("b", "home/", "GK1", Reads), Folder("b", "home/", "GK1", Lists)))
-		p = step(p.With("b", Folder("b", "", "", Reads)))
+		p = step(p.With("b", FolderStatement("b", "home/", "GK1", AccessRead), FolderStatement("b", "home/", "GK1",
+			AccessList)))
+		p = step(p.With("b", FolderStatement("b", "", "", AccessRead)))
 	}
 	judge := func(r Request) Effect {
 		r.Bucket = "b"
-		effect, _ := p.Judge(&r)
+		effect, _ := p.Evaluate(&r)
 		return effect
 	}
 	for _, tt := range []struct {
@@ -41,18 +43,18 @@ func TestEdit(t *testing.T) {
 			t.Errorf("%+v: effect %d, want %d", tt.request, got, tt.want)
 		}
 	}
-	if !p.Public() || len(p.statements) != 4 || !strings.Contains(p.Document(), `"Id":"I"`) {
+	if !p.IsPublic() || len(p.statements) != 4 || !strings.Contains(p.Document(), `"Id":"I"`) {
 		t.Errorf("%s", p.Document())
 	}
-	p = step(p.Private("b"))
-	p = step(p.Without("b", FolderName("home/", "GK1", Reads), FolderName("home/", "GK1", Lists)))
-	if p.Public() || len(p.statements) != 1 || p.statements[0].sid != "mine" {
+	p = step(p.WithoutPublic("b"))
+	p = step(p.Without("b", FolderSid("home/", "GK1", AccessRead), FolderSid("home/", "GK1", AccessList)))
+	if p.IsPublic() || len(p.statements) != 1 || p.statements[0].sid != "mine" {
 		t.Errorf("%s", p.Document())
 	}
 	if p = step(p.Without("b", "mine")); p != nil {
 		t.Errorf("an empty policy: %s", p.Document())
 	}
-	if _, err := Load("b", `{"Statement":"new"}`).Private("b"); err == nil {
+	if _, err := Load("b", `{"Statement":"new"}`).WithoutPublic("b"); err == nil {
 		t.Error("a policy that is not understood was edited")
 	}
 }

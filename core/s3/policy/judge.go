@@ -11,53 +11,55 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// Request is a request for a policy to judge. Missing properties are zero; conditions on them do not hold,
-// except for negating ones.
+// Request holds the properties of a request that a policy can test. Missing properties are zero; conditions
+// on them are false, except with negated operators.
 type Request struct {
-	Key    string // id of the access key; empty for an unsigned request
+	Key    string // access key ID; empty for an anonymous request
 	Action Action
 	Bucket string
-	Object string // key of the object, for an action on one
+	Object string // object key, for an object action
 
 	Peer   netip.Addr // the client's address
 	TLS    bool
 	Time   time.Time
-	Header http.Header // by canonical names
-	// Param returns a query parameter, and whether it was sent. Nil: there is none.
+	Header http.Header // keyed by canonical name
+	// Param returns a query parameter and whether it was sent. If nil, the request has no parameters.
 	Param func(name string) (value string, sent bool)
-	// Tags returns those of the object. It is called only if a condition names one. Nil: none is known.
+	// Tags returns the object's existing tags. It is called only if a condition refers to them, and may be
+	// nil if they are unknown.
 	Tags func() tagging.Set
-	// NamedOnly ignores Allow statements that do not name Key, such as those for everybody.
+	// NamedOnly ignores Allow statements that do not name Key explicitly, such as statements for the
+	// principal "*".
 	NamedOnly bool
 
 	matcher matcher
 }
 
-// Effect is the effect of a policy on a request.
+// Effect is the result of evaluating a policy for a request.
 type Effect uint8
 
-// The effects. None is that of a policy that does not mention the request.
+// The effects. None means that no statement applies to the request.
 const (
 	None Effect = iota
 	Allow
 	Deny
 )
 
-// arn is the prefix of buckets and objects in policies.
-const arn = "arn:aws:s3:::"
+// arnPrefix is the prefix of the ARNs of buckets and objects.
+const arnPrefix = "arn:aws:s3:::"
 
-// Judge returns the effect of the policy on a request, and the name of the deciding statement for messages. A
-// nil policy has no effect.
+// Evaluate returns the policy's effect on a request, and the name of the deciding statement for use in
+// messages. A nil policy returns None.
 //
-// A request whose patterns take more than stepsMax steps is denied.
-func (p *Policy) Judge(r *Request) (effect Effect, by string) {
+// A request is denied if matching its patterns takes more than stepsMax steps.
+func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 	if p == nil {
 		return None, ""
 	}
-	if p.unreadable {
+	if p.unparsable {
 		return Deny, "the policy as a whole, which this node does not understand,"
 	}
-	action, resource := strings.ToLower(string(r.Action)), arn+r.Bucket
+	action, resource := strings.ToLower(string(r.Action)), arnPrefix+r.Bucket
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
@@ -67,30 +69,30 @@ func (p *Policy) Judge(r *Request) (effect Effect, by string) {
 		if r.NamedOnly && !s.deny && !slices.Contains(s.principals.keys, r.Key) {
 			continue
 		}
-		if (s.deny || effect == None) && s.covers(r, action, resource) {
-			if effect, by = Allow, s.name(i); s.deny {
-				return Deny, by
+		if (s.deny || effect == None) && s.appliesTo(r, action, resource) {
+			if effect, decidedBy = Allow, s.displayName(i); s.deny {
+				return Deny, decidedBy
 			}
 		}
 		if r.matcher.steps > stepsMax {
-			return Deny, s.name(i) + ", whose patterns take too long to compare with this request,"
+			return Deny, s.displayName(i) + ", whose patterns take too long to compare with this request,"
 		}
 	}
-	return effect, by
+	return effect, decidedBy
 }
 
-// statement is one statement of a policy.
+// statement is a parsed policy statement.
 type statement struct {
 	sid        string
 	deny       bool
-	principals principals
-	actions    set // in lower case
-	resources  set
+	principals principalSet
+	actions    patternSet // in lower case
+	resources  patternSet
 	conditions []condition
 }
 
-// name returns the name of the i-th statement for messages.
-func (s *statement) name(i int) string {
+// displayName returns the name used in messages for the statement at index i.
+func (s *statement) displayName(i int) string {
 	name := "statement " + strconv.Itoa(i+1)
 	if s.sid != "" {
 		name += " (" + s.sid + ")"
@@ -98,40 +100,41 @@ func (s *statement) name(i int) string {
 	return name
 }
 
-// covers reports whether the statement applies to a request.
-func (s *statement) covers(r *Request, action, resource string) bool {
-	if !s.principals.has(r.Key) || !s.actions.has(&r.matcher, action) ||
-		!s.resources.has(&r.matcher, resource) {
+// appliesTo reports whether a request matches the statement's principals, actions, resources and conditions.
+func (s *statement) appliesTo(r *Request, action, resource string) bool {
+	if !s.principals.contains(r.Key) || !s.actions.contains(&r.matcher, action) ||
+		!s.resources.contains(&r.matcher, resource) {
 		return false
 	}
 	for i := range s.conditions {
-		if !s.conditions[i].holds(r) {
+		if !s.conditions[i].evaluate(r) {
 			return false
 		}
 	}
 	return true
 }
 
-// principals are access keys, or with not all other keys.
-type principals struct {
-	not      bool
-	everyone bool // also those without a key
+// principalSet is the set of access keys in a Principal element or, if negated, the keys not in a
+// NotPrincipal element.
+type principalSet struct {
+	negated  bool
+	everyone bool // includes anonymous requests
 	keys     []string
 }
 
-// has reports whether a key, or the empty key of unsigned requests, is one of them.
-func (p *principals) has(key string) bool {
-	return (p.everyone || key != "" && slices.Contains(p.keys, key)) != p.not
+// contains reports whether the set includes key, which is empty for an anonymous request.
+func (p *principalSet) contains(key string) bool {
+	return (p.everyone || key != "" && slices.Contains(p.keys, key)) != p.negated
 }
 
-// Names reports whether a statement allows something to this key by name.
-func (p *Policy) Names(key string) bool {
+// NamesKey reports whether an Allow statement explicitly names the access key.
+func (p *Policy) NamesKey(key string) bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
 		return !s.deny && slices.Contains(s.principals.keys, key)
 	})
 }
 
-// Keys returns the access keys that the policy names, sorted, each once.
+// Keys returns the access key IDs named in the policy, sorted and without duplicates.
 func (p *Policy) Keys() (keys []string) {
 	if p == nil {
 		return nil
@@ -147,12 +150,12 @@ func (p *Policy) Keys() (keys []string) {
 //
 // Source: "Blocking public access" in the S3 user guide.
 type PublicAccessBlock struct {
-	// BlockPublicAcls refuses access control lists that make something public.
+	// BlockPublicAcls rejects requests that set a public ACL.
 	BlockPublicAcls bool `cbor:"1,keyasint,omitempty"`
-	// IgnorePublicAcls changes nothing: no access control list allows anything here.
+	// IgnorePublicAcls has no effect, because ACLs never grant access in granary.
 	IgnorePublicAcls bool `cbor:"2,keyasint,omitempty"`
-	// BlockPublicPolicy refuses policies that make something public.
+	// BlockPublicPolicy rejects requests that set a public bucket policy.
 	BlockPublicPolicy bool `cbor:"3,keyasint,omitempty"`
-	// RestrictPublicBuckets lets a public policy allow requests only to the keys that it names.
+	// RestrictPublicBuckets limits a public policy to the access keys that it names explicitly.
 	RestrictPublicBuckets bool `cbor:"4,keyasint,omitempty"`
 }

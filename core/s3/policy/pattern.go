@@ -2,32 +2,33 @@ package policy
 
 import "strings"
 
-// stepsMax bounds the bytes that are compared for one request: about a millisecond. One match may need the
-// product of both lengths.
+// stepsMax limits the byte comparisons for one request to about a millisecond of work. A single match can
+// take the product of the pattern and text lengths.
 const stepsMax = 1 << 20
 
-// matcher counts the steps of matches. Beyond stepsMax its results are not valid.
+// matcher matches wildcard patterns and counts its steps. Its results are invalid once the count exceeds
+// stepsMax.
 type matcher struct{ steps int }
 
-// match reports whether s matches a pattern, in which * stands for any text and ? for any byte.
-func match(pattern, s string) bool { return new(matcher).match(pattern, s) }
+// matchPattern reports whether s matches a pattern, in which * stands for any text and ? for any byte.
+func matchPattern(pattern, s string) bool { return new(matcher).match(pattern, s) }
 
 func (m *matcher) match(pattern, s string) bool {
 	head, rest, wild := strings.Cut(pattern, "*")
 	if !wild {
-		return len(s) == len(pattern) && m.like(pattern, s)
+		return len(s) == len(pattern) && m.matchPrefix(pattern, s)
 	}
-	if !m.like(head, s) {
+	if !m.matchPrefix(head, s) {
 		return false
 	}
 	s = s[len(head):]
 	for {
 		var piece string
 		if piece, rest, wild = strings.Cut(rest, "*"); !wild {
-			return len(piece) <= len(s) && m.like(piece, s[len(s)-len(piece):])
+			return len(piece) <= len(s) && m.matchPrefix(piece, s[len(s)-len(piece):])
 		}
-		// The first match is the best one: it leaves the most text for the following parts.
-		for !m.like(piece, s) {
+		// The leftmost match is always best, because it leaves the most text for the rest of the pattern.
+		for !m.matchPrefix(piece, s) {
 			if len(s) <= len(piece) || m.steps > stepsMax {
 				return false
 			}
@@ -37,8 +38,8 @@ func (m *matcher) match(pattern, s string) bool {
 	}
 }
 
-// like reports whether s begins with a pattern without *.
-func (m *matcher) like(pattern, s string) bool {
+// matchPrefix reports whether a prefix of s matches a pattern that contains no *.
+func (m *matcher) matchPrefix(pattern, s string) bool {
 	if len(s) < len(pattern) {
 		return false
 	}
@@ -50,18 +51,18 @@ func (m *matcher) like(pattern, s string) bool {
 	return true
 }
 
-// set is a list of patterns, or with not everything but what they fit.
-type set struct {
-	not      bool
+// patternSet is the set of strings that match any of its patterns or, if negated, none of them.
+type patternSet struct {
+	negated  bool
 	patterns []string
 }
 
-// has reports whether s is in the set.
-func (t *set) has(m *matcher, s string) bool {
+// contains reports whether s is in the set.
+func (t *patternSet) contains(m *matcher, s string) bool {
 	for _, p := range t.patterns {
 		if m.match(p, s) {
-			return !t.not
+			return !t.negated
 		}
 	}
-	return t.not
+	return t.negated
 }

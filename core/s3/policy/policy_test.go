@@ -57,8 +57,9 @@ func with(elements string) string {
 	return `{"Version":"2012-10-17","Statement":[{` + strings.TrimPrefix(elements, ",") + `}]}`
 }
 
-// TestJudge: what a policy allows, and what it denies, written as -NAME. Of everything else it says nothing.
-func TestJudge(t *testing.T) {
+// TestEvaluate lists the requests that each policy allows and, written as -NAME, denies. All other requests
+// must have the effect None.
+func TestEvaluate(t *testing.T) {
 	all := make([]string, 0, len(requests))
 	for name := range requests {
 		all = append(all, name)
@@ -146,15 +147,15 @@ func TestJudge(t *testing.T) {
 		}
 		for name, r := range requests {
 			r.Bucket = "b"
-			if got, by := p.Judge(&r); got != want[name] {
+			if got, by := p.Evaluate(&r); got != want[name] {
 				t.Errorf("%s: %s: effect %d by %q, want %d", tt.name, name, got, by, want[name])
 			}
 		}
 	}
 }
 
-// TestParseRefuses: what is not understood is refused, and the element named.
-func TestParseRefuses(t *testing.T) {
+// TestParseRejectsUnsupportedElements checks that the error for an unsupported element names that element.
+func TestParseRejectsUnsupportedElements(t *testing.T) {
 	tests := []struct{ policy, fault string }{
 		{`{`, "not JSON: unexpected EOF"},
 		{`[]`, "not a JSON object"},
@@ -215,7 +216,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// TestPublic: a policy is public if strangers from everywhere may do something.
+// TestPublic checks that a policy is public if it allows any action to anonymous clients from any network.
 func TestPublic(t *testing.T) {
 	tests := []struct {
 		policy string
@@ -233,35 +234,35 @@ func TestPublic(t *testing.T) {
 	}
 	for _, tt := range tests {
 		p, err := Parse("b", tt.policy)
-		if err != nil || p.Public() != tt.public {
-			t.Errorf("%s: %v, %v", tt.policy, p.Public(), err)
+		if err != nil || p.IsPublic() != tt.public {
+			t.Errorf("%s: %v, %v", tt.policy, p.IsPublic(), err)
 		}
 	}
 }
 
-// TestUnreadable: a policy that a newer node understood denies everything here, since it may have denied it.
+// TestCostlyPatterns checks that a request is denied if matching its patterns takes too many steps.
 func TestCostlyPatterns(t *testing.T) {
 	p := Load("b", with(`"Condition":{"StringNotLike":{"aws:UserAgent":"*`+strings.Repeat("a", 999)+`b*"}}`))
 	for length, want := range map[int]Effect{1500: Allow, 3000: Deny} {
 		r := Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b", Object: "a",
 			Header: map[string][]string{"User-Agent": {strings.Repeat("a", length)}}}
-		if got, by := p.Judge(&r); got != want || r.matcher.steps > stepsMax+1000 {
+		if got, by := p.Evaluate(&r); got != want || r.matcher.steps > stepsMax+1000 {
 			t.Errorf("%d bytes: effect %d by %s, after %d steps", length, got, by, r.matcher.steps)
 		}
 	}
 }
 
-func TestUnreadable(t *testing.T) {
+func TestUnparsablePolicyDeniesAll(t *testing.T) {
 	document := with(`"Condition":{"StringEquals":{"s3:new":"x"}}`)
 	p := Load("b", document)
-	if got, _ := p.Judge(&Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b",
+	if got, _ := p.Evaluate(&Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b",
 		Object: "a"}); got != Deny {
 		t.Errorf("effect %d", got)
 	}
-	if p.Document() != document || p.Public() {
-		t.Errorf("%q, public %v", p.Document(), p.Public())
+	if p.Document() != document || p.IsPublic() {
+		t.Errorf("%q, public %v", p.Document(), p.IsPublic())
 	}
-	if p := Load("b", ""); p != nil || p.Document() != "" || p.Public() || p.Keys() != nil || p.Names("GK1") {
+	if p := Load("b", ""); p != nil || p.Document() != "" || p.IsPublic() || p.Keys() != nil || p.NamesKey("GK1") {
 		t.Errorf("no policy: %+v", p)
 	}
 }

@@ -6,24 +6,26 @@ import (
 	"slices"
 )
 
-// Prefix lengths, in bits, of the largest network to which a policy may give access without being public.
+// The prefix lengths of the largest IPv4 and IPv6 networks to which a policy may grant access without being
+// public.
 const (
-	confined4 = 8
-	confined6 = 32
+	nonPublicBitsIPv4 = 8
+	nonPublicBitsIPv6 = 32
 )
 
-// privateNetworks are not routed on the Internet, so they do not count towards that limit.
+// privateNetworks are not routed on the Internet, so access from them does not make a policy public.
 var privateNetworks = []netip.Prefix{
 	netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("100.64.0.0/10"),
 	netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("172.16.0.0/12"),
 	netip.MustParsePrefix("192.168.0.0/16"), netip.MustParsePrefix("fc00::/7"),
 }
 
-// Public reports whether the policy gives access to everybody: its Allow statements for "*" together admit
-// more Internet addresses than a /8 of IPv4 or a /32 of IPv6 has.
+// IsPublic reports whether the policy grants public access: its Allow statements for the principal "*"
+// together admit more Internet addresses than an IPv4 /8 or an IPv6 /32.
 //
-// Source: "The meaning of public" in the S3 user guide, which judges each network by itself.
-func (p *Policy) Public() bool {
+// Source: "The meaning of public" in the S3 user guide, which, unlike this function, evaluates each network
+// separately.
+func (p *Policy) IsPublic() bool {
 	if p == nil {
 		return false
 	}
@@ -31,10 +33,10 @@ func (p *Policy) Public() bool {
 	for i := range p.statements {
 		networks = append(networks, p.statements[i].openNetworks()...)
 	}
-	return exceedsConfinement(networks)
+	return exceedsPublicThreshold(networks)
 }
 
-// openNetworks returns the Internet networks from which the statement allows requests of everybody.
+// openNetworks returns the Internet networks from which the statement allows requests by any principal.
 func (s *statement) openNetworks() (networks []netip.Prefix) {
 	if s.deny || !s.principals.everyone {
 		return nil
@@ -59,9 +61,9 @@ func containsNetwork(outer, inner netip.Prefix) bool {
 	return outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
 }
 
-// exceedsConfinement reports whether the union of masked networks is larger than the limit of either address
-// family. It sorts its argument. An IPv6 network counts as at least a /56.
-func exceedsConfinement(networks []netip.Prefix) bool {
+// exceedsPublicThreshold reports whether the union of the masked networks exceeds the size at which a policy
+// becomes public, in either address family. It sorts its argument. An IPv6 network counts as at least a /56.
+func exceedsPublicThreshold(networks []netip.Prefix) bool {
 	const unitBits = 24 // a network at the limit has 1<<unitBits units
 	slices.SortFunc(networks, func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
@@ -73,9 +75,9 @@ func exceedsConfinement(networks []netip.Prefix) bool {
 			continue
 		}
 		counted = n
-		units, bits := &units4, n.Bits()-confined4
+		units, bits := &units4, n.Bits()-nonPublicBitsIPv4
 		if n.Addr().Is6() {
-			units, bits = &units6, n.Bits()-confined6
+			units, bits = &units6, n.Bits()-nonPublicBitsIPv6
 		}
 		if bits < 0 {
 			return true

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestPublicNetworks: networks count together, also across statements, and Private removes them.
+// TestPublicNetworks checks that networks are counted together, even across statements, and that
+// WithoutPublic removes them.
 func TestPublicNetworks(t *testing.T) {
 	var all []string
 	for i := range 256 {
@@ -34,12 +35,12 @@ func TestPublicNetworks(t *testing.T) {
 				strings.Join(networks, `","`)+`"]}}}`)
 		}
 		p, err := Parse("b", `{"Statement":[`+strings.Join(statements, ",")+`]}`)
-		if err != nil || p.Public() != tt.public {
-			t.Errorf("%s: public %v, %v", tt.name, p.Public(), err)
+		if err != nil || p.IsPublic() != tt.public {
+			t.Errorf("%s: public %v, %v", tt.name, p.IsPublic(), err)
 			continue
 		}
-		private, err := p.Private("b")
-		if err != nil || private.Public() || !tt.public && len(private.statements) != len(p.statements) {
+		private, err := p.WithoutPublic("b")
+		if err != nil || private.IsPublic() || !tt.public && len(private.statements) != len(p.statements) {
 			t.Errorf("%s: Private returned %s, %v", tt.name, private.Document(), err)
 		}
 	}

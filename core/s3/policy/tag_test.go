@@ -8,9 +8,9 @@ import (
 	"granary/core/s3/tagging"
 )
 
-// TestTags: conditions on the tags of an object, and on those that a request gives one. The object is read
-// only if a statement that is otherwise about the request names its tags.
-func TestTags(t *testing.T) {
+// TestTagConditions tests conditions on existing object tags and on request tags. The object's tags are read
+// only if an otherwise matching statement refers to them.
+func TestTagConditions(t *testing.T) {
 	for _, tt := range []struct {
 		condition, existing, sent string
 		want, reads               bool
@@ -48,12 +48,12 @@ func TestTags(t *testing.T) {
 		if tt.sent != "" {
 			r.Header["X-Amz-Tagging"] = strings.Fields(tt.sent)
 		}
-		if effect, _ := p.Judge(&r); (effect == Allow) != tt.want || reads != tt.reads {
+		if effect, _ := p.Evaluate(&r); (effect == Allow) != tt.want || reads != tt.reads {
 			t.Errorf("%s of %q, sent %q: effect %d, read %v", tt.condition, tt.existing, tt.sent, effect,
 				reads)
 		}
 		r.Action, reads = "s3:PutObject", false
-		if effect, _ := p.Judge(&r); effect != None || reads {
+		if effect, _ := p.Evaluate(&r); effect != None || reads {
 			t.Errorf("%s: effect %d on another action, read %v", tt.condition, effect, reads)
 		}
 	}

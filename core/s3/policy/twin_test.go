@@ -49,8 +49,8 @@ func (s *plain) covers(r *Request) bool {
 	return !ok || !sent || !anyLike(want, prefix)
 }
 
-// TestTwin compares what is judged with the slow and obvious way, for any policy and request.
-func TestTwin(t *testing.T) {
+// TestEvaluateMatchesReference compares Evaluate with a naive implementation on random policies and requests.
+func TestEvaluateMatchesReference(t *testing.T) {
 	some := func(of ...string) *rapid.Generator[[]string] {
 		return rapid.SliceOfN(rapid.SampledFrom(of), 1, 3)
 	}
@@ -93,7 +93,7 @@ func TestTwin(t *testing.T) {
 				want = max(want, effect)
 			}
 		}
-		if got, by := p.Judge(&r); got != want {
+		if got, by := p.Evaluate(&r); got != want {
 			t.Fatalf("effect %d by %q, want %d", got, by, want)
 		}
 	})
@@ -110,7 +110,7 @@ func FuzzMatch(f *testing.F) {
 		if strings.ContainsFunc(pattern+s, func(r rune) bool { return r >= 0x80 }) {
 			return // a byte here, a character there
 		}
-		if got := match(pattern, s); got != fits(pattern, s) {
+		if got := matchPattern(pattern, s); got != fits(pattern, s) {
 			t.Errorf("match(%q, %q) = %v", pattern, s, got)
 		}
 	})
@@ -133,8 +133,8 @@ func FuzzParse(f *testing.F) {
 		}
 		for _, r := range requests {
 			r.Bucket, r.Key = "b", key
-			effect, by := p.Judge(&r)
-			if again, _ := Load("b", p.Document()).Judge(&r); again != effect ||
+			effect, by := p.Evaluate(&r)
+			if again, _ := Load("b", p.Document()).Evaluate(&r); again != effect ||
 				(effect == None) != (by == "") {
 				t.Errorf("effect %d by %q, then %d", effect, by, again)
 			}
@@ -149,7 +149,7 @@ func BenchmarkLoad(b *testing.B) {
 	r := Request{Action: "s3:GetObject", Bucket: "b", Object: "a/b/c"}
 	b.ReportAllocs()
 	for b.Loop() {
-		if effect, _ := Load("b", document).Judge(&r); effect != Allow {
+		if effect, _ := Load("b", document).Evaluate(&r); effect != Allow {
 			b.Fatal(effect)
 		}
 	}

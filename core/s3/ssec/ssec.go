@@ -1,10 +1,9 @@
-// Package ssec encrypts content under keys that clients keep: S3's server-side encryption with
-// customer-provided keys (SSE-C).
+// Package ssec implements S3's server-side encryption with customer-provided keys (SSE-C).
 //
-// A Key comes with a request and is never stored. Without it, sealed content cannot be read, nor changed
-// unnoticed. DESIGN.md has the threat model and the reasons.
+// A Key is supplied with each request and is never stored. Without it, encrypted content can be neither read
+// nor modified undetected. DESIGN.md describes the threat model and the rationale.
 //
-// Everything is a pure function of its arguments, and safe for concurrent use.
+// All functions are pure and safe for concurrent use.
 package ssec
 
 import (
@@ -22,39 +21,39 @@ import (
 )
 
 const (
-	// KeySize is the length of a customer's key, in bytes.
+	// KeySize is the length of a customer-provided key, in bytes.
 	KeySize = 32
 	// SaltSize is the length of the salt of a message, in bytes.
 	SaltSize = 16
-	// Overhead is the growth of a message in bytes: its tag and its salt.
+	// Overhead is the number of bytes that Seal adds to a message: the authentication tag and the salt.
 	Overhead = tagSize + SaltSize
 
 	tagSize = 16
 )
 
-// ErrOpen means that a message was changed, or was sealed with another key or for another context.
+// ErrOpen means that a message was modified, or was sealed with a different key or context.
 var ErrOpen = errors.New("encrypted content does not open: another key, or changed")
 
-// Key is a customer's key. It prints as a placeholder, so that no log can hold it.
+// Key is a customer-provided encryption key. It prints as a placeholder, so that it cannot leak into logs.
 type Key struct{ secret [KeySize]byte }
 
-// New returns the key with these bytes.
+// New returns the Key with the given secret bytes.
 func New(secret [KeySize]byte) *Key { return &Key{secret} }
 
-// Format implements fmt.Formatter for every verb.
+// Format implements fmt.Formatter, printing a placeholder for every verb.
 func (k Key) Format(f fmt.State, _ rune) { io.WriteString(f, "[customer key]") }
 
-// Seal encrypts a message in place and appends its tag and salt; it allocates where message has no room for
-// Overhead more bytes. Salt is SaltSize unpredictable bytes, drawn for this message alone, or what Salt
-// returns for it. The message opens only for the same context, which is not stored.
+// Seal encrypts a message in place and appends its tag and salt. It allocates if message lacks the capacity
+// for Overhead more bytes. salt must be SaltSize unpredictable bytes used only for this message, or the
+// result of DeriveSalt for it. Decryption requires the same context, which is not stored.
 func (k *Key) Seal(salt, context, message []byte) []byte {
-	sealed := k.aead(salt, context).Seal(message[:0], make([]byte, nonceSize), message, nil)
+	sealed := k.messageCipher(salt, context).Seal(message[:0], make([]byte, nonceSize), message, nil)
 	return append(sealed, salt...)
 }
 
-// Salt derives a salt from context and message, for a message that must be sealed equally each time. Without
-// the key the salt reveals nothing.
-func (k *Key) Salt(context, message []byte) []byte {
+// DeriveSalt derives a salt from the context and message, for a message whose ciphertext must be
+// deterministic. Without the key, the salt reveals no information about the message.
+func (k *Key) DeriveSalt(context, message []byte) []byte {
 	h := hmac.New(sha256.New, k.secret[:])
 	h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(context))))
 	h.Write(context)
@@ -62,15 +61,15 @@ func (k *Key) Salt(context, message []byte) []byte {
 	return h.Sum(nil)[:SaltSize]
 }
 
-// Open decrypts a message of this context, in place.
+// Open authenticates and decrypts a message in place, given the context with which it was sealed.
 //
-// Errors: ErrOpen; sealed is overwritten then.
+// Errors: ErrOpen, in which case sealed may have been overwritten.
 func (k *Key) Open(context, sealed []byte) ([]byte, error) {
 	if len(sealed) < Overhead {
 		return nil, ErrOpen
 	}
 	body, salt := sealed[:len(sealed)-SaltSize], sealed[len(sealed)-SaltSize:]
-	message, err := k.aead(salt, context).Open(body[:0], make([]byte, nonceSize), body, nil)
+	message, err := k.messageCipher(salt, context).Open(body[:0], make([]byte, nonceSize), body, nil)
 	if err != nil {
 		return nil, ErrOpen
 	}
@@ -79,8 +78,9 @@ func (k *Key) Open(context, sealed []byte) ([]byte, error) {
 
 const nonceSize = 12
 
-// aead returns the cipher of one message. Its key is used once, so its nonce is zero.
-func (k *Key) aead(salt, context []byte) cipher.AEAD {
+// messageCipher returns the AES-GCM cipher for one message. Each derived key is used only once, so a zero
+// nonce is safe.
+func (k *Key) messageCipher(salt, context []byte) cipher.AEAD {
 	key, err := hkdf.Key(sha256.New, k.secret[:], salt, "granary SSE-C 1 "+string(context), KeySize)
 	if err != nil {
 		rt.Break("ssec: derive the key of a message: %v", err)

@@ -13,8 +13,8 @@ import (
 
 var testKey = New([KeySize]byte([]byte("0123456789abcdef0123456789abcdef")))
 
-// TestKnownAnswer: what is stored today opens for ever. The value was computed by other code, in Python: HKDF
-// with SHA-256, then AES-256-GCM with a nonce of zeros.
+// TestKnownAnswer pins the stored format. The expected value was computed independently in Python: HKDF with
+// SHA-256, then AES-256-GCM with a zero nonce.
 func TestKnownAnswer(t *testing.T) {
 	salt := []byte("salt of 16 bytes")
 	got := hex.EncodeToString(testKey.Seal(salt, []byte("context"), []byte("plain text")))
@@ -25,13 +25,13 @@ func TestKnownAnswer(t *testing.T) {
 	}
 }
 
-// TestRoundTrip: every message opens in place for its context, and nothing else does for any other key,
-// context or changed bit.
+// TestRoundTrip checks that every message decrypts in place with its own key and context, and fails with any
+// other key, context or flipped bit.
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		message := rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(t, "message")
 		context := rapid.SliceOfN(rapid.Byte(), 0, 50).Draw(t, "context")
-		salt := testKey.Salt(context, message)
+		salt := testKey.DeriveSalt(context, message)
 		sealed := testKey.Seal(salt, context, bytes.Clone(message))
 		if len(sealed) != len(message)+Overhead {
 			t.Fatalf("%d bytes became %d", len(message), len(sealed))
@@ -56,7 +56,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestKeyIsNotPrinted: no verb shows the key.
+// TestKeyIsNotPrinted checks that no format verb reveals the key.
 func TestKeyIsNotPrinted(t *testing.T) {
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
 		for _, v := range []any{testKey, *testKey, struct{ K *Key }{testKey}} {

@@ -1,4 +1,5 @@
-// Package tagging has the tags of objects and buckets: pairs of a key and a value, each key once.
+// Package tagging implements S3 object and bucket tagging. A tag set is a list of key-value pairs with unique
+// keys.
 //
 // Source: "Categorizing your objects using tags" in the S3 user guide.
 package tagging
@@ -12,7 +13,8 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of S3: the tags of an object and of a bucket, and the characters of a key and of a value.
+// S3's limits on the number of tags per object and per bucket, and on the number of characters in a tag key
+// and value.
 const (
 	ObjectMax = 10
 	BucketMax = 50
@@ -20,20 +22,20 @@ const (
 	ValueMax  = 256
 )
 
-// ErrInvalid means that tags break a rule of S3.
+// ErrInvalid means that a tag set violates S3's constraints.
 var ErrInvalid = errors.New("invalid tag")
 
-// Tag is one tag.
+// Tag is a key-value pair attached to an object or bucket.
 type Tag struct {
 	Key   string `cbor:"1,keyasint" json:"key"`
 	Value string `cbor:"2,keyasint,omitempty" json:"value"`
 }
 
-// Set is a list of tags, in the order of the client.
+// Set is a list of tags, in the order supplied by the client.
 type Set []Tag
 
-// Parse parses the form of the header x-amz-tagging: "key=value&key=value", each part escaped as in a query.
-// It checks no limits.
+// Parse parses the value of an x-amz-tagging header: "key=value&key=value", escaped like a URL query. It does
+// not check limits.
 //
 // Errors: ErrInvalid.
 func Parse(header string) (set Set, err error) {
@@ -54,7 +56,7 @@ func Parse(header string) (set Set, err error) {
 	return set, nil
 }
 
-// String returns the tags in the form of Parse; empty for none.
+// String formats the tags as the value of an x-amz-tagging header. An empty set yields "".
 func (s Set) String() string {
 	var b strings.Builder
 	for i, t := range s {
@@ -66,7 +68,7 @@ func (s Set) String() string {
 	return b.String()
 }
 
-// Get returns the value of a key, and whether there is one.
+// Get returns the value of the tag with the given key, and whether that tag exists.
 func (s Set) Get(key string) (value string, ok bool) {
 	for _, t := range s {
 		if t.Key == key {
@@ -76,18 +78,18 @@ func (s Set) Get(key string) (value string, ok bool) {
 	return "", false
 }
 
-// Check checks each tag, and that no key is there twice.
+// Check validates the key and value of each tag, and rejects duplicate keys.
 //
 // Errors: ErrInvalid.
 func (s Set) Check() error {
 	for i, t := range s {
 		switch {
-		case t.Key == "" || !valid(t.Key, KeyMax):
+		case t.Key == "" || !isValidText(t.Key, KeyMax):
 			return fmt.Errorf("%w: the key %.40q: want 1 to %d letters, digits, spaces and _.:/=+-@",
 				ErrInvalid, t.Key, KeyMax)
 		case strings.HasPrefix(strings.ToLower(t.Key), "aws:"):
 			return fmt.Errorf("%w: the key %.40q: aws: is reserved", ErrInvalid, t.Key)
-		case !valid(t.Value, ValueMax):
+		case !isValidText(t.Value, ValueMax):
 			return fmt.Errorf("%w: the value of %.40q: want up to %d letters, digits, spaces and _.:/=+-@",
 				ErrInvalid, t.Key, ValueMax)
 		}
@@ -98,10 +100,10 @@ func (s Set) Check() error {
 	return nil
 }
 
-// valid reports whether a text has only allowed characters, and at most so many.
-func valid(s string, most int) bool {
-	refused := func(r rune) bool {
+// isValidText reports whether s has at most maxRunes characters, all of which are allowed in tags.
+func isValidText(s string, maxRunes int) bool {
+	disallowed := func(r rune) bool {
 		return !unicode.In(r, unicode.L, unicode.N, unicode.Z) && !strings.ContainsRune("_.:/=+-@", r)
 	}
-	return utf8.ValidString(s) && utf8.RuneCountInString(s) <= most && !strings.ContainsFunc(s, refused)
+	return utf8.ValidString(s) && utf8.RuneCountInString(s) <= maxRunes && !strings.ContainsFunc(s, disallowed)
 }

@@ -20,7 +20,7 @@ type Upload struct {
 	ID string
 	// Stored holds the parts that earlier attempts uploaded, by part number. It is empty for a new upload.
 	Stored map[int]client.Part
-	// Parts lists the parts added so far, for client.Bucket.Complete.
+	// Parts lists the parts added so far, for client.Bucket.CompleteUpload.
 	Parts []client.Part
 }
 
@@ -28,9 +28,9 @@ type Upload struct {
 func Resume(ctx context.Context, b *client.Bucket, key, id string) (*Upload, error) {
 	u := &Upload{ID: id, Stored: map[int]client.Part{}}
 	for last := 0; ; {
-		page, err := b.Parts(ctx, key, id, last)
+		page, err := b.ListParts(ctx, key, id, last)
 		switch {
-		case client.Absent(err):
+		case client.IsNotFound(err):
 			return nil, nil
 		case err != nil:
 			return nil, err
@@ -63,7 +63,7 @@ func (u *Upload) Verify(sourceETag func() (string, error)) error {
 		return nil
 	}
 	etag, err := sourceETag()
-	if err == nil && etag != client.ETagOf(u.Parts) {
+	if err == nil && etag != client.MultipartETag(u.Parts) {
 		return ErrStaleParts
 	}
 	return err

@@ -1,8 +1,8 @@
-// Package website says how a bucket is served as a web site, as S3 does it: the key of a path, redirects, and
-// the document for errors.
+// Package website implements the rules of S3 static website hosting: index documents, redirects and the error
+// document.
 //
-// Everything is a pure function of its arguments. It decides nothing about access: a site shows what an
-// unsigned GetObject may read.
+// All functions are pure. The package makes no access decisions: a website serves only the objects that an
+// anonymous GetObject may read.
 //
 // Source: S3's "Hosting a static website" and the elements of its WebsiteConfiguration.
 package website

@@ -9,81 +9,84 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of a configuration.
+// Limits on a website configuration.
 const (
 	rulesMax = 50
-	textMax  = 1024 // bytes of any one text, as of a key
+	textMax  = 1024 // bytes per string, the same as for an object key
 )
 
-// redirects are the valid statuses of a redirect.
-var redirects = []int{301, 302, 303, 307, 308}
+// redirectStatuses lists the HTTP status codes allowed in a routing rule.
+var redirectStatuses = []int{301, 302, 303, 307, 308}
 
-// Site is the configuration of one bucket. It has an index document, or redirects all requests.
-type Site struct {
-	// Index is the name of the document for a folder, such as index.html.
+// Config is a bucket's website configuration. It either has an index document or redirects all requests.
+type Config struct {
+	// Index is the name of the index document served for a folder, such as index.html.
 	Index string `cbor:"1,keyasint,omitempty"`
-	// Error is the key of the document for errors; empty: a plain page.
+	// Error is the key of the error document. If empty, a plain error page is served.
 	Error string `cbor:"2,keyasint,omitempty"`
-	// All is the target of all requests; nil: the site has pages of its own.
+	// All, if not nil, is the target to which all requests are redirected (RedirectAllRequestsTo).
 	All *Target `cbor:"3,keyasint,omitempty"`
-	// Rules redirect some requests; the first matching one counts.
+	// Rules holds the routing rules. The first matching rule applies.
 	Rules []Rule `cbor:"4,keyasint,omitempty"`
 }
 
-// Target is the target of a redirect.
+// Target is the host and protocol to which a request is redirected.
 type Target struct {
-	Host     string `cbor:"1,keyasint,omitempty"` // empty: the one that was asked
-	Protocol string `cbor:"2,keyasint,omitempty"` // http or https; empty: that of the request
+	Host     string `cbor:"1,keyasint,omitempty"` // defaults to the request's host
+	Protocol string `cbor:"2,keyasint,omitempty"` // http or https; defaults to the request's
 }
 
-// Rule redirects the requests that match its condition.
+// Rule is a routing rule, which redirects the requests that match its condition.
 type Rule struct {
-	// Prefix is the prefix of matching keys; empty: all.
+	// Prefix restricts the rule to keys with this prefix. If empty, all keys match.
 	Prefix string `cbor:"1,keyasint,omitempty"`
-	// Error is the status of matching errors; 0: the rule applies before anything is read.
+	// Error restricts the rule to requests that fail with this HTTP status. If 0, the rule applies before the
+	// object is read.
 	Error int `cbor:"2,keyasint,omitempty"`
 
 	Target Target `cbor:"3,keyasint"`
-	// Status is that of the answer; 0: 301.
+	// Status is the HTTP status of the redirect; 0 means 301.
 	Status int `cbor:"4,keyasint,omitempty"`
-	// Key replaces the whole key, NewPrefix what Prefix has matched; at most one is set.
+	// Key replaces the whole key, and NewPrefix replaces the part matched by Prefix. At most one of them is
+	// set.
 	Key       *string `cbor:"5,keyasint,omitempty"`
 	NewPrefix *string `cbor:"6,keyasint,omitempty"`
 }
 
-// Redirect is the answer that redirects a client.
+// Redirect is the status and Location header of a redirect response.
 type Redirect struct {
 	Status   int
 	Location string
 }
 
-// Request has the parts of a request that a redirect needs.
+// Request holds the parts of a website request that determine its redirect.
 type Request struct {
-	Key  string // as asked for: a folder's ends with a slash or is empty
-	Host string // with the port
+	Key  string // as requested; for a folder, empty or ending in a slash
+	Host string // including the port
 	TLS  bool
 }
 
-// ErrInvalid is the kind of every fault of a configuration.
+// ErrInvalid is wrapped by every validation error of this package.
 var ErrInvalid = errors.New("invalid website configuration")
 
-// Document returns the key of the object for a path's key: the index of a folder, or the key itself.
-func (s *Site) Document(key string) string {
+// ObjectKey returns the key of the object to serve for a requested key: the index document for a folder, and
+// otherwise the key itself.
+func (s *Config) ObjectKey(key string) string {
 	if key == "" || strings.HasSuffix(key, "/") {
 		return key + s.Index
 	}
 	return key
 }
 
-// Redirect returns the redirect of a request, if any. status is 0 before anything was read, then the status
-// of the error.
-func (s *Site) Redirect(r Request, status int) (to Redirect, ok bool) {
+// Redirect returns the redirect for a request, if any. Call it with status 0 before reading the object, and
+// again with the HTTP status if the read fails.
+func (s *Config) Redirect(r Request, status int) (to Redirect, ok bool) {
 	if s.All != nil {
-		return Redirect{301, s.All.location(r, r.Key)}, true
+		return Redirect{301, s.All.redirectURL(r, r.Key)}, true
 	}
 	for i := range s.Rules {
 		if rule := &s.Rules[i]; rule.Error == status && strings.HasPrefix(r.Key, rule.Prefix) {
-			to = Redirect{rule.Status, rule.Target.location(r, rule.key(r.Key))}
+			to = Redirect{rule.Status, rule.Target.redirectURL(r, rule.rewriteKey(r.Key))}
 			if to.Status == 0 {
 				to.Status = 301
 			}
@@ -93,8 +96,8 @@ func (s *Site) Redirect(r Request, status int) (to Redirect, ok bool) {
 	return to, false
 }
 
-// key returns the target key of a request for another one.
-func (r *Rule) key(key string) string {
+// rewriteKey returns the key to which the rule redirects a request for key.
+func (r *Rule) rewriteKey(key string) string {
 	switch {
 	case r.Key != nil:
 		return *r.Key
@@ -104,8 +107,9 @@ func (r *Rule) key(key string) string {
 	return key
 }
 
-// location returns the URL of a key at the target.
-func (t *Target) location(r Request, key string) string {
+// redirectURL returns the URL of key at the target. It is relative if the target sets neither host nor
+// protocol.
+func (t *Target) redirectURL(r Request, key string) string {
 	host, protocol := t.Host, t.Protocol
 	if host == "" && protocol == "" {
 		return Path(key)
@@ -121,7 +125,8 @@ func (t *Target) location(r Request, key string) string {
 	return protocol + "://" + host + Path(key)
 }
 
-// Path returns the path of a key, escaped. It never begins with two slashes, which would name a host.
+// Path returns the escaped URL path of a key. The result never starts with two slashes, which a browser would
+// interpret as a host name.
 func Path(key string) string {
 	path := (&url.URL{Path: "/" + key}).EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "//"); ok {
@@ -130,25 +135,25 @@ func Path(key string) string {
 	return path
 }
 
-// Check reports all faults of a configuration.
+// Check validates the configuration and reports up to ten problems together.
 //
 // Errors: ErrInvalid.
-func (s *Site) Check() error {
-	var f faults
+func (s *Config) Check() error {
+	var f validator
 	if s.All != nil {
-		f.when(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
+		f.addIf(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
 			"RedirectAllRequestsTo goes with no other element")
-		f.when(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
-		f.target("RedirectAllRequestsTo", s.All)
+		f.addIf(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
+		f.checkTarget("RedirectAllRequestsTo", s.All)
 	} else {
-		f.when(s.Index == "" || strings.Contains(s.Index, "/"),
+		f.addIf(s.Index == "" || strings.Contains(s.Index, "/"),
 			"IndexDocument needs a Suffix without slash, as index.html")
 	}
-	f.text("Suffix", s.Index)
-	f.text("Key of the ErrorDocument", s.Error)
-	f.when(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
+	f.checkText("Suffix", s.Index)
+	f.checkText("Key of the ErrorDocument", s.Error)
+	f.addIf(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
 	for i := range s.Rules {
-		f.rule(fmt.Sprintf("routing rule %d: ", i+1), &s.Rules[i])
+		f.checkRule(fmt.Sprintf("routing rule %d: ", i+1), &s.Rules[i])
 	}
 	if len(f) == 0 {
 		return nil
@@ -156,53 +161,53 @@ func (s *Site) Check() error {
 	return fmt.Errorf("%w: %s", ErrInvalid, strings.Join(f[:min(len(f), 10)], "; "))
 }
 
-// faults are all that is wrong.
-type faults []string
+// validator collects the problems found in a website configuration.
+type validator []string
 
-func (f *faults) when(wrong bool, format string, args ...any) {
-	if wrong {
+func (f *validator) addIf(invalid bool, format string, args ...any) {
+	if invalid {
 		*f = append(*f, fmt.Sprintf(format, args...))
 	}
 }
 
-func (f *faults) text(what, text string) {
-	f.when(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
-		what, textMax)
+func (f *validator) checkText(element, text string) {
+	f.addIf(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
+		element, textMax)
 }
 
-func (f *faults) target(what string, t *Target) {
-	f.when(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
-		"%s: Protocol %.40q: want http or https", what, t.Protocol)
-	f.when(len(t.Host) > 255 || strings.ContainsFunc(t.Host, notOfHost),
-		"%s: HostName %.80q: want a host name, with or without port", what, t.Host)
+func (f *validator) checkTarget(element string, t *Target) {
+	f.addIf(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
+		"%s: Protocol %.40q: want http or https", element, t.Protocol)
+	f.addIf(len(t.Host) > 255 || strings.ContainsFunc(t.Host, isInvalidHostRune),
+		"%s: HostName %.80q: want a host name, with or without port", element, t.Host)
 }
 
-// notOfHost reports whether a character does not occur in a host with port.
-func notOfHost(r rune) bool {
+// isInvalidHostRune reports whether r is not allowed in a host name with optional port.
+func isInvalidHostRune(r rune) bool {
 	return r <= ' ' || r > '~' || strings.ContainsRune(`/\?#@"<>%`, r)
 }
 
-func (f *faults) rule(what string, r *Rule) {
-	f.target(what+"Redirect", &r.Target)
-	f.text(what+"KeyPrefixEquals", r.Prefix)
-	f.when(r.Error != 0 && (r.Error < 400 || r.Error > 599),
-		"%sHttpErrorCodeReturnedEquals %d: want 400 to 599", what, r.Error)
-	f.when(r.Status != 0 && !slices.Contains(redirects, r.Status),
-		"%sHttpRedirectCode %d: want 301, 302, 303, 307 or 308", what, r.Status)
-	f.when(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", what)
-	f.when(r.Key == nil && r.NewPrefix == nil && r.Target == (Target{}) && r.Status == 0,
-		"%sRedirect is empty", what)
+func (f *validator) checkRule(prefix string, r *Rule) {
+	f.checkTarget(prefix+"Redirect", &r.Target)
+	f.checkText(prefix+"KeyPrefixEquals", r.Prefix)
+	f.addIf(r.Error != 0 && (r.Error < 400 || r.Error > 599),
+		"%sHttpErrorCodeReturnedEquals %d: want 400 to 599", prefix, r.Error)
+	f.addIf(r.Status != 0 && !slices.Contains(redirectStatuses, r.Status),
+		"%sHttpRedirectCode %d: want 301, 302, 303, 307 or 308", prefix, r.Status)
+	f.addIf(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", prefix)
+	f.addIf(r.Key == nil && r.NewPrefix == nil && r.Target == (Target{}) && r.Status == 0,
+		"%sRedirect is empty", prefix)
 	for _, text := range []*string{r.Key, r.NewPrefix} {
 		if text != nil {
-			f.text(what+"the new key", *text)
+			f.checkText(prefix+"the new key", *text)
 		}
 	}
 }
 
-// locationMax is the most bytes of the location that an object may have.
+// locationMax is the maximum length of an object's redirect location, in bytes.
 const locationMax = 2 << 10
 
-// CheckLocation checks the redirect location of an object.
+// CheckLocation validates an object's website redirect location.
 //
 // Errors: ErrInvalid.
 func CheckLocation(location string) error {

@@ -9,7 +9,7 @@ import (
 
 func text(s string) *string { return &s }
 
-var docs = Site{Index: "index.html", Error: "error.html", Rules: []Rule{
+var docs = Config{Index: "index.html", Error: "error.html", Rules: []Rule{
 	{Prefix: "old/", NewPrefix: text("new/")},
 	{Prefix: "gone/", Error: 404, Target: Target{Host: "archive.example"}, Status: 302},
 	{Prefix: "secret/", Target: Target{Protocol: "https"}, Key: text("")},
@@ -18,9 +18,9 @@ var docs = Site{Index: "index.html", Error: "error.html", Rules: []Rule{
 }}
 
 func TestRedirect(t *testing.T) {
-	all := Site{All: &Target{Host: "example.org"}}
+	all := Config{All: &Target{Host: "example.org"}}
 	tests := []struct {
-		site   Site
+		site   Config
 		key    string
 		tls    bool
 		status int
@@ -37,7 +37,7 @@ func TestRedirect(t *testing.T) {
 		{docs, "b", false, 503, "307 https://status.example:8443/b"},
 		{all, "", false, 0, "301 http://example.org/"},
 		{all, "a/", true, 0, "301 https://example.org/a/"},
-		{Site{Rules: []Rule{{Prefix: "x", NewPrefix: text("")}}}, "x/evil.example/", false, 0,
+		{Config{Rules: []Rule{{Prefix: "x", NewPrefix: text("")}}}, "x/evil.example/", false, 0,
 			"301 /%2Fevil.example/"},
 	}
 	for _, c := range tests {
@@ -49,34 +49,34 @@ func TestRedirect(t *testing.T) {
 	}
 }
 
-func TestDocument(t *testing.T) {
+func TestObjectKey(t *testing.T) {
 	for key, want := range map[string]string{"": "index.html", "docs/": "docs/index.html", "docs": "docs",
 		"a.html": "a.html"} {
-		if got := docs.Document(key); got != want {
+		if got := docs.ObjectKey(key); got != want {
 			t.Errorf("%q: %q, want %q", key, got, want)
 		}
 	}
 }
 
 func TestCheck(t *testing.T) {
-	index := func(rules ...Rule) Site { return Site{Index: "i", Rules: rules} }
+	index := func(rules ...Rule) Config { return Config{Index: "i", Rules: rules} }
 	many := make([]Rule, rulesMax+1)
 	for i := range many {
 		many[i].Status = 302
 	}
 	tests := []struct {
-		site Site
+		site Config
 		want string // part of the error; empty: none
 	}{
 		{docs, ""},
-		{Site{All: &Target{Host: "a", Protocol: "https"}}, ""},
-		{Site{}, "IndexDocument"},
-		{Site{Index: "a/b"}, "IndexDocument"},
-		{Site{All: &Target{Host: "a"}, Index: "b"}, "no other element"},
-		{Site{All: &Target{}}, "HostName"},
-		{Site{All: &Target{Host: "a/b"}}, "HostName"},
-		{Site{All: &Target{Host: "a", Protocol: "ftp"}}, "Protocol"},
-		{Site{Index: "i", Error: strings.Repeat("e", textMax+1)}, "ErrorDocument"},
+		{Config{All: &Target{Host: "a", Protocol: "https"}}, ""},
+		{Config{}, "IndexDocument"},
+		{Config{Index: "a/b"}, "IndexDocument"},
+		{Config{All: &Target{Host: "a"}, Index: "b"}, "no other element"},
+		{Config{All: &Target{}}, "HostName"},
+		{Config{All: &Target{Host: "a/b"}}, "HostName"},
+		{Config{All: &Target{Host: "a", Protocol: "ftp"}}, "Protocol"},
+		{Config{Index: "i", Error: strings.Repeat("e", textMax+1)}, "ErrorDocument"},
 		{index(Rule{}), "Redirect is empty"},
 		{index(Rule{Key: text("a"), NewPrefix: text("b")}), "excludes"},
 		{index(Rule{Status: 200}), "HttpRedirectCode"},

@@ -19,13 +19,13 @@ var ErrUnassigned = errors.New("no in-sync replica of the bucket is reachable")
 
 // Topology locates replicas. *membership.Cluster implements it.
 type Topology interface {
-	// First returns the first reachable replica of a partition that holds all acknowledged data.
-	First(layout.Prefix) (rt.NodeID, bool)
+	// FirstInSyncReplica returns the first reachable replica of a partition that holds all acknowledged data.
+	FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool)
 }
 
 // Node returns the node to which a bucket is assigned, or ErrUnassigned.
 func Node(t Topology, b bucket.BucketID) (rt.NodeID, error) {
-	node, ok := t.First(object.PrefixOf(b))
+	node, ok := t.FirstInSyncReplica(object.PrefixOf(b))
 	if !ok {
 		return node, ErrUnassigned
 	}

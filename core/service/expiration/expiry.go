@@ -1,9 +1,9 @@
-// Package expiration deletes what the lifecycle rules of buckets say is to go, once a day.
+// Package expiration runs the daily background job that applies S3 lifecycle expiration rules.
 //
-// Each bucket is the work of one node: the first of its replicas that is up and has all acknowledged data. It
-// walks its own rows, page by page, and deletes by conditional writes. So two nodes that do it at once do no
-// harm, and what was changed meanwhile stays. A node that stops goes on where it was. If it stays away, the
-// next replica takes over within the hour.
+// Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
+// scans its local rows page by page and deletes with conditional writes, so objects modified since the scan
+// are kept and concurrent scans by two nodes are safe. A restarted node resumes from its saved cursor. If the
+// node stays offline, the next replica takes over within an hour.
 package expiration
 
 import (
@@ -23,125 +23,131 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the job.
+// Job is the name of the lifecycle expiration job.
 const Job = "lifecycle"
 
 const (
-	// pollsPerDay is how often the job checks for buckets to walk: hourly, unless the day is shortened.
+	// pollsPerDay is how often per lifecycle day the job checks for buckets to scan: hourly, unless the day
+	// is shortened.
 	pollsPerDay = 24
-	// pause is the time between two pages.
-	pause = 100 * time.Millisecond
+	// pagePause is the pause between two pages of a scan.
+	pagePause = 100 * time.Millisecond
 )
 
-// Objects deletes; *object.Store implements it.
+// Objects is the part of *object.Store that deletes expired objects.
 type Objects interface {
-	// Expire deletes what is to go of the next part of a bucket.
-	Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.Expired, error)
+	// Expire deletes the expired objects, versions and uploads in the page of a bucket that starts at cursor
+	// from.
+	Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
 }
 
-// Buckets has the rules; *bucket.Store implements it.
+// Buckets is the part of *bucket.Store that provides buckets and their lifecycle rules.
 type Buckets interface {
-	// All lists the buckets that this node knows.
+	// All lists the buckets in this node's local copy of the bucket table.
 	All() ([]bucket.Bucket, error)
-	// ByName finds a bucket.
+	// ByName looks up a bucket by its name.
 	ByName(context.Context, string) (bucket.Bucket, error)
-	// Fresh returns when this node knows all changes that are older than some seconds.
-	Fresh(context.Context) error
+	// AwaitLease waits until this node has every bucket change that is more than a few seconds old.
+	AwaitLease(context.Context) error
 }
 
-// Config has the parts of a Worker. All but Day are needed.
+// Config holds the dependencies of a Worker. All fields except Day are required.
 type Config struct {
-	Env      rt.Env // its wall clock says which day it is
+	Env      rt.Env // its wall clock determines the current day
 	KV       kv.Store
 	Objects  Objects
 	Buckets  Buckets
 	Topology assignment.Topology
 	Jobs     *job.Registry
-	Day      lifecycle.Day // zero: a calendar day
+	Day      lifecycle.Day // length of a lifecycle day; zero means a calendar day
 }
 
-// Worker is the job of a node.
+// Worker runs the lifecycle expiration job on one node.
 type Worker struct {
 	Config
-	job     *job.Job
-	started bool
-	at      place
-	name    string                   // of the bucket at hand; empty: not known since the node started
-	missed  bool                     // something of it failed, and waits for the next look
-	done    map[bucket.BucketID]bool // today, since the node started
-	failed  error                    // the last one of this look
+	job          *job.Job
+	started      bool
+	cursor       scanCursor
+	bucketName   string                   // name of the bucket being scanned; empty until the first page after startup
+	bucketFailed bool                     // a page of the current bucket failed, so the next pass scans it again
+	done         map[bucket.BucketID]bool // buckets finished today, since the node started
+	lastErr      error                    // last error of the current pass
 }
 
 var (
-	keyPlace  = []byte("\x02expiry/place")
-	kindPlace = codec.Register(0x80, 1, "place of the lifecycle job")
+	keyCursor  = []byte("\x02expiry/place")
+	kindCursor = codec.Register(0x80, 1, "place of the lifecycle job")
 )
 
-// place is how far a look has come. Buckets are walked in the order of their ids.
-type place struct {
-	Day    int64           `cbor:"1,keyasint"` // since the Unix epoch
+// scanCursor is the persistent position of a pass over the buckets, which are scanned in ID order.
+type scanCursor struct {
+	Day    int64           `cbor:"1,keyasint"` // lifecycle days since the Unix epoch
 	Bucket bucket.BucketID `cbor:"2,keyasint"`
-	// Next is where the next page of the bucket begins; nil: it is over.
+	// Next is the start of the bucket's next page, or nil if the bucket is finished.
 	Next []byte `cbor:"3,keyasint,omitempty"`
 }
 
-// New returns the job of a node.
+// New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
 	return &Worker{Config: c, job: c.Jobs.New(Job, "buckets walked"), done: map[bucket.BucketID]bool{}}
 }
 
-// Start begins the work.
-func (w *Worker) Start(g *rt.Group) { w.job.Start(g, w.step) }
+// Start runs the job in group g.
+func (w *Worker) Start(g *rt.Group) { w.job.Start(g, w.expireNextPage) }
 
-// pollInterval is the time between two checks for buckets to walk, and from the start to the first one.
+// pollInterval returns the interval between checks for buckets to scan, which is also the delay before the
+// first check.
 func (w *Worker) pollInterval() time.Duration { return max(w.Day.Duration()/pollsPerDay, time.Second) }
 
-// step expires a page, or says how long there is nothing to do.
-func (w *Worker) step(ctx context.Context) (rest time.Duration, err error) {
+// expireNextPage processes one page of a bucket, if any is due, and returns how long to sleep before the next
+// call.
+func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err error) {
 	if !w.started {
 		w.started = true
-		return w.pollInterval(), w.load()
+		return w.pollInterval(), w.loadCursor()
 	}
-	if err := w.Buckets.Fresh(ctx); err != nil { // the rules may have changed
+	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
 		return 0, err
 	}
 	now := w.Env.Wall()
 	today := w.Day.Number(now)
-	if today != w.at.Day && w.at.Bucket == (bucket.BucketID{}) { // a look may last longer than its day
-		w.at = place{Day: today}
+	// start a new day only between passes, since a pass may outlast its day
+	if today != w.cursor.Day && w.cursor.Bucket == (bucket.BucketID{}) {
+		w.cursor = scanCursor{Day: today}
 		clear(w.done)
-		w.job.Begin(0)
+		w.job.BeginPass(0)
 	}
-	b, err := w.next(ctx)
+	b, err := w.nextBucket(ctx)
 	if err != nil {
 		return 0, err
 	}
 	if b == nil {
-		failed := w.failed
-		w.failed, w.at.Bucket = nil, bucket.BucketID{}
+		failed := w.lastErr
+		w.lastErr, w.cursor.Bucket = nil, bucket.BucketID{}
 		return w.pollInterval(), failed
 	}
-	if b.ID != w.at.Bucket {
-		w.at.Bucket, w.at.Next, w.missed = b.ID, nil, false
+	if b.ID != w.cursor.Bucket {
+		w.cursor.Bucket, w.cursor.Next, w.bucketFailed = b.ID, nil, false
 	}
-	w.name = b.Name
-	page, err := w.Objects.Expire(ctx, b, now, w.at.Next)
-	if w.at.Next = page.Next; err != nil { // what is behind it does not wait
-		w.failed, w.missed = fmt.Errorf("bucket %q: %w", b.Name, err), true
+	w.bucketName = b.Name
+	page, err := w.Objects.Expire(ctx, b, now, w.cursor.Next)
+	if w.cursor.Next = page.Next; err != nil { // continue after the failed page, so that it does not block the rest
+		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
 	}
-	if page.Next == nil && !w.missed {
+	if page.Next == nil && !w.bucketFailed {
 		w.done[b.ID] = true
 		w.job.Add(1)
 	}
-	w.count(page)
-	return pause, w.save(ctx)
+	w.recordMetrics(page)
+	return pagePause, w.saveCursor(ctx)
 }
 
-// next returns the bucket of the next page, with its present rules; nil: this look is over.
-func (w *Worker) next(ctx context.Context) (*bucket.Bucket, error) {
-	if w.at.Next != nil && w.name != "" { // the bucket at hand goes on, unless it is gone
-		b, err := w.Buckets.ByName(ctx, w.name)
-		if err == nil && b.ID == w.at.Bucket && assignment.IsLocal(w.Env, w.Topology, b.ID) {
+// nextBucket returns the bucket of the next page with its current rules, or nil if the pass is finished.
+func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
+	// continue with the current bucket unless it was deleted or reassigned
+	if w.cursor.Next != nil && w.bucketName != "" {
+		b, err := w.Buckets.ByName(ctx, w.bucketName)
+		if err == nil && b.ID == w.cursor.Bucket && assignment.IsLocal(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
@@ -151,16 +157,16 @@ func (w *Worker) next(ctx context.Context) (*bucket.Bucket, error) {
 	}
 	slices.SortFunc(all, func(a, b bucket.Bucket) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, b := range all {
-		order := bytes.Compare(b.ID[:], w.at.Bucket[:])
-		open := order > 0 || order == 0 && w.at.Next != nil
-		if open && !w.done[b.ID] && assignment.IsLocal(w.Env, w.Topology, b.ID) {
+		order := bytes.Compare(b.ID[:], w.cursor.Bucket[:])
+		unfinished := order > 0 || order == 0 && w.cursor.Next != nil
+		if unfinished && !w.done[b.ID] && assignment.IsLocal(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
 	return nil, nil
 }
 
-func (w *Worker) count(page object.Expired) {
+func (w *Worker) recordMetrics(page object.ExpirationStats) {
 	for _, c := range []struct {
 		what string
 		n    int64
@@ -171,28 +177,29 @@ func (w *Worker) count(page object.Expired) {
 	}
 }
 
-func (w *Worker) load() error {
+func (w *Worker) loadCursor() error {
 	return w.KV.View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyPlace); raw != nil {
-			w.at, err = codec.Load[place](raw, kindPlace)
+		if raw := r.Get(keyCursor); raw != nil {
+			w.cursor, err = codec.Load[scanCursor](raw, kindCursor)
 		}
 		return err
 	})
 }
 
-func (w *Worker) save(ctx context.Context) error {
-	raw, err := codec.Seal(kindPlace, 1, w.at)
+func (w *Worker) saveCursor(ctx context.Context) error {
+	raw, err := codec.Seal(kindCursor, 1, w.cursor)
 	if err != nil {
 		return err
 	}
-	return w.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyPlace, raw); return nil })
+	return w.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyCursor, raw); return nil })
 }
 
-// CheckRecord checks the record of this package. known is false for records of other packages.
+// CheckRecord validates this package's record in the metadata store during an offline check. known is false
+// for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if !bytes.Equal(key, keyPlace) {
+	if !bytes.Equal(key, keyCursor) {
 		return false, nil
 	}
-	_, err = codec.Load[place](value, kindPlace)
+	_, err = codec.Load[scanCursor](value, kindCursor)
 	return true, err
 }

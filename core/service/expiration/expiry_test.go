@@ -31,12 +31,12 @@ type town struct {
 
 var nodes = []rt.NodeID{{1}, {2}}
 
-func (w *town) First(layout.Prefix) (rt.NodeID, bool) {
+func (w *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
 	i := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !w.down[id] })
 	return nodes[i], true
 }
 
-func (w *town) Fresh(context.Context) error { return nil }
+func (w *town) AwaitLease(context.Context) error { return nil }
 
 func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	return bucket.Bucket{ID: bucket.BucketID{name[0] - 'a' + 1}, Name: name}, nil
@@ -53,17 +53,17 @@ type node struct {
 	env *sched.Env
 }
 
-func (n node) Expire(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.Expired,
+func (n node) Expire(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.ExpirationStats,
 	error) {
 	hour := int(n.s.Now() / time.Hour)
 	n.log = append(n.log, fmt.Sprintf("%d:%d%s%d", hour, n.env.Self()[0], b.Name, len(from)))
 	if err := n.env.Sleep(ctx, n.lag); err != nil {
-		return object.Expired{}, err
+		return object.ExpirationStats{}, err
 	}
 	if from == nil {
-		return object.Expired{Next: []byte{1}}, n.fails[b.Name]
+		return object.ExpirationStats{Next: []byte{1}}, n.fails[b.Name]
 	}
-	return object.Expired{}, nil
+	return object.ExpirationStats{}, nil
 }
 
 // start starts a node on its store.
@@ -89,8 +89,8 @@ func (w *town) expect(hour int, want string) {
 	w.log = nil
 }
 
-// TestWorker: one node walks each bucket once a day. Another one takes over when it is down. A page that
-// fails is tried again, and holds up no other.
+// TestWorker: one node scans each bucket once a day, and another takes over when it is down. A failed page is
+// retried and does not block other pages.
 func TestWorker(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{},
 		fails: map[string]error{}}
@@ -112,9 +112,9 @@ func TestWorker(t *testing.T) {
 	w.expect(midnight+5, fmt.Sprintf("%d:2a0 %[1]d:2a1", midnight+4))
 }
 
-// TestSlow: a walk that lasts longer than a day comes to its end. Buckets are listed only to find the next
-// one.
-func TestSlow(t *testing.T) {
+// TestScanLongerThanADayFinishes: a scan that takes more than a day still completes. Buckets are listed only
+// to find the next one.
+func TestScanLongerThanADayFinishes(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: 9 * time.Hour}
 	t.Cleanup(w.s.Stop)
 	w.start(nodes[0], memkv.NewImage())
@@ -125,8 +125,8 @@ func TestSlow(t *testing.T) {
 	w.expect(39, "38:1a0")
 }
 
-// TestRestart: a node that stops between two pages begins with the second one.
-func TestRestart(t *testing.T) {
+// TestRestartResumesFromCursor: a node that restarts between two pages resumes at the second.
+func TestRestartResumesFromCursor(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{}}
 	t.Cleanup(w.s.Stop)
 	image := memkv.NewImage()
@@ -134,7 +134,7 @@ func TestRestart(t *testing.T) {
 	if err := w.s.RunUntil(2*time.Hour, func() bool { return len(w.log) == 1 }); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.s.Run(pause / 2); err != nil {
+	if err := w.s.Run(pagePause / 2); err != nil {
 		t.Fatal(err)
 	}
 	w.s.After(0, env.Kill)

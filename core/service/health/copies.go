@@ -8,56 +8,59 @@ import (
 	"granary/core/rt"
 )
 
-// split divides the replicas of a partition that can be reached and are in sync. Whole ones have told that
-// the partition is not in a list of their report.
-func (s Survey) split(p int, list func(report) []layout.Prefix) (whole, partial []rt.NodeID) {
-	parts := s.cluster.Needs.Parts
+// splitReplicas divides a partition's reachable, in-sync replicas into complete and partial ones. A replica
+// is partial if its report failed or includes the partition in the list that list selects.
+func (s Survey) splitReplicas(p int, list func(nodeReport) []layout.Prefix) (complete, partial []rt.NodeID) {
+	parts := s.cluster.Needs.Partitions
 	first, _ := layout.Partition(p).Range(len(parts))
 	for _, id := range parts[p].Read.Set.Nodes {
-		if !parts[p].Read.Counts(id) {
+		if !parts[p].Read.Eligible(id) {
 			continue
 		}
 		if _, lacks := slices.BinarySearch(list(s.reports[id]), first); lacks || s.reports[id].failed {
 			partial = append(partial, id)
 		} else {
-			whole = append(whole, id)
+			complete = append(complete, id)
 		}
 	}
-	return whole, partial
+	return complete, partial
 }
 
-// Status returns the state of the cluster, with what reads need because of missing blocks. A block that no
-// replica has keeps no node from stopping.
+// Status returns the cluster status, with each partition's read requirements adjusted for replicas that are
+// missing blocks. A block that no replica has does not prevent any node from stopping.
 func (s Survey) Status() membership.Status {
 	c := s.cluster
-	c.Needs.Parts = slices.Clone(c.Needs.Parts)
-	for p := range c.Needs.Parts {
-		whole, partial := s.split(p, func(r report) []layout.Prefix { return r.Awaiting })
-		if len(whole) == 0 {
-			c.Needs.Parts[p].Partial = partial
+	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
+	for p := range c.Needs.Partitions {
+		complete, partial := s.splitReplicas(p, func(r nodeReport) []layout.Prefix { return r.Recoverable })
+		if len(complete) == 0 {
+			c.Needs.Partitions[p].Partial = partial
 		} else if len(partial) > 0 {
-			c.Needs.Parts[p].Whole = whole
+			c.Needs.Partitions[p].Complete = complete
 		}
 	}
 	return c
 }
 
-// Copies counts the partitions by their whole copies: entry i is the number of those with i copies. The last
-// entry counts those with all that the layout wants.
-func (s Survey) Copies() []int {
+// PartitionsByCopies returns a histogram of redundancy: entry i is the number of partitions with i complete
+// replicas. The last entry counts the partitions at the layout's full replication factor.
+func (s Survey) PartitionsByCopies() []int {
 	wanted := s.cluster.Layout.Params.Replicas
 	counts := make([]int, wanted+1)
-	for p := range s.cluster.Needs.Parts {
-		nodes, _ := s.split(p, func(r report) []layout.Prefix { return r.Lacking })
+	for p := range s.cluster.Needs.Partitions {
+		nodes, _ := s.splitReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
 		counts[min(wanted, len(nodes))]++
 	}
 	return counts
 }
 
-// Degraded counts the partitions with fewer whole copies than the layout wants.
-func (s Survey) Degraded() int {
-	return len(s.cluster.Needs.Parts) - s.Copies()[s.cluster.Layout.Params.Replicas]
+// DegradedPartitions returns the number of partitions with fewer complete replicas than the layout's
+// replication factor.
+func (s Survey) DegradedPartitions() int {
+	return len(s.cluster.Needs.Partitions) - s.PartitionsByCopies()[s.cluster.Layout.Params.Replicas]
 }
 
-// Lacks reports whether a node knows of blocks that it lacks.
-func (s Survey) Lacks(n membership.NodeStatus) bool { return len(s.reports[n.ID].Lacking) > 0 }
+// HasMissingBlocks reports whether node n reported any missing blocks.
+func (s Survey) HasMissingBlocks(n membership.NodeStatus) bool {
+	return len(s.reports[n.ID].Missing) > 0
+}

@@ -11,71 +11,71 @@ import (
 func TestGrowth(t *testing.T) {
 	const day = 24 * 60 * 60
 	for name, c := range map[string]struct {
-		samples []sample
+		samples []usageSample
 		want    int64
 	}{
-		"one sample":          {[]sample{{0, 5, 1}}, 0},
-		"two days":            {[]sample{{0, 0, 1}, {day, 900, 1}, {2 * day, 200, 1}}, 100},
-		"shrinking":           {[]sample{{0, 50, 1}, {day, 0, 1}}, -50},
-		"only the last week":  {[]sample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, 10},
-		"another layout":      {[]sample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, 10},
-		"a clock is set back": {[]sample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}}, 20},
+		"one sample":          {[]usageSample{{0, 5, 1}}, 0},
+		"two days":            {[]usageSample{{0, 0, 1}, {day, 900, 1}, {2 * day, 200, 1}}, 100},
+		"shrinking":           {[]usageSample{{0, 50, 1}, {day, 0, 1}}, -50},
+		"only the last week":  {[]usageSample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, 10},
+		"another layout":      {[]usageSample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, 10},
+		"a clock is set back": {[]usageSample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}}, 20},
 	} {
-		var h history
+		var h usageHistory
 		for _, s := range c.samples {
-			h = h.with(s)
+			h = h.withSample(s)
 		}
-		if got := h.growth(); got != c.want {
+		if got := h.dailyGrowth(); got != c.want {
 			t.Errorf("%s: %d a day, want %d", name, got, c.want)
 		}
 	}
 }
 
-// A disk that is smaller than the capacity, or that other programs fill, limits the node.
+// A node's free space is limited by a disk that is smaller than its capacity or is filled by other programs.
 func TestSmallDisk(t *testing.T) {
 	for name, c := range map[string]struct {
 		used, diskFree, diskTotal int64
-		want                      Fill
+		want                      SpaceUsage
 	}{
-		"a small disk":           {90, 10, 100, Fill{Free: 10, Percent: 90}},
-		"an older node":          {90, 10, 0, Fill{Free: 10, Percent: 90}},
-		"others fill the disk":   {1, 100, 1000, Fill{Free: 100, Other: 899, Percent: 90}},
-		"others leave nothing":   {0, 0, 1000, Fill{Other: 1000, Percent: 100}},
-		"others fill a big disk": {0, 250, 9000, Fill{Free: 250, Other: 750, Percent: 75}},
-		"others leave enough":    {100, 2000, 9000, Fill{Free: 900, Percent: 10}},
+		"a small disk":           {90, 10, 100, SpaceUsage{Free: 10, Percent: 90}},
+		"an older node":          {90, 10, 0, SpaceUsage{Free: 10, Percent: 90}},
+		"others fill the disk":   {1, 100, 1000, SpaceUsage{Free: 100, Other: 899, Percent: 90}},
+		"others leave nothing":   {0, 0, 1000, SpaceUsage{Other: 1000, Percent: 100}},
+		"others fill a big disk": {0, 250, 9000, SpaceUsage{Free: 250, Other: 750, Percent: 75}},
+		"others leave enough":    {100, 2000, 9000, SpaceUsage{Free: 900, Percent: 10}},
 	} {
 		c.want.Capacity, c.want.Used = 1000, c.used
-		r := report{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
-		if got := r.fill(1000); got != c.want || got.plus(got).Percent != got.Percent {
+		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
+		if got := r.spaceUsage(1000); got != c.want || got.plus(got).Percent != got.Percent {
 			t.Errorf("%s: %+v, want %+v; a site of two: %+v", name, got, c.want, got.plus(got))
 		}
 	}
-	got := report{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.fill(1000)
-	if want := (Fill{Capacity: 1000, Used: 90, Free: 10, Percent: 90, Days: 3, growth: 4}); got != want {
+	got := nodeReport{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.spaceUsage(1000)
+	if want := (SpaceUsage{Capacity: 1000, Used: 90, Free: 10, Percent: 90, DaysLeft: 3, growth: 4}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
 
-// A node may not stop if it may have the last copy of a block.
+// A node must not be allowed to stop while it may hold the last copy of a block.
 func TestLastCopy(t *testing.T) {
 	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
-	lacks, lost := report{Lacking: first, Awaiting: first}, report{Lacking: first}
-	silent := report{failed: true}
-	needs := outage.Needs{Read: outage.Quorum{Set: layout.Set{Nodes: ids, Write: 2},
-		Counts: func(rt.NodeID) bool { return true }}}
+	lacks, lost := nodeReport{Missing: first, Recoverable: first}, nodeReport{Missing: first}
+	silent := nodeReport{failed: true}
+	needs := outage.Requirements{Read: outage.Quorum{Set: layout.QuorumSet{Nodes: ids, Write: 2},
+		Eligible: func(rt.NodeID) bool { return true }}}
 	for name, c := range map[string]struct {
-		own, second, third report
+		own, second, third nodeReport
 		may                bool
 	}{
-		"another is whole":  {report{}, report{}, lacks, true},
+		"another is whole":  {nodeReport{}, nodeReport{}, lacks, true},
 		"all lack some":     {lacks, lacks, lacks, false},
-		"one does not tell": {report{}, silent, lacks, false},
+		"one does not tell": {nodeReport{}, silent, lacks, false},
 		"no replica has it": {lost, lost, lost, true},
 	} {
-		s := Survey{reports: map[rt.NodeID]report{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
-		s.cluster.Needs = outage.Cluster{Global: needs, Parts: []outage.Needs{needs}}
+		s := Survey{reports: map[rt.NodeID]nodeReport{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
+		s.cluster.Needs = outage.Cluster{Global: needs, Partitions: []outage.Requirements{needs}}
 		e := s.Status().Needs.Without(func(id rt.NodeID) bool { return id == ids[0] })
-		if e.Nothing() != c.may {
+		if e.IsZero() != c.may {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}

@@ -11,10 +11,10 @@ import (
 	"granary/core/lib/kv"
 )
 
-// A node takes a sample of its use every sampleEvery, and keeps it for historyFor.
+// A node samples its used space every sampleInterval and keeps the samples for historyRetention.
 const (
-	sampleEvery = time.Hour
-	historyFor  = 7 * 24 * time.Hour
+	sampleInterval   = time.Hour
+	historyRetention = 7 * 24 * time.Hour
 )
 
 var (
@@ -22,67 +22,67 @@ var (
 	kindHistory = codec.Register(0x89, 1, "history of used space")
 )
 
-// sample is the use of a node at a time.
-type sample struct {
-	Time   int64  `cbor:"1,keyasint"` // seconds since 1970
+// usageSample is a node's used space at one point in time.
+type usageSample struct {
+	Time   int64  `cbor:"1,keyasint"` // seconds since the Unix epoch
 	Used   int64  `cbor:"2,keyasint"` // bytes
-	Layout uint64 `cbor:"3,keyasint"` // version
+	Layout uint64 `cbor:"3,keyasint"` // layout version
 }
 
-// history has samples, the oldest first.
-type history []sample
+// usageHistory is a list of usage samples, oldest first.
+type usageHistory []usageSample
 
-// with adds a sample. It drops those that are old, from a clock that was ahead, or of another layout: what a
-// migration has moved is no growth.
-func (h history) with(now sample) history {
-	return append(slices.DeleteFunc(h, func(s sample) bool {
+// withSample returns the history with a new sample appended. It drops expired samples, samples from a clock
+// that was ahead, and samples from another layout version, because data moved by a migration is not growth.
+func (h usageHistory) withSample(now usageSample) usageHistory {
+	return append(slices.DeleteFunc(h, func(s usageSample) bool {
 		age := time.Unix(now.Time, 0).UTC().Sub(time.Unix(s.Time, 0).UTC())
-		return age > historyFor || age < sampleEvery/2 || s.Layout != now.Layout
+		return age > historyRetention || age < sampleInterval/2 || s.Layout != now.Layout
 	}), now)
 }
 
-// growth returns the bytes per day between the first and the last sample.
-func (h history) growth() int64 {
+// dailyGrowth returns the average growth between the first and last samples, in bytes per day.
+func (h usageHistory) dailyGrowth() int64 {
 	if len(h) < 2 {
 		return 0
 	}
 	first, last := h[0], h[len(h)-1]
-	return scale(last.Used-first.Used, 24*60*60, last.Time-first.Time)
+	return mulDiv(last.Used-first.Used, 24*60*60, last.Time-first.Time)
 }
 
-// keepHistory counts the blocks, and takes the samples.
-func (m *Monitor) keepHistory(ctx context.Context) error {
-	var h history
+// runSampler periodically recounts the node's blocks and samples its used space, until ctx ends.
+func (m *Monitor) runSampler(ctx context.Context) error {
+	var h usageHistory
 	err := m.KV.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyHistory); raw != nil {
-			h, err = codec.Load[history](raw, kindHistory)
+			h, err = codec.Load[usageHistory](raw, kindHistory)
 		}
 		return err
 	})
-	for up := time.Duration(0); ; up += sampleEvery {
-		if err == nil && (up%recountEvery == 0 || !m.counted.Load()) {
+	for up := time.Duration(0); ; up += sampleInterval {
+		if err == nil && (up%recountInterval == 0 || !m.counted.Load()) {
 			err = m.Blocks.Recount(ctx)
 			m.counted.Store(err == nil)
 		}
 		if err != nil && ctx.Err() == nil {
 			m.Env.Warn("the use of this node's space could not be measured", "err", err)
 		}
-		m.growth.Store(h.growth())
-		if m.Env.Sleep(ctx, sampleEvery) != nil {
+		m.growth.Store(h.dailyGrowth())
+		if m.Env.Sleep(ctx, sampleInterval) != nil {
 			return nil
 		}
 		h, err = m.addSample(ctx, h)
 	}
 }
 
-// addSample stores the history with the present use. While the node copies data, its use says nothing of
-// growth. So it takes no sample then.
-func (m *Monitor) addSample(ctx context.Context, h history) (history, error) {
-	lacks, _, err := m.Blocks.Lacks(0, ^layout.Prefix(0))
-	if err != nil || m.migrating() || lacks || !m.counted.Load() {
+// addSample appends the current usage to the history and persists it. It takes no sample during a migration
+// or resync, when changes in usage do not reflect growth.
+func (m *Monitor) addSample(ctx context.Context, h usageHistory) (usageHistory, error) {
+	lacks, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
+	if err != nil || m.isMigrating() || lacks || !m.counted.Load() {
 		return h, err
 	}
-	h = h.with(sample{m.Env.Wall().Unix(), m.used(), m.Cluster.LayoutNumber()})
+	h = h.withSample(usageSample{m.Env.Wall().Unix(), m.usedBytes(), m.Cluster.LayoutNumber()})
 	raw, err := codec.Seal(kindHistory, 1, h)
 	if err != nil {
 		return h, err
@@ -90,10 +90,11 @@ func (m *Monitor) addSample(ctx context.Context, h history) (history, error) {
 	return h, m.KV.Update(ctx, func(w kv.Writer) error { w.Put(keyHistory, raw); return nil })
 }
 
-// CheckRecord checks the record of this package. known is false for records of other packages.
+// CheckRecord validates this package's record in the metadata store during an offline check. known is false
+// for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known = bytes.Equal(key, keyHistory); known {
-		_, err = codec.Load[history](value, kindHistory)
+		_, err = codec.Load[usageHistory](value, kindHistory)
 	}
 	return known, err
 }

@@ -1,8 +1,8 @@
-// Package health knows how full the nodes are and which partitions lack copies, and keeps a node to its
+// Package health monitors the free space of nodes and the redundancy of partitions, and enforces each node's
 // capacity.
 //
-// Each node measures itself. The others ask it when an operator or the metrics want to know, so an idle
-// cluster sends nothing for this.
+// Each node measures its own usage. Other nodes request its report only when an operator or the metrics need
+// it, so an idle cluster sends no monitoring traffic.
 package health
 
 import (
@@ -25,20 +25,20 @@ import (
 )
 
 const (
-	// measureEvery is how often a node reads its capacity and the size of its metadata.
-	measureEvery = 2 * time.Second
-	// recountEvery is how often it counts its blocks again.
-	recountEvery = 24 * time.Hour
-	// shrinkAfter is the time from a migration until a lower capacity holds. The blocks that the node has
-	// given away are removed meanwhile.
-	shrinkAfter = time.Hour
-	// keepFor is how long the reports of nodes are used. askTimeout bounds the wait for them.
-	keepFor    = time.Second
-	askTimeout = 2 * time.Second
-	askTasks   = 128
+	// measureInterval is how often a node rereads its capacity and the size of its metadata.
+	measureInterval = 2 * time.Second
+	// recountInterval is how often a node recounts the size of its blocks.
+	recountInterval = 24 * time.Hour
+	// shrinkDelay is how long after a layout migration a reduced capacity takes effect. It leaves time to
+	// remove the blocks that moved to other nodes.
+	shrinkDelay = time.Hour
+	// reportTTL is how long node reports are cached. reportTimeout is the timeout for collecting them.
+	reportTTL     = time.Second
+	reportTimeout = 2 * time.Second
+	reportTasks   = 128
 )
 
-// Config has the parts of a Monitor. All are needed.
+// Config holds the dependencies of a Monitor. All fields are required.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -48,75 +48,76 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 }
 
-// Monitor measures a node, and asks the others. Safe for concurrent use.
+// Monitor measures the local node's used space and collects the reports of other nodes. It is safe for
+// concurrent use.
 type Monitor struct {
 	Config
-	limit    atomic.Int64 // bytes; 0: none
+	limit    atomic.Int64 // enforced capacity in bytes; 0 means no limit
 	metadata atomic.Int64 // bytes
 	growth   atomic.Int64 // bytes per day
 	counted  atomic.Bool
 
-	asking  *rt.Mutex // guards the fields below
-	reports map[rt.NodeID]report
-	asked   time.Duration // by Env.Now
+	surveyMu   *rt.Mutex // guards the fields below
+	reports    map[rt.NodeID]nodeReport
+	surveyedAt time.Duration // on the Env.Now clock
 }
 
-// methodReport goes from the node that an operator asked to every node: it tells how full the node is, and in
-// which partitions blocks are missing.
-var methodReport = rpc.NewMethod[struct{}, report]("health.report", rpc.Meta)
+// methodReport asks a node for its used space and the partitions in which it is missing blocks.
+var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta)
 
-// New returns a node's Monitor, and registers its method with the endpoint.
+// New returns a node's Monitor and registers its RPC handler with the endpoint.
 func New(c Config) *Monitor {
-	m := &Monitor{Config: c, asking: rt.NewMutex(c.Env)}
+	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env)}
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
 	return m
 }
 
-// Start begins to measure.
+// Start runs the periodic measurements in group g.
 func (m *Monitor) Start(g *rt.Group) {
-	g.Keep("capacity", m.keepLimit)
-	g.Keep("growth", m.keepHistory)
+	g.Keep("capacity", m.runLimitUpdater)
+	g.Keep("growth", m.runSampler)
 }
 
-func (m *Monitor) used() int64 { return m.Blocks.Used() + m.metadata.Load() }
+func (m *Monitor) usedBytes() int64 { return m.Blocks.UsedBytes() + m.metadata.Load() }
 
-// Room returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
+// CheckSpace returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
 // progress may exceed the capacity. It does not block.
-func (m *Monitor) Room() error {
-	if limit := m.limit.Load(); limit > 0 && m.used() >= limit {
+func (m *Monitor) CheckSpace() error {
+	if limit := m.limit.Load(); limit > 0 && m.usedBytes() >= limit {
 		return fmt.Errorf("%w: the node has reached its capacity of %d bytes: see granary usage",
 			replica.ErrFull, limit)
 	}
 	return nil
 }
 
-// migrating reports whether data moves to or from this node, or may do so.
-func (m *Monitor) migrating() bool {
+// isMigrating reports whether a layout migration may be moving data to or from this node.
+func (m *Monitor) isMigrating() bool {
 	_, pending := m.Cluster.PendingMigration()
 	return pending || m.Cluster.Layouts().Migrating()
 }
 
-// keepLimit follows the layout. There is no limit during a migration: a node holds its old and its new
-// partitions then, and no layout could raise the capacity before that migration has ended.
-func (m *Monitor) keepLimit(ctx context.Context) error {
-	var migrated time.Duration // or started
+// runLimitUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
+// because the node then holds both its old and new partitions, and no new layout could raise the capacity
+// until the migration ends.
+func (m *Monitor) runLimitUpdater(ctx context.Context) error {
+	var migrated time.Duration // when a migration was last seen, or startup
 	for {
 		stats, layouts, limit := m.KV.Stats(), m.Cluster.Layouts(), int64(0)
-		if m.migrating() {
+		if m.isMigrating() {
 			migrated = m.Env.Now()
-		} else if limit = m.capacityIn(layouts.Layout); m.Env.Now()-migrated < shrinkAfter {
+		} else if limit = m.capacityIn(layouts.Layout); m.Env.Now()-migrated < shrinkDelay {
 			limit = max(limit, m.capacityIn(layouts.Before))
 		}
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
-		m.Cluster.NoteCapacity(m.Room() != nil)
-		if m.Env.Sleep(ctx, measureEvery) != nil {
+		m.Cluster.NoteCapacity(m.CheckSpace() != nil)
+		if m.Env.Sleep(ctx, measureInterval) != nil {
 			return nil
 		}
 	}
 }
 
-// capacityIn returns this node's capacity in a layout, which may be nil.
+// capacityIn returns this node's capacity in layout version v, or 0 if v is nil.
 func (m *Monitor) capacityIn(v *layout.Version) int64 {
 	if v == nil {
 		return 0
@@ -125,39 +126,40 @@ func (m *Monitor) capacityIn(v *layout.Version) int64 {
 	return int64(role.Capacity)
 }
 
-// Fill returns how full this node is. It is Unknown if the node stores nothing.
-func (m *Monitor) Fill(ctx context.Context) Fill {
+// LocalSpace returns this node's used and free space. The result is Unknown if the node has no storage role.
+func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 	if capacity := m.capacityIn(m.Cluster.Layouts().Layout); capacity > 0 {
-		return m.measure(ctx).fill(capacity)
+		return m.localReport(ctx).spaceUsage(capacity)
 	}
-	return Fill{Unknown: true}
+	return SpaceUsage{Unknown: true}
 }
 
-// measure returns this node's report, without Lacking and Awaiting.
-func (m *Monitor) measure(ctx context.Context) report {
-	disk, err := m.Disk.Usage(ctx) // the status shows the error
-	return report{Blocks: m.Blocks.Used(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
+// localReport returns this node's report, without the Missing and Recoverable lists.
+func (m *Monitor) localReport(ctx context.Context) nodeReport {
+	disk, err := m.Disk.Usage(ctx) // the node's status reports this error separately
+	return nodeReport{Blocks: m.Blocks.UsedBytes(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
 		DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
-func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *report, err error) {
-	r := m.measure(ctx)
-	if some, _, err := m.Blocks.Lacks(0, ^layout.Prefix(0)); !some {
+func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
+	r := m.localReport(ctx)
+	if some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0)); !some {
 		return &r, err
 	}
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
-		lacks, awaits, failed := m.Blocks.Lacks(first, last)
+		lacks, awaits, failed := m.Blocks.HasMissing(first, last)
 		if err = cmp.Or(err, failed); lacks {
-			r.Lacking = append(r.Lacking, first)
+			r.Missing = append(r.Missing, first)
 		}
 		if awaits {
-			r.Awaiting = append(r.Awaiting, first)
+			r.Recoverable = append(r.Recoverable, first)
 		}
 	})
 	return &r, err
 }
 
-// Status returns the state of the cluster, with the blocks that nodes lack if there is a layout.
+// Status returns the cluster status. Once the cluster has a layout, the status accounts for the blocks that
+// nodes are missing.
 func (m *Monitor) Status(ctx context.Context) membership.Status {
 	if s, err := m.Survey(ctx); err == nil {
 		return s.Status()
@@ -165,47 +167,49 @@ func (m *Monitor) Status(ctx context.Context) membership.Status {
 	return m.Cluster.Status()
 }
 
-// Survey asks all nodes. Those that do not answer are unknown in the result.
+// Survey collects the reports of all connected nodes. Nodes that do not respond appear as unknown in the
+// result.
 //
-// Errors: membership.ErrNoLayout, those of ctx. Cost: one round trip to each node, once in a second or when
-// a node has connected.
+// Errors: membership.ErrNoLayout; the context's error.
+// Cost: one round trip to each node, at most once per second unless a node has just connected.
 func (m *Monitor) Survey(ctx context.Context) (Survey, error) {
 	c := m.Cluster.Status()
 	if c.Layout == nil || c.Removed {
 		return Survey{}, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
 	}
-	if err := m.asking.Lock(ctx); err != nil {
+	if err := m.surveyMu.Lock(ctx); err != nil {
 		return Survey{}, err
 	}
-	defer m.asking.Unlock()
+	defer m.surveyMu.Unlock()
 	unasked := func(n membership.NodeStatus) bool {
 		_, asked := m.reports[n.ID]
 		return n.Connected && !n.Removed && !asked
 	}
-	if slices.ContainsFunc(c.Nodes, unasked) || m.Env.Now()-m.asked >= keepFor {
-		m.reports = m.ask(c.Nodes)
-		m.asked = m.Env.Now()
+	if slices.ContainsFunc(c.Nodes, unasked) || m.Env.Now()-m.surveyedAt >= reportTTL {
+		m.reports = m.collectReports(c.Nodes)
+		m.surveyedAt = m.Env.Now()
 	}
 	return Survey{c, m.reports}, nil
 }
 
-// ask collects the reports of the connected nodes. Several callers share them, so none can cancel it.
-func (m *Monitor) ask(nodes []membership.NodeStatus) map[rt.NodeID]report {
-	ctx, cancel := m.Env.WithTimeout(m.Env.Background(), askTimeout)
+// collectReports requests a report from every connected node. The result is shared between callers, so it
+// does not use any caller's context.
+func (m *Monitor) collectReports(nodes []membership.NodeStatus) map[rt.NodeID]nodeReport {
+	ctx, cancel := m.Env.WithTimeout(m.Env.Background(), reportTimeout)
 	defer cancel()
-	reports, lock := map[rt.NodeID]report{}, m.Env.NewLock()
+	reports, lock := map[rt.NodeID]nodeReport{}, m.Env.NewLock()
 	for _, n := range nodes {
 		if n.Connected && !n.Removed {
-			reports[n.ID] = report{failed: true}
+			reports[n.ID] = nodeReport{failed: true}
 		}
 	}
-	err := rt.Each(ctx, m.Env, "health", askTasks, len(nodes), func(ctx context.Context, i int) error {
+	err := rt.Each(ctx, m.Env, "health", reportTasks, len(nodes), func(ctx context.Context, i int) error {
 		if !nodes[i].Connected || nodes[i].Removed {
 			return nil
 		}
 		r, err := methodReport.Call(ctx, m.Endpoint, nodes[i].ID, &struct{}{})
 		if errors.Is(err, rpc.ErrUnknownMethod) {
-			r = &report{} // an older program cannot tell, and must not hold up its own upgrade
+			r = &nodeReport{} // an older version has no report, and must not block its own upgrade
 		} else if err != nil {
 			return err
 		}

@@ -10,120 +10,121 @@ import (
 	"granary/core/rt"
 )
 
-// WarnPercent is the use of a node's space from which operators are warned.
+// WarnPercent is the percentage of a node's space in use at which operators are warned.
 const WarnPercent = 85
 
-// forecastMax is the most days that are forecast.
-const forecastMax = 3650
+// forecastDaysMax is the longest forecast that is reported, in days.
+const forecastDaysMax = 3650
 
-// Space is how full the cluster is.
-type Space struct {
-	// Room is how many more bytes clients can store before the first node is full. Usable is that number for
-	// an empty cluster, by the layout.
-	Room   int64 `json:"room_bytes"`
+// ClusterSpace describes the used and free space of the cluster, its zones and its nodes.
+type ClusterSpace struct {
+	// Free is how many more bytes clients can store before the first node is full. Usable is the same figure
+	// for an empty cluster with this layout.
+	Free   int64 `json:"room_bytes"`
 	Usable int64 `json:"usable_bytes"`
-	// Limit names the node that will be full first, if new data spreads evenly.
-	Limit string `json:"limited_by"`
-	// Estimated says that the data of some nodes was inferred from that of others: they do not answer, or
-	// are copying data.
+	// LimitedBy names the node that will fill up first if new data spreads evenly.
+	LimitedBy string `json:"limited_by"`
+	// Estimated is set if the usage of some nodes was inferred from other nodes, because they did not respond
+	// or are still copying data.
 	Estimated bool `json:"estimated,omitempty"`
-	// Days is the least of the nodes' forecasts; absent: there is none.
-	Days  int         `json:"days_left,omitempty"`
-	Sites []SiteSpace `json:"sites"` // ordered by zone
-	Nodes []NodeSpace `json:"nodes"` // that store data; ordered by zone, then name
+	// DaysLeft is the shortest forecast of any node, or 0 if no node has a forecast.
+	DaysLeft int         `json:"days_left,omitempty"`
+	Zones    []ZoneSpace `json:"sites"` // ordered by zone
+	Nodes    []NodeSpace `json:"nodes"` // storage nodes, ordered by zone and then name
 }
 
-// Fill is how full a node or a site is, in bytes on its disks.
-type Fill struct {
+// SpaceUsage describes the used and free disk space of a node or a zone, in bytes.
+type SpaceUsage struct {
 	Capacity int64 `json:"capacity_bytes"`
-	Used     int64 `json:"used_bytes"` // by blocks and metadata
-	// Free is what is left of the capacity, or of the disks if that is less.
+	Used     int64 `json:"used_bytes"` // blocks and metadata
+	// Free is the remaining capacity, or the free disk space if that is less.
 	Free int64 `json:"free_bytes"`
-	// Other is the part of the capacity that other files on the disks take, with the disks' reserve.
+	// Other is the part of the capacity taken by unrelated files and by the disks' reserve.
 	Other   int64 `json:"other_bytes,omitempty"`
-	Percent int   `json:"percent"` // Used + Other, of Used + Other + Free
-	// Days is the time until it is full, rounded up, at the growth of the last week. Absent: it is full, does
-	// not grow, or was not watched for long enough.
-	Days int `json:"days_left,omitempty"`
-	// Unknown says that a node did not tell its use. Then only Capacity is set.
+	Percent int   `json:"percent"` // Used + Other as a percentage of Used + Other + Free
+	// DaysLeft is the number of days until the space is full at last week's growth rate, rounded up. It is 0
+	// if the space is already full, is not growing, or has too little history.
+	DaysLeft int `json:"days_left,omitempty"`
+	// Unknown is set if a node did not report its usage. Only Capacity is then valid.
 	Unknown bool `json:"unknown,omitempty"`
 
 	growth int64 // bytes per day
 }
 
-// SiteSpace is how full the nodes of a zone are together.
-type SiteSpace struct {
+// ZoneSpace is the combined space usage of a zone's nodes.
+type ZoneSpace struct {
 	Zone string `json:"zone"`
-	Fill
+	SpaceUsage
 }
 
-// NodeSpace is how full a node is.
+// NodeSpace is the space usage of one node.
 type NodeSpace struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Zone string `json:"zone"`
-	Fill
+	SpaceUsage
 }
 
-// report is what a node tells of itself.
-type report struct {
+// nodeReport is a node's own account of its space usage and missing blocks.
+type nodeReport struct {
 	Blocks   int64 `cbor:"1,keyasint"` // bytes
 	Metadata int64 `cbor:"2,keyasint"` // bytes
 	DiskFree int64 `cbor:"3,keyasint"` // bytes
 	Growth   int64 `cbor:"4,keyasint"` // bytes per day
-	// Counted is false while Blocks is not known, after a start.
+	// Counted is false after startup, until Blocks has been computed.
 	Counted bool `cbor:"5,keyasint"`
-	// Lacking has the first hash prefix of each partition of which blocks are missing, in order.
-	Lacking []layout.Prefix `cbor:"6,keyasint,omitempty"`
-	// Awaiting has those of them with a missing block that another replica may hold.
-	Awaiting []layout.Prefix `cbor:"7,keyasint,omitempty"`
-	// DiskTotal is the size of the disks in bytes; 0 from a node of an older version.
+	// Missing holds the first hash prefix of each partition in which the node is missing blocks, in ascending
+	// order.
+	Missing []layout.Prefix `cbor:"6,keyasint,omitempty"`
+	// Recoverable is the subset of Missing with a missing block that another replica may hold.
+	Recoverable []layout.Prefix `cbor:"7,keyasint,omitempty"`
+	// DiskTotal is the total size of the disks in bytes, or 0 if the node runs an older version.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 
-	failed bool // the node is connected but did not tell, so it may lack anything
+	failed bool // the node is connected but sent no report, so any block may be missing
 }
 
-// fill returns how full a node with a capacity is.
-func (r report) fill(capacity int64) Fill {
+// spaceUsage returns the node's space usage, given its capacity in the layout.
+func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 	used := r.Blocks + r.Metadata
 	free := max(0, min(capacity-used, r.DiskFree))
 	other := max(0, min(capacity, r.DiskTotal)-used-free)
-	return Fill{Capacity: capacity, Used: used, Free: free, Other: other,
-		growth: r.Growth, Unknown: !r.Counted}.derived()
+	return SpaceUsage{Capacity: capacity, Used: used, Free: free, Other: other,
+		growth: r.Growth, Unknown: !r.Counted}.withDerived()
 }
 
-func (f Fill) plus(o Fill) Fill {
-	return Fill{Capacity: f.Capacity + o.Capacity, Used: f.Used + o.Used, Free: f.Free + o.Free,
-		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.derived()
+func (f SpaceUsage) plus(o SpaceUsage) SpaceUsage {
+	return SpaceUsage{Capacity: f.Capacity + o.Capacity, Used: f.Used + o.Used, Free: f.Free + o.Free,
+		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.withDerived()
 }
 
-// derived returns f with the fields that follow from the others.
-func (f Fill) derived() Fill {
+// withDerived returns f with Percent and DaysLeft computed from the other fields.
+func (f SpaceUsage) withDerived() SpaceUsage {
 	if f.Unknown {
-		return Fill{Capacity: f.Capacity, Unknown: true}
+		return SpaceUsage{Capacity: f.Capacity, Unknown: true}
 	}
-	f.Percent = int(scale(f.Used+f.Other, 100, max(1, f.Used+f.Other+f.Free)))
-	if f.growth > 0 && f.Free/f.growth < forecastMax {
-		f.Days = int((f.Free + f.growth - 1) / f.growth)
+	f.Percent = int(mulDiv(f.Used+f.Other, 100, max(1, f.Used+f.Other+f.Free)))
+	if f.growth > 0 && f.Free/f.growth < forecastDaysMax {
+		f.DaysLeft = int((f.Free + f.growth - 1) / f.growth)
 	}
 	return f
 }
 
-// scale returns n × by / per, without overflow.
-func scale(n, by, per int64) int64 {
+// mulDiv returns n × by / per, saturating instead of overflowing.
+func mulDiv(n, by, per int64) int64 {
 	return int64(min(float64(n)*float64(by)/float64(per), 1<<62))
 }
 
-// Survey is the state of a cluster that has a layout, with the reports of the nodes that answered.
+// Survey is the status of a cluster that has a layout, together with the reports of the nodes that responded.
 type Survey struct {
 	cluster membership.Status
-	reports map[rt.NodeID]report
+	reports map[rt.NodeID]nodeReport
 }
 
-// Space returns how full the cluster is.
-func (s Survey) Space() *Space {
+// Space returns the used and free space of the cluster.
+func (s Survey) Space() *ClusterSpace {
 	v := s.cluster.Layout
-	out := &Space{Room: math.MaxInt64, Usable: int64(min(v.Usable(), math.MaxInt64))}
+	out := &ClusterSpace{Free: math.MaxInt64, Usable: int64(min(v.Usable(), math.MaxInt64))}
 	perPartition := s.PartitionBytes()
 	for _, n := range s.cluster.Nodes {
 		role, _ := v.Role(n.ID)
@@ -131,55 +132,58 @@ func (s Survey) Space() *Space {
 			continue
 		}
 		node := NodeSpace{n.ID.String(), cmp.Or(n.Member.Name, n.ID.Short()), string(role.Zone),
-			s.reports[n.ID].fill(int64(role.Capacity))}
+			s.reports[n.ID].spaceUsage(int64(role.Capacity))}
 		out.Nodes = append(out.Nodes, node)
-		if node.Days > 0 {
-			out.Days = min(cmp.Or(out.Days, node.Days), node.Days)
+		if node.DaysLeft > 0 {
+			out.DaysLeft = min(cmp.Or(out.DaysLeft, node.DaysLeft), node.DaysLeft)
 		}
 		if n.Partitions == 0 {
 			continue
 		}
-		free, estimated := s.freeAtRest(n, node.Fill, perPartition)
+		free, estimated := s.freeAfterMigration(n, node.SpaceUsage, perPartition)
 		out.Estimated = out.Estimated || estimated
-		if room := scale(free, int64(v.Params.Partitions), int64(n.Partitions)); room < out.Room {
-			out.Room, out.Limit = room, node.Name
+		if clusterFree := mulDiv(free, int64(v.Params.Partitions), int64(n.Partitions)); clusterFree < out.Free {
+			out.Free, out.LimitedBy = clusterFree, node.Name
 		}
 	}
-	out.Room = min(out.Room, out.Usable)
+	out.Free = min(out.Free, out.Usable)
 	slices.SortStableFunc(out.Nodes, func(a, b NodeSpace) int {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.Name, b.Name))
 	})
 	for i, n := range out.Nodes {
 		if i == 0 || n.Zone != out.Nodes[i-1].Zone {
-			out.Sites = append(out.Sites, SiteSpace{Zone: n.Zone})
+			out.Zones = append(out.Zones, ZoneSpace{Zone: n.Zone})
 		}
-		site := &out.Sites[len(out.Sites)-1]
-		site.Fill = site.plus(n.Fill)
+		zone := &out.Zones[len(out.Zones)-1]
+		zone.SpaceUsage = zone.plus(n.SpaceUsage)
 	}
 	return out
 }
 
-// freeAtRest returns the free space that a node has once it holds the data of its partitions, and no other.
-func (s Survey) freeAtRest(n membership.NodeStatus, now Fill, perPartition int64) (free int64,
+// freeAfterMigration returns the free space that a node will have once it holds exactly the data of its
+// partitions.
+func (s Survey) freeAfterMigration(n membership.NodeStatus, now SpaceUsage, perPartition int64) (free int64,
 	estimated bool) {
 	r, share := s.reports[n.ID], perPartition*int64(n.Partitions)
 	switch {
 	case now.Unknown:
 		return max(0, now.Capacity-share), true
-	case !s.settled(n):
+	case !s.isSettled(n):
 		return max(0, min(now.Capacity, now.Used+r.DiskFree)-r.Metadata-share), true
 	}
 	return now.Free, false
 }
 
-// settled reports whether a node has told its use, and holds all data of its partitions.
-func (s Survey) settled(n membership.NodeStatus) bool {
+// isSettled reports whether a node has reported its usage and holds all data of its partitions, with no
+// layout change in progress.
+func (s Survey) isSettled(n membership.NodeStatus) bool {
 	r := s.reports[n.ID]
-	return r.Counted && len(r.Lacking) == 0 && s.cluster.Change == nil && n.Synced >= s.cluster.Layout.Number
+	return r.Counted && len(r.Missing) == 0 && s.cluster.Change == nil && n.Synced >= s.cluster.Layout.Number
 }
 
-// PartitionBytes estimates the size of the blocks in one partition. Hashes spread blocks evenly, so each node
-// tells it. A settled one may tell too much, for blocks that it has given away; another one too little.
+// PartitionBytes estimates the total size of the blocks in one partition. Hashing spreads blocks evenly, so
+// every node yields an estimate. A settled node may overestimate because it still holds blocks that moved
+// away, and any other node may underestimate.
 func (s Survey) PartitionBytes() (size int64) {
 	var settled []int64
 	partitions := s.cluster.Layout.Params.Partitions
@@ -191,9 +195,9 @@ func (s Survey) PartitionBytes() (size int64) {
 		if held == 0 {
 			continue
 		}
-		told := s.reports[n.ID].Blocks / int64(held)
-		if size = max(size, told); s.settled(n) {
-			settled = append(settled, told)
+		estimate := s.reports[n.ID].Blocks / int64(held)
+		if size = max(size, estimate); s.isSettled(n) {
+			settled = append(settled, estimate)
 		}
 	}
 	if len(settled) > 0 {

@@ -13,47 +13,48 @@ import (
 	"granary/core/store/object"
 )
 
-// SignatureHeader has "sha256=" and, in hexadecimal, the HMAC-SHA256 of the body by the notification's
-// secret. Other webhooks use the same header, so there are programs that check it.
+// SignatureHeader carries "sha256=" followed by the hexadecimal HMAC-SHA256 of the request body, keyed by the
+// webhook's secret. Other webhook senders use the same header, so existing receivers can verify it.
 const SignatureHeader = "X-Hub-Signature-256"
 
-func sign(secret string, body []byte) string {
+func signBody(secret string, body []byte) string {
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write(body)
 	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// bodyMax is where a message ends, in bytes. Its last record may exceed it.
+// bodyMax is the size in bytes at which a message is closed. The last record may exceed it.
 const bodyMax = 64 << 10
 
-// record is an event, as S3 describes it. Some programs need the fields that are empty here.
+// eventRecord is one event in the S3 notification format. Some receivers require fields that granary leaves
+// empty.
 //
 // Source: "Event message structure" in the S3 user guide.
-type record struct {
-	Version string `json:"eventVersion"`
-	Source  string `json:"eventSource"`
-	Region  string `json:"awsRegion"`
-	Time    string `json:"eventTime"`
-	Name    string `json:"eventName"`
-	User    user   `json:"userIdentity"`
+type eventRecord struct {
+	Version string   `json:"eventVersion"`
+	Source  string   `json:"eventSource"`
+	Region  string   `json:"awsRegion"`
+	Time    string   `json:"eventTime"`
+	Name    string   `json:"eventName"`
+	User    identity `json:"userIdentity"`
 	Request struct {
-		From string `json:"sourceIPAddress"`
+		SourceIP string `json:"sourceIPAddress"`
 	} `json:"requestParameters"`
 	Response struct{} `json:"responseElements"`
-	S3       entity   `json:"s3"`
+	S3       s3Entity `json:"s3"`
 }
 
-type user struct {
+type identity struct {
 	Principal string `json:"principalId"`
 }
 
-type entity struct {
+type s3Entity struct {
 	Version       string `json:"s3SchemaVersion"`
 	Configuration string `json:"configurationId"`
 	Bucket        struct {
-		Name  string `json:"name"`
-		Owner user   `json:"ownerIdentity"`
-		ARN   string `json:"arn"`
+		Name  string   `json:"name"`
+		Owner identity `json:"ownerIdentity"`
+		ARN   string   `json:"arn"`
 	} `json:"bucket"`
 	Object struct {
 		Key       string `json:"key"`
@@ -64,13 +65,13 @@ type entity struct {
 	} `json:"object"`
 }
 
-// names are the events of changes, by their kinds.
-var names = [...]string{object.Created: bucket.EventPut, object.CreatedInParts: bucket.EventCompleted,
+// eventNames maps each object.ChangeKind to its S3 event name.
+var eventNames = [...]string{object.Created: bucket.EventPut, object.CreatedMultipart: bucket.EventCompleted,
 	object.Deleted: bucket.EventDeleted, object.MarkerCreated: bucket.EventMarker,
-	object.VersionDeleted: bucket.EventDeleted, object.Amended: bucket.EventTagging}
+	object.VersionDeleted: bucket.EventDeleted, object.MetadataChanged: bucket.EventTagging}
 
-func recordOf(region, bucketName string, c *object.Change) (r record) {
-	r = record{Version: "2.1", Source: "aws:s3", Region: region, Name: names[c.Kind],
+func newEventRecord(region, bucketName string, c *object.Change) (r eventRecord) {
+	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventNames[c.Kind],
 		Time: c.At.UTC().Format("2006-01-02T15:04:05.000Z")}
 	r.S3.Version, r.S3.Configuration = "1.0", "granary"
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
@@ -83,15 +84,16 @@ func recordOf(region, bucketName string, c *object.Change) (r record) {
 	return r
 }
 
-// message returns the body that tells a webhook of the first n changes. It is nil if none of them is wanted.
-func message(region string, b *bucket.Bucket, page []object.Change) (body []byte, n int, err error) {
+// buildMessage encodes the first n changes of page as one webhook request body. The body is nil if the
+// bucket's notification filter matches none of them.
+func buildMessage(region string, b *bucket.Bucket, page []object.Change) (body []byte, n int, err error) {
 	for n < len(page) && len(body) < bodyMax {
 		c := &page[n]
 		n++
-		if !b.Notification.Wants(names[c.Kind], string(c.Key)) {
+		if !b.Notification.Matches(eventNames[c.Kind], string(c.Key)) {
 			continue
 		}
-		one, err := json.Marshal(recordOf(region, b.Name, c))
+		encoded, err := json.Marshal(newEventRecord(region, b.Name, c))
 		if err != nil {
 			return nil, 0, err
 		}
@@ -100,7 +102,7 @@ func message(region string, b *bucket.Bucket, page []object.Change) (body []byte
 		} else {
 			body = append(body, ',')
 		}
-		body = append(body, one...)
+		body = append(body, encoded...)
 	}
 	if body != nil {
 		body = append(body, "]}"...)

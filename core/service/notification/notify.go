@@ -1,11 +1,11 @@
-// Package notification tells webhooks of the changes of buckets, at least once, and those of each key in their
-// order.
+// Package notification delivers S3 event notifications to webhooks. Delivery is at least once, and events for
+// the same key are delivered in order.
 //
-// Each bucket is the work of one node: the first of its replicas that is up and has all acknowledged data. It
-// reads the bucket's changes and posts them in S3's format. They are taken once the webhook has answered with
-// a status of 2xx. If the node stops before that, the next one posts them again. While nodes see each other
-// differently, two may post the same changes. Each event has a sequencer, by which the receiver knows what it
-// has seen.
+// Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
+// reads the bucket's change feed, posts the changes in the S3 event format, and acknowledges them once the
+// webhook responds with a 2xx status. If the node stops before that, its successor posts them again. While
+// nodes disagree about which of them are up, two may post the same changes. Receivers can detect duplicates
+// by each event's sequencer.
 package notification
 
 import (
@@ -28,123 +28,127 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the job.
+// Job is the name of the event notification job.
 const Job = "notifications"
 
 const (
-	// look is the time between two looks for changes, and findEvery that between two for webhooks.
-	look      = time.Second
-	findEvery = 5 * time.Second
-	// postTimeout bounds a request to a webhook.
+	// pollInterval is the interval between polls of the change feeds. discoverInterval is the interval
+	// between scans for buckets that have a webhook.
+	pollInterval     = time.Second
+	discoverInterval = 5 * time.Second
+	// postTimeout is the timeout of one request to a webhook.
 	postTimeout = 10 * time.Second
-	// tasksMax is how many webhooks are told at a time.
-	tasksMax = 32
-	// pagesMax is how many pages are told before the next look.
-	pagesMax = 16
-	// rewindEvery is the least time between two reads from the start, for changes that came late.
-	rewindEvery = time.Minute
-	// settleTime is how long the creation of a version is held back, in case a retry of its write gives it
-	// another id. Changes older than settledAge are past any retry, and are not held back.
+	// deliveriesMax is the number of webhooks that a node posts to concurrently.
+	deliveriesMax = 32
+	// pagesPerPoll is the maximum number of pages of changes delivered per poll.
+	pagesPerPoll = 16
+	// rewindInterval is the minimum interval between rescans of a feed from its start, which find changes
+	// that arrived late.
+	rewindInterval = time.Minute
+	// settleTime is how long the event for a new version is held back, in case a retry of the write gives the
+	// version another ID. Changes older than settledAge can no longer be retried and are not held back.
 	settleTime = time.Second
 	settledAge = 2 * time.Minute
-	// answerMax is how much is read of an answer, in bytes, so that its connection can be used again.
-	answerMax = 4 << 10
+	// responseMax is how many bytes of a response body are drained so that the connection can be reused.
+	responseMax = 4 << 10
 )
 
 // deliveryBackoff is the mean delay after consecutive failed deliveries to a webhook.
 var deliveryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
-// KeptFor and KeptMax bound the changes of a bucket that wait for its webhook. Older ones are dropped.
+// BacklogAgeMax and BacklogMax limit the age and number of a bucket's undelivered changes. The oldest changes
+// beyond either limit are dropped.
 const (
-	KeptFor = 7 * 24 * time.Hour
-	KeptMax = 1_000_000
+	BacklogAgeMax = 7 * 24 * time.Hour
+	BacklogMax    = 1_000_000
 )
 
-// Objects has the changes; *object.Store implements it.
+// Objects is the part of *object.Store that provides the change feeds.
 type Objects interface {
-	// Changes returns a page of what a consumer has not taken, the oldest first.
+	// Changes returns a page of a consumer's unacknowledged changes, oldest first.
 	Changes(ctx context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (page []object.Change,
 		next []byte, err error)
-	// Take says that a consumer is done with changes.
-	Take(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
-	// MarkPublished records that the version ids of provisional changes are about to be sent.
+	// AckChanges records that a consumer has processed the given changes.
+	AckChanges(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
+	// MarkPublished records that the version IDs of provisional changes are about to be sent.
 	MarkPublished(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
-	// Waiting counts what a consumer has not taken.
-	Waiting(context.Context, bucket.BucketID, bucket.Consumer) (int64, error)
+	// ChangeBacklog returns the number of a consumer's unacknowledged changes.
+	ChangeBacklog(context.Context, bucket.BucketID, bucket.Consumer) (int64, error)
 }
 
-// Buckets has the settings; *bucket.Store implements it.
+// Buckets is the part of *bucket.Store that provides buckets and their notification settings.
 type Buckets interface {
-	// All lists the buckets that this node knows.
+	// All lists the buckets in this node's local copy of the bucket table.
 	All() ([]bucket.Bucket, error)
-	// ByName finds a bucket, with the settings of some seconds ago or newer.
+	// ByName looks up a bucket by its name. Its settings are at most a few seconds old.
 	ByName(context.Context, string) (bucket.Bucket, error)
 }
 
-// Config has the parts of a Worker. All are needed.
+// Config holds the dependencies of a Worker. All fields are required.
 type Config struct {
-	Env      rt.Env // its wall clock says how old changes are
+	Env      rt.Env // its wall clock determines the age of changes
 	Objects  Objects
 	Buckets  Buckets
 	Topology assignment.Topology
 	Endpoint *rpc.Endpoint
 	Outbound outbound.Client
 	Jobs     *job.Registry
-	Region   string // what events name
+	Region   string // reported as awsRegion in events
 }
 
-// Worker is the job of a node. Safe for concurrent use.
+// Worker delivers the event notifications of the buckets assigned to one node. It is safe for concurrent use.
 type Worker struct {
 	Config
-	job   *job.Job
-	group *rt.Group
-	tasks *rt.Semaphore
-	renew time.Duration // when to look for webhooks again
+	job        *job.Job
+	group      *rt.Group
+	tasks      *rt.Semaphore
+	discoverAt time.Duration // when to scan for webhooks again
 
 	lock  rt.Locker
-	hooks []*hook // that are this node's work
+	hooks []*webhook // webhooks assigned to this node
 }
 
-// hook is the webhook of a bucket, and how it goes with it.
-type hook struct {
-	id    bucket.BucketID
-	name  string // of the bucket
-	busy  bool
-	next  time.Duration // when to look for changes again
-	pause time.Duration // after the last error; 0: there was none
-	err   error
-	progress
+// webhook is the delivery state of one bucket's webhook.
+type webhook struct {
+	id      bucket.BucketID
+	name    string // bucket name
+	busy    bool
+	pollAt  time.Duration // earliest time of the next poll
+	backoff time.Duration // delay after the last failure; 0 after a success
+	err     error
+	deliveryProgress
 }
 
-// progress is how far a webhook was told.
-type progress struct {
-	from    []byte        // the order of the last change that was told; nil: none was
-	rewind  time.Duration // when from may become nil again
-	oldest  time.Time     // of the changes that wait; zero: none does
-	dropped int64
+// deliveryProgress is a webhook's position in its bucket's change feed.
+type deliveryProgress struct {
+	cursor   []byte        // position of the last delivered change; nil to read from the start
+	rewindAt time.Duration // earliest time at which cursor may be reset
+	oldest   time.Time     // time of the oldest undelivered change; zero if there is none
+	dropped  int64
 }
 
-// New returns the job of a node.
+// New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.New(Job, "changes"), tasks: rt.NewSemaphore(c.Env, tasksMax),
+	w := &Worker{Config: c, job: c.Jobs.New(Job, "changes"), tasks: rt.NewSemaphore(c.Env, deliveriesMax),
 		lock: c.Env.NewLock()}
-	rpc.Handle(c.Endpoint, methodState, w.handleState)
+	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	return w
 }
 
-// Start begins the work.
+// Start runs the job in group g.
 func (w *Worker) Start(g *rt.Group) {
 	w.group = g
-	w.job.Start(g, w.step)
+	w.job.Start(g, w.startDeliveries)
 }
 
-// step starts a task for each webhook that is due, and returns the error of one.
-func (w *Worker) step(context.Context) (time.Duration, error) {
-	if w.Env.Now() >= w.renew {
-		if err := w.find(); err != nil {
-			return look, err
+// startDeliveries starts a delivery task for each webhook that is due. If any webhook is failing, it returns
+// one such error.
+func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
+	if w.Env.Now() >= w.discoverAt {
+		if err := w.discoverWebhooks(); err != nil {
+			return pollInterval, err
 		}
-		w.renew = w.Env.Now() + findEvery
+		w.discoverAt = w.Env.Now() + discoverInterval
 	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -153,23 +157,23 @@ func (w *Worker) step(context.Context) (time.Duration, error) {
 		if h.err != nil {
 			failed = fmt.Errorf("webhook of bucket %q: %w", h.name, h.err)
 		}
-		if !h.busy && w.Env.Now() >= h.next {
+		if !h.busy && w.Env.Now() >= h.pollAt {
 			h.busy = true
-			w.group.Go("notify", func(ctx context.Context) error { w.serve(ctx, h); return nil })
+			w.group.Go("notify", func(ctx context.Context) error { w.runDelivery(ctx, h); return nil })
 		}
 	}
-	return look, failed
+	return pollInterval, failed
 }
 
-// find finds the webhooks that are this node's work.
-func (w *Worker) find() error {
+// discoverWebhooks refreshes the list of webhooks assigned to this node.
+func (w *Worker) discoverWebhooks() error {
 	all, err := w.Buckets.All()
 	if err != nil {
 		return err
 	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	former := map[bucket.BucketID]*hook{}
+	former := map[bucket.BucketID]*webhook{}
 	for _, h := range w.hooks {
 		former[h.id] = h
 	}
@@ -180,82 +184,84 @@ func (w *Worker) find() error {
 		}
 		h := former[b.ID]
 		if h == nil {
-			h = &hook{id: b.ID, name: b.Name}
+			h = &webhook{id: b.ID, name: b.Name}
 		}
 		w.hooks = append(w.hooks, h)
 	}
 	return nil
 }
 
-// serve tells a webhook what waits for it.
-func (w *Worker) serve(ctx context.Context, h *hook) {
-	now := h.progress // only this task changes it
-	err := rt.Guard(w.Env, "notify", func() error { return w.drain(ctx, h, &now) })
+// runDelivery delivers a webhook's backlog, and then records the outcome and schedules the next attempt.
+func (w *Worker) runDelivery(ctx context.Context, h *webhook) {
+	updated := h.deliveryProgress // no lock needed: only this task modifies it
+	err := rt.Guard(w.Env, "notify", func() error { return w.deliverBacklog(ctx, h, &updated) })
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	h.busy, h.err, h.progress = false, err, now
+	h.busy, h.err, h.deliveryProgress = false, err, updated
 	if err == nil {
-		h.pause, h.next = 0, 0
+		h.backoff, h.pollAt = 0, 0
 		return
 	}
-	h.pause = deliveryBackoff.Next(h.pause)
-	h.next = w.Env.Now() + rt.Jitter(w.Env.Rand("notify"), h.pause)
+	h.backoff = deliveryBackoff.Next(h.backoff)
+	h.pollAt = w.Env.Now() + rt.Jitter(w.Env.Rand("notify"), h.backoff)
 }
 
-// drain tells a webhook of some pages of changes. Those that have waited too long are dropped.
-func (w *Worker) drain(ctx context.Context, h *hook, p *progress) error {
-	waiting, err := w.Objects.Waiting(ctx, h.id, bucket.Notifier)
-	if err != nil || waiting == 0 {
+// deliverBacklog delivers up to pagesPerPoll pages of changes to a webhook, dropping changes that exceed the
+// backlog limits.
+func (w *Worker) deliverBacklog(ctx context.Context, h *webhook, p *deliveryProgress) error {
+	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, bucket.Notifier)
+	if err != nil || backlog == 0 {
 		p.oldest = time.Time{}
 		return err
 	}
-	b, err := w.Buckets.ByName(ctx, h.name) // its settings may have changed
+	b, err := w.Buckets.ByName(ctx, h.name) // the bucket's settings may have changed
 	if err != nil || b.ID != h.id || b.Notification == nil {
 		return err
 	}
-	told, more := 0, true
-	for more && told < pagesMax {
+	delivered, more := 0, true
+	for more && delivered < pagesPerPoll {
 		var page []object.Change
-		if page, more, err = w.readSettled(ctx, b.ID, p.from); err != nil {
+		if page, more, err = w.readSettled(ctx, b.ID, p.cursor); err != nil {
 			return err
 		}
 		if len(page) == 0 {
 			break
 		}
 		p.oldest = page[0].At
-		late := w.late(page, waiting)
-		if err := w.drop(ctx, &b, page[:late], p); err != nil {
+		expired := w.countExpired(page, backlog)
+		if err := w.dropChanges(ctx, &b, page[:expired], p); err != nil {
 			return err
 		}
-		if late < len(page) {
-			told++
-			if err := w.tell(ctx, &b, page[late:]); err != nil {
+		if expired < len(page) {
+			delivered++
+			if err := w.deliverPage(ctx, &b, page[expired:]); err != nil {
 				return err
 			}
 		}
-		p.from, p.oldest, waiting = page[len(page)-1].Order, time.Time{}, waiting-int64(len(page))
+		p.cursor, p.oldest, backlog = page[len(page)-1].Position, time.Time{}, backlog-int64(len(page))
 	}
-	if now := w.Env.Now(); !more && waiting > 0 && now >= p.rewind { // some came late
-		p.from, p.rewind = nil, now+rewindEvery
+	if now := w.Env.Now(); !more && backlog > 0 && now >= p.rewindAt { // some changes arrived behind the cursor
+		p.cursor, p.rewindAt = nil, now+rewindInterval
 	}
 	return nil
 }
 
-// readSettled returns the next page of changes, and whether more follow. If the page has recent provisional
-// changes, it is read again after settleTime, and ends before the first one that has appeared since. So the
-// webhook does not normally see the version id of an attempt that is being retried.
+// readSettled returns the next page of changes and whether more follow. If the page contains recent
+// provisional changes, it is reread after settleTime and cut before the first provisional change that has
+// appeared since. The webhook therefore does not normally see the version ID of an attempt that is being
+// retried.
 func (w *Worker) readSettled(ctx context.Context, b bucket.BucketID, from []byte) (page []object.Change,
 	more bool, err error) {
 	settled, old := map[string]bool{}, w.Env.Wall().Add(-settledAge)
 	unsettled := func(c object.Change) bool {
-		return c.Provisional && c.At.After(old) && !settled[string(c.Order)]
+		return c.Provisional && c.At.After(old) && !settled[string(c.Position)]
 	}
 	page, next, err := w.Objects.Changes(ctx, b, bucket.Notifier, from)
 	if err != nil || !slices.ContainsFunc(page, unsettled) {
 		return page, next != nil, err
 	}
 	for _, c := range page {
-		settled[string(c.Order)] = true
+		settled[string(c.Position)] = true
 	}
 	if err := w.Env.Sleep(ctx, settleTime); err != nil {
 		return nil, false, err
@@ -267,12 +273,12 @@ func (w *Worker) readSettled(ctx context.Context, b bucket.BucketID, from []byte
 	return page, next != nil, err
 }
 
-// drop takes changes without telling the webhook.
-func (w *Worker) drop(ctx context.Context, b *bucket.Bucket, page []object.Change, p *progress) error {
+// dropChanges acknowledges changes without delivering them.
+func (w *Worker) dropChanges(ctx context.Context, b *bucket.Bucket, page []object.Change, p *deliveryProgress) error {
 	if len(page) == 0 {
 		return nil
 	}
-	if err := w.take(ctx, b, page); err != nil {
+	if err := w.ackChanges(ctx, b, page); err != nil {
 		return err
 	}
 	p.dropped += int64(len(page))
@@ -282,17 +288,19 @@ func (w *Worker) drop(ctx context.Context, b *bucket.Bucket, page []object.Chang
 	return nil
 }
 
-// late counts the changes at the begin of a page that are dropped, if so many wait.
-func (w *Worker) late(page []object.Change, waiting int64) int {
-	n := int(min(max(waiting-KeptMax, 0), int64(len(page))))
-	for limit := w.Env.Wall().Add(-KeptFor); n < len(page) && page[n].At.Before(limit); {
+// countExpired returns how many changes at the start of page must be dropped because they are too old or the
+// backlog is too long.
+func (w *Worker) countExpired(page []object.Change, backlog int64) int {
+	n := int(min(max(backlog-BacklogMax, 0), int64(len(page))))
+	for limit := w.Env.Wall().Add(-BacklogAgeMax); n < len(page) && page[n].At.Before(limit); {
 		n++
 	}
 	return n
 }
 
-// tell tells a webhook of a page of changes.
-func (w *Worker) tell(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
+// deliverPage posts a page of changes to the webhook in one or more messages, acknowledging each message's
+// changes once it is accepted.
+func (w *Worker) deliverPage(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
 	if err := w.tasks.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -304,12 +312,12 @@ func (w *Worker) tell(ctx context.Context, b *bucket.Bucket, page []object.Chang
 		if err := w.job.Wait(ctx); err != nil {
 			return err
 		}
-		body, n, err := message(w.Region, b, page)
+		body, n, err := buildMessage(w.Region, b, page)
 		if err == nil && body != nil {
-			err = w.post(ctx, b.Notification, body)
+			err = w.postMessage(ctx, b.Notification, body)
 		}
 		if err == nil {
-			err = w.take(ctx, b, page[:n])
+			err = w.ackChanges(ctx, b, page[:n])
 		}
 		if err != nil {
 			return err
@@ -319,16 +327,16 @@ func (w *Worker) tell(ctx context.Context, b *bucket.Bucket, page []object.Chang
 	return nil
 }
 
-func (w *Worker) take(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
-	err := w.Objects.Take(ctx, b.ID, bucket.Notifier, page)
+func (w *Worker) ackChanges(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
+	err := w.Objects.AckChanges(ctx, b.ID, bucket.Notifier, page)
 	if err == nil {
 		w.job.Add(int64(len(page)))
 	}
 	return err
 }
 
-// post sends a message. Any answer but a status of 2xx is an error.
-func (w *Worker) post(ctx context.Context, n *bucket.Notification, body []byte) error {
+// postMessage sends one signed message to a webhook. Any status other than 2xx is an error.
+func (w *Worker) postMessage(ctx context.Context, n *bucket.Notification, body []byte) error {
 	ctx, cancel := w.Env.WithTimeout(ctx, postTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, n.URL, bytes.NewReader(body))
@@ -337,20 +345,20 @@ func (w *Worker) post(ctx context.Context, n *bucket.Notification, body []byte) 
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", "granary")
-	r.Header.Set(SignatureHeader, sign(n.Secret, body))
-	answer, err := w.Outbound.Do(r)
+	r.Header.Set(SignatureHeader, signBody(n.Secret, body))
+	resp, err := w.Outbound.Do(r)
 	if e := (*url.Error)(nil); errors.As(err, &e) {
-		err = e.Err // the address may have a token
+		err = e.Err // omit the URL, which may contain a token
 	}
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if _, err := io.Copy(io.Discard, io.LimitReader(answer.Body, answerMax)); err != nil {
+	defer resp.Body.Close()
+	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, responseMax)); err != nil {
 		return err
 	}
-	if answer.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers %d %s", answer.StatusCode, http.StatusText(answer.StatusCode))
+	if resp.StatusCode/100 != 2 {
+		return fmt.Errorf("it answers %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (w *town) run(d time.Duration) {
 	}
 }
 
-func (w *town) First(layout.Prefix) (rt.NodeID, bool) {
+func (w *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
 	i := slices.Index(w.down, false)
 	return w.nodes[i].Self(), true
 }
@@ -127,26 +127,26 @@ func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
 	n := len(w.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
 	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
-		Order: append(order, make([]byte, 16)...), Sequence: order})
+		Position: append(order, make([]byte, 16)...), Sequence: order})
 }
 
 func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
 	page []object.Change, next []byte, err error) {
 	for _, one := range w.feed[b] {
-		if one.Kind == 0 || string(one.Order) <= string(from) {
+		if one.Kind == 0 || string(one.Position) <= string(from) {
 			continue
 		}
 		if len(page) == 3 {
-			return page, page[2].Order, nil
+			return page, page[2].Position, nil
 		}
 		page = append(page, one)
 	}
 	return page, nil, nil
 }
 
-func (w *town) Take(_ context.Context, b bucket.BucketID, c bucket.Consumer, page []object.Change) error {
+func (w *town) AckChanges(_ context.Context, b bucket.BucketID, c bucket.Consumer, page []object.Change) error {
 	for _, one := range page {
-		w.feed[b][binary.BigEndian.Uint64(one.Order)-1].Kind = 0
+		w.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Cons
 	return nil
 }
 
-func (w *town) Waiting(_ context.Context, b bucket.BucketID, c bucket.Consumer) (n int64, err error) {
+func (w *town) ChangeBacklog(_ context.Context, b bucket.BucketID, c bucket.Consumer) (n int64, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind != 0 {
 			n++
@@ -180,9 +180,9 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	body, _ := io.ReadAll(req.Body)
-	var m struct{ Records []record }
+	var m struct{ Records []eventRecord }
 	err := json.Unmarshal(body, &m)
-	if err != nil || req.Header.Get(SignatureHeader) != sign("secret", body) {
+	if err != nil || req.Header.Get(SignatureHeader) != signBody("secret", body) {
 		r.got = append(r.got, fmt.Sprint("bad message: ", err))
 	}
 	for _, one := range m.Records {
@@ -209,32 +209,33 @@ func (w *town) expect(name string, want ...string) {
 	w.hooks[name].got = nil
 }
 
-// TestOrder: a webhook is told of the changes that it wants, in their order, and again if its answer is lost.
-func TestOrder(t *testing.T) {
+// TestDeliversInOrder: a webhook receives the changes that match its filter in order, and receives them again
+// if its response is lost.
+func TestDeliversInOrder(t *testing.T) {
 	w := newTown(t)
 	w.change(photos, object.Created, "a.jpg")
 	w.change(photos, object.Created, "a.txt")
-	w.change(photos, object.Amended, "a.jpg")
+	w.change(photos, object.MetadataChanged, "a.jpg")
 	w.change(photos, object.Deleted, "a.jpg")
-	w.change(photos, object.CreatedInParts, "b c/ü.jpg")
+	w.change(photos, object.CreatedMultipart, "b c/ü.jpg")
 	w.hooks["photos"].broken = 1
 	w.run(10 * time.Second)
 	w.expect("photos", "a.jpg Created:Put", "a.jpg Created:Put", "a.jpg Removed:Delete",
 		"b+c/%C3%BC.jpg Created:CompleteMultipartUpload")
-	if n, _ := w.Waiting(t.Context(), photos, bucket.Notifier); n != 0 {
+	if n, _ := w.ChangeBacklog(t.Context(), photos, bucket.Notifier); n != 0 {
 		t.Errorf("%d changes wait", n)
 	}
 }
 
-// TestLate: a change that appears before others that were told is told, too.
-func TestLate(t *testing.T) {
+// TestLateChangeIsDelivered: a change that appears behind already delivered changes is still delivered.
+func TestLateChangeIsDelivered(t *testing.T) {
 	w := newTown(t)
 	w.change(photos, object.Created, "a.jpg")
 	w.change(photos, object.Created, "b.jpg")
 	w.feed[photos][0].Kind = 0
-	w.run(2 * look)
+	w.run(2 * pollInterval)
 	w.feed[photos][0].Kind = object.Created
-	w.run(2 * rewindEvery)
+	w.run(2 * rewindInterval)
 	w.expect("photos", "b.jpg Created:Put", "a.jpg Created:Put")
 }
 
@@ -242,7 +243,7 @@ func TestLate(t *testing.T) {
 // settleTime, wherever the attempt falls between two polls. The retry is marked as published, and sent.
 func TestRetriedWriteIsHeldBack(t *testing.T) {
 	w := newTown(t)
-	w.run(findEvery)
+	w.run(discoverInterval)
 	for range 4 {
 		w.change(photos, object.Created, "first.jpg")
 		first := len(w.feed[photos]) - 1
@@ -250,7 +251,7 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 		w.run(settleTime - time.Millisecond)
 		w.change(photos, object.Created, "retry.jpg")
 		w.feed[photos][first].Kind, w.feed[photos][first+1].Provisional = 0, true
-		w.run(4*look + look/4)
+		w.run(4*pollInterval + pollInterval/4)
 		w.expect("photos", "retry.jpg Created:Put")
 	}
 	if want := slices.Repeat([]object.Key{"retry.jpg"}, 4); !slices.Equal(w.marked, want) {
@@ -258,9 +259,9 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 	}
 }
 
-// TestCrash: a node stops after the webhook has taken a message, and before it says so. The next node tells
-// the webhook again.
-func TestCrash(t *testing.T) {
+// TestRedeliversAfterCrash: a node crashes after the webhook accepted a message but before acknowledging the
+// changes. Its successor delivers them again.
+func TestRedeliversAfterCrash(t *testing.T) {
 	w := newTown(t)
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg"} {
 		w.change(photos, object.Created, key)
@@ -278,16 +279,16 @@ func TestCrash(t *testing.T) {
 		"b.jpg Created:Put", "c.jpg Created:Put", "d.jpg Created:Put")
 }
 
-// TestAway: a webhook that fails holds up no other one. It is then told of all that waits, but of nothing
-// older than a week. Any node knows how it goes.
-func TestAway(t *testing.T) {
+// TestFailingWebhookIsIsolated: a failing webhook does not delay other webhooks. After recovering, it
+// receives its backlog except for changes older than a week. Any node can report its status.
+func TestFailingWebhookIsIsolated(t *testing.T) {
 	w := newTown(t)
-	state := func() (s State) {
+	state := func() (s DeliveryStatus) {
 		t.Helper()
 		done := false
 		w.nodes[1].Go("ask", func() {
 			var err error
-			if s, err = w.workers[1].State(w.nodes[1].Background(), photos); err != nil {
+			if s, err = w.workers[1].Status(w.nodes[1].Background(), photos); err != nil {
 				t.Error(err)
 			}
 			done = true
@@ -299,14 +300,14 @@ func TestAway(t *testing.T) {
 	}
 	w.hooks["photos"].status = http.StatusMovedPermanently
 	w.change(photos, object.Created, "a.jpg")
-	began := w.nodes[1].Wall().Add(time.Hour - KeptFor)
+	began := w.nodes[1].Wall().Add(time.Hour - BacklogAgeMax)
 	w.feed[photos][0].At = began
 	w.change(photos, object.Created, "b.jpg")
 	w.run(10 * time.Minute)
 	w.change(docs, object.Created, "c.jpg")
-	w.run(2 * look)
+	w.run(2 * pollInterval)
 	w.expect("docs", "c.jpg Created:Put")
-	want := State{Waiting: 2, Oldest: began, Error: "it answers 301 Moved Permanently"}
+	want := DeliveryStatus{Backlog: 2, Oldest: began, Error: "it answers 301 Moved Permanently"}
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -317,18 +318,18 @@ func TestAway(t *testing.T) {
 	w.hooks["photos"].status = 0
 	w.run(deliveryBackoff.Max * 2)
 	w.expect("photos", "b.jpg Created:Put")
-	if got := state(); got != (State{Dropped: 1}) {
+	if got := state(); got != (DeliveryStatus{Dropped: 1}) {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestMany: of more changes than may wait, the oldest are dropped.
-func TestMany(t *testing.T) {
+// TestBacklogLimitDropsOldest: when the backlog exceeds BacklogMax, the oldest changes are dropped.
+func TestBacklogLimitDropsOldest(t *testing.T) {
 	w := newTown(t)
-	w.many = KeptMax - 1
+	w.many = BacklogMax - 1
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg", "e.jpg"} {
 		w.change(photos, object.Created, key)
 	}
-	w.run(2 * look)
+	w.run(2 * pollInterval)
 	w.expect("photos", "e.jpg Created:Put")
 }

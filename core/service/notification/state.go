@@ -10,36 +10,36 @@ import (
 	"granary/core/store/bucket"
 )
 
-// State is how it goes with the webhook of a bucket.
-type State struct {
-	Waiting int64     // changes
-	Oldest  time.Time // of those that the webhook did not take; zero: there are none
-	// Dropped counts the changes that have waited too long, since the node that tells the webhook does so.
+// DeliveryStatus reports the backlog and last error of a bucket's webhook.
+type DeliveryStatus struct {
+	Backlog int64     // number of undelivered changes
+	Oldest  time.Time // time of the oldest change that the webhook has not accepted; zero if there is none
+	// Dropped is the number of changes dropped for exceeding the backlog limits since the current node took
+	// over delivery.
 	Dropped int64
-	// Error is that of the last message; empty: the webhook took it.
+	// Error is the error of the last delivery attempt, or empty if it succeeded.
 	Error string
 }
 
-type stateRequest struct {
+type statusRequest struct {
 	Bucket bucket.BucketID `cbor:"1,keyasint"`
 }
 
-type stateResponse struct {
+type statusResponse struct {
 	Dropped int64  `cbor:"1,keyasint,omitempty"`
 	Error   string `cbor:"2,keyasint,omitempty"`
-	Oldest  int64  `cbor:"3,keyasint,omitempty"` // ms since the Unix epoch; 0: none waits
+	Oldest  int64  `cbor:"3,keyasint,omitempty"` // ms since the Unix epoch; 0 if there is no backlog
 }
 
-// methodState goes from the node that an operator asked to the one that tells a webhook: it returns how that
-// goes.
-var methodState = rpc.NewMethod[stateRequest, stateResponse]("notify.state", rpc.Meta)
+// methodStatus asks the node that delivers a bucket's notifications for its delivery status.
+var methodStatus = rpc.NewMethod[statusRequest, statusResponse]("notify.state", rpc.Meta)
 
-func (w *Worker) handleState(_ context.Context, _ rt.NodeID, req *stateRequest) (*stateResponse, error) {
+func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest) (*statusResponse, error) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	for _, h := range w.hooks {
 		if h.id == req.Bucket {
-			resp := &stateResponse{Dropped: h.dropped}
+			resp := &statusResponse{Dropped: h.dropped}
 			if !h.oldest.IsZero() {
 				resp.Oldest = h.oldest.UnixMilli()
 			}
@@ -52,18 +52,18 @@ func (w *Worker) handleState(_ context.Context, _ rt.NodeID, req *stateRequest) 
 	return nil, nil
 }
 
-// State returns how it goes with the webhook of a bucket.
+// Status returns the delivery status of a bucket's webhook. It may be called on any node.
 //
-// Errors: *quorum.Error; those of a call to the node that tells the webhook.
-func (w *Worker) State(ctx context.Context, b bucket.BucketID) (s State, err error) {
-	if s.Waiting, err = w.Objects.Waiting(ctx, b, bucket.Notifier); err != nil {
+// Errors: *quorum.Error; an RPC error from the node that delivers the notifications.
+func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (s DeliveryStatus, err error) {
+	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, b, bucket.Notifier); err != nil {
 		return s, err
 	}
 	node, err := assignment.Node(w.Topology, b)
 	if err != nil {
 		return s, err
 	}
-	resp, err := methodState.Call(ctx, w.Endpoint, node, &stateRequest{b})
+	resp, err := methodStatus.Call(ctx, w.Endpoint, node, &statusRequest{b})
 	if err != nil {
 		return s, err
 	}

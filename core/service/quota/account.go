@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// keepFor is how long a node uses an answer of the replicas.
-	keepFor = 10 * time.Second
-	// recheckAfter is the age of an answer at which it is asked again before a write is refused.
+	// usageTTL is how long a node caches the usage fetched from the replicas.
+	usageTTL = 10 * time.Second
+	// recheckAfter is the age at which cached usage is fetched again before a write is refused.
 	recheckAfter = time.Second
-	// accountsMax bounds the accounts in memory, but for those of requests in progress.
+	// accountsMax limits the number of cached accounts, not counting those with requests in progress.
 	accountsMax = 10_000
 )
 
@@ -24,34 +24,36 @@ type Size struct{ Objects, Bytes int64 }
 func (s Size) plus(o Size) Size  { return Size{s.Objects + o.Objects, s.Bytes + o.Bytes} }
 func (s Size) minus(o Size) Size { return Size{s.Objects - o.Objects, s.Bytes - o.Bytes} }
 
-// account is what this node knows of the usage of a bucket, or of all buckets of an access key. The lock of
-// the Keeper guards all fields but the first two.
+// account is this node's cached usage of one bucket, or of all buckets owned by one access key, plus the
+// writes admitted since. Enforcer.lock guards all fields except the first two.
 type account struct {
-	asking *rt.Mutex // held by the request that asks
-	failed error     // of the last one that asked in vain; asking guards it
-	answer
-	at    time.Duration // when answer was asked for, by Env.Now
-	known bool
-	// failures counts those that asked in vain.
+	fetchMu  *rt.Mutex // held by the request that is fetching the usage
+	fetchErr error     // error of the last failed fetch; guarded by fetchMu
+	usageSnapshot
+	fetchedAt time.Duration // when the fetch of the snapshot began, on the Env.Now clock
+	fetched   bool
+	// failures counts the failed fetches.
 	failures int
-	// open is what requests in progress add. ended is what others added that ended after at.
-	open, ended Size
-	replaced    Size // the part of open that goes when those requests end
+	// inFlight is the size of the admitted writes in progress. completed is the growth from writes that ended
+	// after fetchedAt.
+	inFlight, completed Size
+	replaced            Size // the part of inFlight that those writes will free by overwriting
 }
 
-// answer is the usage, and for an access key its quota.
-type answer struct {
+// usageSnapshot is the usage fetched from the replicas and, for an access key, its quota.
+type usageSnapshot struct {
 	usage Usage
 	quota bucket.Quota
 }
 
-// used is what counts for a quota.
-func (a *account) used() Size {
-	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.open).plus(a.ended)
+// chargedSize returns the size that counts against the quota: the fetched usage plus the writes admitted
+// since.
+func (a *account) chargedSize() Size {
+	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.inFlight).plus(a.completed)
 }
 
-// account finds or makes an account. id is a bucket.BucketID or a bucket.KeyID.
-func (k *Keeper) account(id any) *account {
+// accountFor returns the account for id, a bucket.BucketID or a bucket.KeyID, creating it if necessary.
+func (k *Enforcer) accountFor(id any) *account {
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	a := k.accounts[id]
@@ -59,50 +61,51 @@ func (k *Keeper) account(id any) *account {
 		return a
 	}
 	if len(k.accounts) >= accountsMax {
-		maps.DeleteFunc(k.accounts, func(_ any, a *account) bool { return a.open == Size{} })
+		maps.DeleteFunc(k.accounts, func(_ any, a *account) bool { return a.inFlight == Size{} })
 	}
-	a = &account{asking: rt.NewMutex(k.Env)}
+	a = &account{fetchMu: rt.NewMutex(k.Env)}
 	k.accounts[id] = a
 	return a
 }
 
-// refresh returns the account of id, with an answer younger than age. One request asks, others wait for it,
-// and share its answer or its error.
-func (k *Keeper) refresh(ctx context.Context, id any, age time.Duration,
-	ask func(context.Context) (answer, error)) (*account, error) {
-	a := k.account(id)
-	fresh, failures := k.isFresh(a, age)
+// refreshAccount returns the account for id with a snapshot younger than maxAge. Concurrent requests share
+// one call of fetch, and its result or error.
+func (k *Enforcer) refreshAccount(ctx context.Context, id any, maxAge time.Duration,
+	fetch func(context.Context) (usageSnapshot, error)) (*account, error) {
+	a := k.accountFor(id)
+	fresh, failures := k.isFresh(a, maxAge)
 	if fresh {
 		return a, nil
 	}
-	if err := a.asking.Lock(ctx); err != nil {
+	if err := a.fetchMu.Lock(ctx); err != nil {
 		return nil, err
 	}
-	defer a.asking.Unlock()
-	if fresh, now := k.isFresh(a, age); fresh {
+	defer a.fetchMu.Unlock()
+	if fresh, now := k.isFresh(a, maxAge); fresh {
 		return a, nil
 	} else if now != failures {
-		return nil, a.failed
+		return nil, a.fetchErr
 	}
 	k.lock.Lock()
-	at, ended := k.Env.Now(), a.ended
+	at, ended := k.Env.Now(), a.completed
 	k.lock.Unlock()
-	now, err := ask(ctx)
+	now, err := fetch(ctx)
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	if err != nil {
-		if ctx.Err() == nil { // else the error is about this request alone
-			a.failures, a.failed = a.failures+1, err
+		if ctx.Err() == nil { // a cancellation concerns only this request, so do not share it
+			a.failures, a.fetchErr = a.failures+1, err
 		}
 		return nil, err
 	}
-	a.answer, a.at, a.known, a.ended = now, at, true, a.ended.minus(ended)
+	a.usageSnapshot, a.fetchedAt, a.fetched, a.completed = now, at, true, a.completed.minus(ended)
 	return a, nil
 }
 
-// isFresh reports whether an answer is younger than age, and how often others asked in vain.
-func (k *Keeper) isFresh(a *account, age time.Duration) (fresh bool, failures int) {
+// isFresh reports whether the account's snapshot is younger than maxAge, and returns the number of failed
+// fetches.
+func (k *Enforcer) isFresh(a *account, maxAge time.Duration) (fresh bool, failures int) {
 	k.lock.Lock()
 	defer k.lock.Unlock()
-	return a.known && k.Env.Now()-a.at < age, a.failures
+	return a.fetched && k.Env.Now()-a.fetchedAt < maxAge, a.failures
 }

@@ -5,22 +5,22 @@ import (
 	"fmt"
 )
 
-// ErrExceeded matches every Exceeded.
+// ErrExceeded matches every *ExceededError in errors.Is.
 var ErrExceeded = errors.New("quota exceeded")
 
-// Exceeded is the refusal of a write by a quota.
-type Exceeded struct {
-	Whose string // "bucket photos"
-	Unit  string // "bytes" or "objects"
-	// Quota is what is allowed, Used what is there, and More what the write would add.
-	Quota, Used, More int64
+// ExceededError reports that a write was refused because it would exceed a quota.
+type ExceededError struct {
+	Subject string // holder of the quota, such as "bucket photos"
+	Unit    string // "bytes" or "objects"
+	// Quota is the limit, Used is the current usage, and Requested is the amount that the write would add.
+	Quota, Used, Requested int64
 }
 
-// Error says whose quota it is, how much is used, and how much is allowed.
-func (e *Exceeded) Error() string {
-	return fmt.Sprintf("the quota of %s is %d %s: %d are in use, and this would add %d", e.Whose, e.Quota,
-		e.Unit, e.Used, e.More)
+// Error names the holder of the quota, the limit, the current usage and the requested amount.
+func (e *ExceededError) Error() string {
+	return fmt.Sprintf("the quota of %s is %d %s: %d are in use, and this would add %d", e.Subject, e.Quota,
+		e.Unit, e.Used, e.Requested)
 }
 
-// Is matches ErrExceeded.
-func (e *Exceeded) Is(target error) bool { return target == ErrExceeded }
+// Is reports whether target is ErrExceeded.
+func (e *ExceededError) Is(target error) bool { return target == ErrExceeded }

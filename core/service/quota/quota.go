@@ -13,27 +13,27 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// Objects is what quotas need of objects; *object.Store implements it.
+// Objects is the part of *object.Store that quota enforcement needs.
 type Objects interface {
-	// Usage returns how full a bucket is.
+	// Usage returns the storage used by a bucket's objects and uploads.
 	Usage(context.Context, bucket.BucketID) (object.Usage, error)
-	// Head describes an object.
+	// Head returns an object's metadata.
 	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
 }
 
-// Items is what quotas need of K2V items; *k2v.Store implements it.
+// Items is the part of *k2v.Store that quota enforcement needs.
 type Items interface {
-	// Usage returns the usage of the items of a bucket.
+	// Usage returns the storage used by a bucket's K2V items.
 	Usage(context.Context, bucket.BucketID) (merkle.Usage, error)
 }
 
-// Buckets is what quotas need of buckets; *bucket.Store implements it.
+// Buckets is the part of *bucket.Store that quota enforcement needs.
 type Buckets interface {
 	// QuotaOf returns the quota of an access key, and if it has one, the buckets that the key owns.
 	QuotaOf(bucket.KeyID) (bucket.Quota, []bucket.BucketID, error)
 }
 
-// Config has the parts of a Keeper. All fields are needed.
+// Config holds the dependencies of an Enforcer. All fields are required.
 type Config struct {
 	Env     rt.Env
 	Objects Objects
@@ -41,23 +41,24 @@ type Config struct {
 	Buckets Buckets
 }
 
-// Keeper watches over the quotas for the requests of one node. Safe for concurrent use.
-type Keeper struct {
+// Enforcer enforces quotas on the writes that one node coordinates. It is safe for concurrent use.
+type Enforcer struct {
 	Config
 	lock     rt.Locker
-	accounts map[any]*account // by bucket.BucketID or bucket.KeyID
+	accounts map[any]*account // keyed by bucket.BucketID or bucket.KeyID
 }
 
-// New returns a Keeper.
-func New(c Config) *Keeper {
-	return &Keeper{Config: c, lock: c.Env.NewLock(), accounts: map[any]*account{}}
+// New returns an Enforcer with an empty usage cache.
+func New(c Config) *Enforcer {
+	return &Enforcer{Config: c, lock: c.Env.NewLock(), accounts: map[any]*account{}}
 }
 
-// Usage returns how full a bucket is. The answer may be a second old, since people wait for it.
+// Usage returns the storage used by a bucket. It is meant for display, so the result is at most one second
+// old.
 //
 // Errors: *quorum.Error.
-func (k *Keeper) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	a, err := k.ofBucket(ctx, b, recheckAfter)
+func (k *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
+	a, err := k.bucketAccount(ctx, b, recheckAfter)
 	if err != nil {
 		return Usage{}, err
 	}
@@ -66,18 +67,18 @@ func (k *Keeper) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
 	return a.usage, nil
 }
 
-func (k *Keeper) ofBucket(ctx context.Context, b bucket.BucketID, age time.Duration) (*account, error) {
-	return k.refresh(ctx, b, age, func(ctx context.Context) (now answer, err error) {
+func (k *Enforcer) bucketAccount(ctx context.Context, b bucket.BucketID, age time.Duration) (*account, error) {
+	return k.refreshAccount(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
 		now.usage, err = k.fetchUsage(ctx, b)
 		return now, err
 	})
 }
 
-// sumTasks is how many buckets are asked for at a time.
+// sumTasks is the number of buckets whose usage Sum fetches concurrently.
 const sumTasks = 16
 
-// Sum adds up the usage of buckets. usage returns that of one.
-func Sum[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []bucket.BucketID,
+// Sum returns the total usage of the listed buckets, calling usage concurrently for each.
+func Sum[U interface{ AddVersion(U) U }](ctx context.Context, env rt.Env, list []bucket.BucketID,
 	usage func(context.Context, bucket.BucketID) (U, error)) (sum U, err error) {
 	all := make([]U, len(list))
 	err = rt.Each(ctx, env, "usage of bucket", sumTasks, len(list),
@@ -86,14 +87,15 @@ func Sum[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []bucket
 			return err
 		})
 	for _, u := range all {
-		sum = sum.Add(u)
+		sum = sum.AddVersion(u)
 	}
 	return sum, err
 }
 
-// ofOwner adds up the buckets of an access key, if it has a quota.
-func (k *Keeper) ofOwner(ctx context.Context, id bucket.KeyID, age time.Duration) (*account, error) {
-	return k.refresh(ctx, id, age, func(ctx context.Context) (now answer, err error) {
+// ownerAccount returns the account of an access key. If the key has a quota, the account sums all buckets
+// that the key owns.
+func (k *Enforcer) ownerAccount(ctx context.Context, id bucket.KeyID, age time.Duration) (*account, error) {
+	return k.refreshAccount(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
 		quota, owned, err := k.Buckets.QuotaOf(id)
 		if err != nil {
 			return now, err
@@ -107,63 +109,65 @@ func (k *Keeper) ofOwner(ctx context.Context, id bucket.KeyID, age time.Duration
 // Write is a request that adds content or rows to a bucket.
 type Write struct {
 	Bucket *bucket.Bucket
-	// Replaces is the key whose object it replaces, if there is one; empty: it replaces nothing.
+	// Replaces is the key whose current object the write would overwrite, or empty if it cannot overwrite an
+	// object.
 	Replaces object.Key
 	Size     Size
 }
 
-// Admit refuses a write that a quota of the bucket, or of its owner, does not allow. Else the write counts
-// until the caller calls done, and then until the replicas are asked again.
+// Admit refuses a write that would exceed a quota of the bucket or of its owner. An admitted write counts in
+// full until the caller calls done, and then by its net growth until the usage is next fetched.
 //
-// Errors: *Exceeded; rpc.ErrOverloaded if it fits once other writes have ended; *quorum.Error if the usage is
-// not known.
-// Cost: nothing without a quota. With one, a round trip every ten seconds, and another one or two before a
+// Errors: *ExceededError; rpc.ErrOverloaded if the write will fit once concurrent overwrites have finished;
+// *quorum.Error if the usage cannot be fetched.
+// Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
 // refusal.
-func (k *Keeper) Admit(ctx context.Context, w Write) (done func(), err error) {
-	done, err = k.admit(ctx, &w, w.Size, keepFor)
-	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errReplacing) {
+func (k *Enforcer) Admit(ctx context.Context, w Write) (done func(), err error) {
+	done, err = k.tryAdmit(ctx, &w, w.Size, usageTTL)
+	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {
 		return done, err
 	}
 	growth := w.Size
 	if w.Replaces != "" {
-		was, err := k.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
+		old, err := k.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
-			growth = growth.minus(Size{1, freed(w.Bucket, w.Replaces, was)})
+			growth = growth.minus(Size{1, bytesFreedByOverwrite(w.Bucket, w.Replaces, old)})
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
 	}
-	return k.admit(ctx, &w, growth, recheckAfter)
+	return k.tryAdmit(ctx, &w, growth, recheckAfter)
 }
 
-// freed returns how many bytes go when an object is replaced: only the row of its key if it stays as a
-// version.
-func freed(b *bucket.Bucket, k object.Key, was object.Info) int64 {
-	hasID := was.VersionName != "" && was.VersionName != object.NullVersion
+// bytesFreedByOverwrite returns the bytes freed by overwriting object old. If it is kept as a noncurrent
+// version, only its object row is freed.
+func bytesFreedByOverwrite(b *bucket.Bucket, k object.Key, old object.Info) int64 {
+	hasID := old.VersionName != "" && old.VersionName != object.NullVersion
 	if hasID || b.Versioning == bucket.Versioned {
-		return object.EstimateCharge(k, was.Headers)
+		return object.EstimateCharge(k, old.Headers)
 	}
-	return was.Size + ObjectCharge(b, k, was.Headers)
+	return old.Size + ObjectCharge(b, k, old.Headers)
 }
 
-// errReplacing is a refusal that clients answer by trying again.
-var errReplacing = fmt.Errorf("%w: the quota has room once other writes have replaced their objects",
+// errOverwritesPending is a retryable refusal: the write will fit once concurrent overwrites have freed their
+// space.
+var errOverwritesPending = fmt.Errorf("%w: the quota has room once other writes have replaced their objects",
 	rpc.ErrOverloaded)
 
-// admit is Admit by answers of at most some age. It checks the growth, and counts the whole write: nothing
-// is replaced before it ends.
-func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Duration) (done func(),
+// tryAdmit implements Admit with usage snapshots no older than maxAge. It checks the net growth against the
+// quotas but reserves the write's full size, since the old object is not freed until the write ends.
+func (k *Enforcer) tryAdmit(ctx context.Context, w *Write, growth Size, maxAge time.Duration) (done func(),
 	err error) {
 	b := w.Bucket
 	counted := make([]*account, 0, 2)
 	if b.Quota != (bucket.Quota{}) {
-		a, err := k.ofBucket(ctx, b.ID, age)
+		a, err := k.bucketAccount(ctx, b.ID, maxAge)
 		if err != nil {
 			return nil, err
 		}
 		counted = append(counted, a)
 	}
-	owner, err := k.ofOwner(ctx, b.Owner, age)
+	owner, err := k.ownerAccount(ctx, b.Owner, maxAge)
 	if err != nil {
 		return nil, err
 	}
@@ -173,13 +177,13 @@ func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Dura
 		counted = append(counted, owner)
 	}
 	for _, a := range counted {
-		quota, whose := b.Quota, "bucket "+b.Name
+		quota, subject := b.Quota, "bucket "+b.Name
 		if a == owner {
-			quota, whose = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
+			quota, subject = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
 		}
-		if err := check(quota, whose, a.used(), growth); err != nil {
-			if check(quota, whose, a.used().minus(a.replaced), growth) == nil {
-				err = errReplacing
+		if err := checkQuota(quota, subject, a.chargedSize(), growth); err != nil {
+			if checkQuota(quota, subject, a.chargedSize().minus(a.replaced), growth) == nil {
+				err = errOverwritesPending
 			}
 			return nil, err
 		}
@@ -187,34 +191,35 @@ func (k *Keeper) admit(ctx context.Context, w *Write, growth Size, age time.Dura
 	if len(counted) == 0 {
 		return func() {}, nil
 	}
-	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0) // the write may fail
-	return k.count(counted, w.Size, growth), nil
+	// the write may fail, so never credit a shrinkage
+	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
+	return k.reserveWrite(counted, w.Size, growth), nil
 }
 
-// count adds a write to accounts, and returns what is to be called at its end. From then on it counts
-// by its growth. The caller holds the lock.
-func (k *Keeper) count(in []*account, size, growth Size) (done func()) {
+// reserveWrite adds a write's size to the accounts and returns the function to call when the write ends,
+// after which only its growth is counted. The caller must hold k.lock.
+func (k *Enforcer) reserveWrite(accounts []*account, size, growth Size) (done func()) {
 	replaced := size.minus(growth)
-	for _, a := range in {
-		a.open, a.replaced = a.open.plus(size), a.replaced.plus(replaced)
+	for _, a := range accounts {
+		a.inFlight, a.replaced = a.inFlight.plus(size), a.replaced.plus(replaced)
 	}
 	return func() {
 		k.lock.Lock()
 		defer k.lock.Unlock()
-		for _, a := range in {
-			a.open, a.ended = a.open.minus(size), a.ended.plus(growth)
+		for _, a := range accounts {
+			a.inFlight, a.completed = a.inFlight.minus(size), a.completed.plus(growth)
 			a.replaced = a.replaced.minus(replaced)
 		}
 	}
 }
 
-// check refuses growth beyond a quota.
-func check(q bucket.Quota, whose string, used, more Size) error {
+// checkQuota returns an *ExceededError if used plus growth exceeds quota q.
+func checkQuota(q bucket.Quota, subject string, used, growth Size) error {
 	switch {
-	case q.Bytes > 0 && more.Bytes > 0 && used.Bytes+more.Bytes > q.Bytes:
-		return &Exceeded{whose, "bytes", q.Bytes, used.Bytes, more.Bytes}
-	case q.Objects > 0 && more.Objects > 0 && used.Objects+more.Objects > q.Objects:
-		return &Exceeded{whose, "objects", q.Objects, used.Objects, more.Objects}
+	case q.Bytes > 0 && growth.Bytes > 0 && used.Bytes+growth.Bytes > q.Bytes:
+		return &ExceededError{subject, "bytes", q.Bytes, used.Bytes, growth.Bytes}
+	case q.Objects > 0 && growth.Objects > 0 && used.Objects+growth.Objects > q.Objects:
+		return &ExceededError{subject, "objects", q.Objects, used.Objects, growth.Objects}
 	}
 	return nil
 }

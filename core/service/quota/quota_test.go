@@ -28,7 +28,7 @@ func (w *town) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err 
 	w.asked++
 	w.lag()
 	for _, size := range w.objects[b] {
-		u = u.Add(object.Usage{Objects: 1, Bytes: size})
+		u = u.AddVersion(object.Usage{Objects: 1, Bytes: size})
 	}
 	return u, w.fails
 }
@@ -57,7 +57,7 @@ func (w *town) QuotaOf(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, e
 
 // client writes through one node.
 type client struct {
-	*Keeper
+	*Enforcer
 	w *town
 }
 
@@ -130,7 +130,7 @@ func TestReplacementFreesNothingEarly(t *testing.T) {
 	visit(t, func(env *sched.Env, _ *town, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
 		wants(t, "first", a.put(b, "a", 100), "")
-		pass(env, keepFor)
+		pass(env, usageTTL)
 		_, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 1}})
 		wants(t, "a replacement that does not end", err, "")
 		wants(t, "another object", a.put(b, "b", 99),
@@ -138,12 +138,13 @@ func TestReplacementFreesNothingEarly(t *testing.T) {
 	})
 }
 
-// TestParallelReplacements: a write that fits once another replacement has ended is told to try again.
+// TestParallelReplacements: a write that will fit once a concurrent overwrite has finished receives a
+// retryable error.
 func TestParallelReplacements(t *testing.T) {
 	visit(t, func(env *sched.Env, _ *town, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
 		wants(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
-		pass(env, keepFor)
+		pass(env, usageTTL)
 		done, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 46}})
 		if wants(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
 			t.Error("another one meanwhile is not told to try again")
@@ -167,8 +168,9 @@ func TestKeyQuota(t *testing.T) {
 	})
 }
 
-// Requests in progress count. Replicas are asked once in ten seconds, and not at all without a quota.
-func TestCost(t *testing.T) {
+// Requests in progress count against the quota. Usage is fetched once every ten seconds, and never without a
+// quota.
+func TestUsageIsCached(t *testing.T) {
 	visit(t, func(env *sched.Env, w *town, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos"}
 		for i := range 100 {
@@ -189,7 +191,7 @@ func TestCost(t *testing.T) {
 			pass(env, time.Minute)
 		}
 		done()
-		pass(env, keepFor)
+		pass(env, usageTTL)
 		w.asked = 0
 		for i := range 100 {
 			wants(t, "in order", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
@@ -199,16 +201,16 @@ func TestCost(t *testing.T) {
 			t.Errorf("asked %d times in ten seconds, want once", w.asked)
 		}
 		w.fails = errors.New("no quorum")
-		pass(env, keepFor)
+		pass(env, usageTTL)
 		if err := a.put(b, "y", 1); !errors.Is(err, w.fails) {
 			t.Errorf("usage unknown: %v", err)
 		}
 	})
 }
 
-// While the replicas do not answer, requests wait for one question, not for one each. A request that was
-// cancelled has its error for itself.
-func TestOutage(t *testing.T) {
+// While the replicas are unresponsive, concurrent requests share one fetch. The error of a cancelled request
+// is not passed on to the others.
+func TestOutageSharesOneFetch(t *testing.T) {
 	visit(t, func(env *sched.Env, w *town, a, _ client) {
 		w.lag, w.fails = func() { pass(env, 10*time.Second) }, errors.New("no quorum")
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
@@ -234,8 +236,8 @@ func TestOutage(t *testing.T) {
 	})
 }
 
-// What two nodes admit exceeds a quota by at most what one of them admits in ten seconds.
-func TestTwoNodes(t *testing.T) {
+// Two nodes together exceed a quota by at most the writes that one of them admits in ten seconds.
+func TestOvershootIsBounded(t *testing.T) {
 	visit(t, func(env *sched.Env, w *town, a, b client) {
 		photos := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Objects: 1000}}
 		for i := range 2000 {
@@ -253,7 +255,7 @@ func TestAccountsAreBounded(t *testing.T) {
 	visit(t, func(_ *sched.Env, _ *town, a, _ client) {
 		for i := range 3 * accountsMax {
 			id := bucket.BucketID{byte(i), byte(i >> 8), 7}
-			if _, err := a.Keeper.Usage(context.Background(), id); err != nil {
+			if _, err := a.Enforcer.Usage(context.Background(), id); err != nil {
 				t.Error(err)
 			}
 		}

@@ -9,22 +9,24 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// Usage is the usage of a bucket: its objects and its K2V items.
+// Usage is the storage used by a bucket's objects and K2V items.
 type Usage struct {
 	object.Usage
 	Items merkle.Usage
 }
 
-// Add returns the usage of two buckets together.
-func (u Usage) Add(o Usage) Usage { return Usage{u.Usage.Add(o.Usage), u.Items.Add(o.Items)} }
+// AddVersion returns the sum of u and o.
+func (u Usage) AddVersion(o Usage) Usage {
+	return Usage{u.Usage.AddVersion(o.Usage), u.Items.AddVersion(o.Items)}
+}
 
 // ChargedBytes returns the bytes that count against a quota.
 func (u Usage) ChargedBytes() int64 {
 	return u.Bytes + u.UploadBytes + u.Metadata + u.Items.Bytes + u.Items.Metadata
 }
 
-// fetchUsage asks the replicas of the objects and those of the K2V index in parallel.
-func (k *Keeper) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
+// fetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel.
+func (k *Enforcer) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
 	err = rt.Each(ctx, k.Env, "fetch usage", 2, 2, func(ctx context.Context, i int) (err error) {
 		if i == 0 {
 			u.Usage, err = k.Objects.Usage(ctx, b)
@@ -36,8 +38,8 @@ func (k *Keeper) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, er
 	return u, err
 }
 
-// ObjectCharge approximates the metadata bytes of a new object or delete marker. In a bucket with versions it
-// has two rows: that of its key, and that of its version.
+// ObjectCharge approximates the metadata bytes of a new object or delete marker. In a versioned bucket it has
+// two rows, the object row and the version row.
 func ObjectCharge(b *bucket.Bucket, k object.Key, headers []object.Header) int64 {
 	if b.Versioning == bucket.Unversioned {
 		return object.EstimateCharge(k, headers)

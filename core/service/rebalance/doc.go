@@ -1,20 +1,20 @@
-// Package rebalance moves a node's store to the newest layout. It copies the rows that are new to the node, waits
-// for their blocks, and transfers the registers to the new voters. Then it drops the rows that belong to
-// other nodes now.
+// Package rebalance carries out a layout migration on one node. It copies the rows that the newest layout
+// assigns to the node, waits for their blocks, and transfers the Paxos registers to the new voters. It then
+// drops the rows that now belong to other nodes.
 //
-// The contract (DESIGN.md of core/cluster/migration has the reasons):
+// It provides these guarantees; core/cluster/migration/DESIGN.md gives the reasons:
 //
-//  1. A node reports that it is in sync with a version, or with its first migration steps. By then its store
-//     holds all acknowledged data that the version gives it there, blocks included. Until then it stores
-//     writes and answers nothing.
-//  2. A source of rows is in sync itself, and has its fence before it answers. So no coordinator that does
-//     not know the new version can add rows there.
-//  3. A replacement store copies from a read quorum of other nodes. It begins when every operation that
-//     counted an answer of the lost store is decided.
-//  4. A node receives at most layout.TransfersPerNode transfers at once, and serves as many. A source
-//     enforces this with transfer slots. It refuses further nodes, which ask another source or try again
-//     later. A slot expires if its node is silent. Partitions are copied in the order of migration steps,
-//     and within a step in the order of the layout's transfer rounds; no node waits for another.
-//  5. A node drops a partition as soon as the old version is retired there, while other partitions still
-//     move, and never before.
+//  1. A node reports that it is in sync with a layout version, or with that version's first migration steps,
+//     only when it holds all acknowledged data assigned to it there, including blocks. Until then it stores
+//     writes but serves no reads.
+//  2. A source of rows is itself in sync and raises its fence before it responds, so a coordinator that has
+//     not learned the new version cannot add rows there afterwards.
+//  3. A replacement store copies from a read quorum of other nodes. It starts only after every operation that
+//     counted a response from the lost store has been decided.
+//  4. A node receives at most layout.TransfersPerNode transfers at a time, and serves as many. A source
+//     enforces this with leased transfer slots, which expire if their holder stops renewing them. A refused
+//     node asks another source or retries later. Partitions are copied in the order of migration steps, and
+//     within a step in the order of the layout's transfer rounds; no node waits for another.
+//  5. A node drops a partition as soon as the old version is retired for that partition, even while others
+//     are still moving, and never earlier.
 package rebalance

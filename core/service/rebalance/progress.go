@@ -10,16 +10,17 @@ import (
 	"granary/core/rt"
 )
 
-// A node reports its finished steps after reportEvery, then each time that another 1/reportPart of the
-// elapsed time has passed: each report sends the cluster document to all members.
+// A node reports its completed migration steps at most once per reportInterval, or once per
+// 1/reportBackoffDivisor of the elapsed migration time if that is longer, because each report sends the
+// cluster document to all members.
 const (
-	reportEvery = time.Second
-	reportPart  = 8
+	reportInterval       = time.Second
+	reportBackoffDivisor = 8
 )
 
-// whileReporting calls copyRows. Until that returns, it reports finished steps again and again, and drops
-// surplus rows, since the new ones may need their room.
-func (m *Mover) whileReporting(ctx context.Context, copyRows func(context.Context) error) error {
+// copyWithProgress calls copyRows. While that runs, it periodically reports completed steps and drops surplus
+// rows, since incoming rows may need their space.
+func (m *Mover) copyWithProgress(ctx context.Context, copyRows func(context.Context) error) error {
 	finished, wake := false, m.Env.NewWaiter()
 	return rt.Each(ctx, m.Env, "layout", 2, 2, func(ctx context.Context, i int) error {
 		if i == 0 {
@@ -31,7 +32,7 @@ func (m *Mover) whileReporting(ctx context.Context, copyRows func(context.Contex
 			return err
 		}
 		for {
-			if err := wake.ParkFor(ctx, reportEvery); !errors.Is(err, rt.ErrTimeout) {
+			if err := wake.ParkFor(ctx, reportInterval); !errors.Is(err, rt.ErrTimeout) {
 				return err
 			}
 			m.lock.Lock()
@@ -40,15 +41,15 @@ func (m *Mover) whileReporting(ctx context.Context, copyRows func(context.Contex
 			if stop {
 				return nil
 			}
-			if err := errors.Join(m.reportSteps(ctx), m.drop(ctx)); err != nil {
+			if err := errors.Join(m.reportSteps(ctx), m.dropSurplus(ctx)); err != nil {
 				return err
 			}
 		}
 	})
 }
 
-// reportSteps reports the migration steps whose data this node holds. A replacement store reports all steps
-// at once, when it has its registers too.
+// reportSteps reports the migration steps for which this node holds all data. A replacement store instead
+// reports all steps at once, after it has also copied the registers.
 func (m *Mover) reportSteps(ctx context.Context) error {
 	if m.pending.Version != m.pending.Newest || m.pending.Lost {
 		return nil
@@ -57,7 +58,7 @@ func (m *Mover) reportSteps(ctx context.Context) error {
 	if now < m.reportAt {
 		return nil
 	}
-	step, err := m.stepDone()
+	step, err := m.lastCompletedStep()
 	if err != nil || step <= m.pending.Step || step == layout.LastStep {
 		return err
 	}
@@ -65,15 +66,15 @@ func (m *Mover) reportSteps(ctx context.Context) error {
 		return fmt.Errorf("report finished steps: %w", err)
 	}
 	m.Env.Sometimes("in sync with parts of a layout", true)
-	m.pending.Step, m.reportAt = step, now+max(reportEvery, (now-m.begun)/reportPart)
+	m.pending.Step, m.reportAt = step, now+max(reportInterval, (now-m.begun)/reportBackoffDivisor)
 	return nil
 }
 
-// stepDone returns the last step up to which this node holds all data; 0 if it is none, or if no migration is
-// going on.
-func (m *Mover) stepDone() (step int, err error) {
+// lastCompletedStep returns the last migration step up to which this node holds all data, or 0 if there is
+// none or no migration is in progress.
+func (m *Mover) lastCompletedStep() (step int, err error) {
 	step = layout.LastStep
-	for _, s := range m.shares() { // in the order of steps
+	for _, s := range m.assignments() { // sorted by step
 		switch {
 		case s.step == 0:
 			return 0, nil
@@ -83,11 +84,11 @@ func (m *Mover) stepDone() (step int, err error) {
 			continue
 		}
 		m.lock.Lock()
-		done := s.Done(func(peer rt.NodeID) bool { return m.taken[s.key(peer)] })
+		done := s.Done(func(peer rt.NodeID) bool { return m.copied[s.copyKeyFor(peer)] })
 		m.lock.Unlock()
 		missing := int64(0)
 		if done {
-			if missing, err = m.blocksMissing(s); err != nil {
+			if missing, err = m.countMissingBlocks(s); err != nil {
 				return 0, err
 			}
 		}

@@ -11,153 +11,158 @@ import (
 	"granary/core/rt"
 )
 
-// partsMax is how many partitions one transfer copies.
-const partsMax = 16
+// transferPartitionsMax is the maximum number of partitions copied by one transfer.
+const transferPartitionsMax = 16
 
-// copyKey identifies a copy of a partition from a peer, as a member of a version's set.
+// copyKey identifies the copy of a partition from one peer in the replica set of one layout version.
 type copyKey struct {
 	partition
 	set  uint64
 	peer rt.NodeID
 }
 
-// partition is a range of hash prefixes, or the global tables.
+// partition is a range of hash prefixes, or the global tables if global is set.
 type partition struct {
 	first, last layout.Prefix
 	global      bool
 }
 
-// share is a partition that this node has to hold, with its sources and its place in the order of transfers.
-type share struct {
+// assignment is a partition that this node must hold, with its sources and its position in the transfer
+// schedule.
+type assignment struct {
 	partition
-	migration.Share
-	step int // migration step; 0 if no migration is going on
+	migration.SyncTarget
+	step int // migration step; 0 if no migration is in progress
 	layout.Transfer
 }
 
-// compare orders shares by their transfers.
-func (s share) compare(o share) int {
+// compare orders assignments by migration step and then by transfer round.
+func (s assignment) compare(o assignment) int {
 	return cmp.Or(cmp.Compare(s.step, o.step), cmp.Compare(s.Round, o.Round))
 }
 
-// asSource returns what a source of the share must be.
-func (s share) asSource() migration.Source {
-	return migration.Source{Synced: s.Set.Version, Step: s.step}
+// sourceRequirement returns the sync state that a node must have to serve as a source for the assignment.
+func (s assignment) sourceRequirement() migration.SourceRequirement {
+	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step}
 }
 
-func (s share) key(peer rt.NodeID) copyKey { return copyKey{s.partition, s.Set.Version, peer} }
+func (s assignment) copyKeyFor(peer rt.NodeID) copyKey {
+	return copyKey{s.partition, s.Set.Version, peer}
+}
 
-// transferQueue has the partitions that a node still has to copy, in order. Mover.lock guards it.
+// transferQueue schedules the partitions that a node still has to copy. It is guarded by Mover.lock.
 type transferQueue struct {
-	self rt.NodeID
-	open []share     // in order
-	near []rt.NodeID // the sources, nearest first
-	// taken has the finished copies. done reports whether they are enough for a share.
-	taken  map[copyKey]bool
-	done   func(share) bool
-	going  map[partition]bool // partitions that are being copied
-	busy   map[rt.NodeID]bool // sources of a running transfer
-	failed map[rt.NodeID]failure
-	wakes  []rt.Waiter // of tasks that wait for the end of a transfer
+	self      rt.NodeID
+	remaining []assignment // in transfer order
+	sources   []rt.NodeID  // nearest first
+	// copied records the finished copies. done reports whether they suffice for an assignment.
+	copied   map[copyKey]bool
+	done     func(assignment) bool
+	inFlight map[partition]bool // partitions being copied
+	busy     map[rt.NodeID]bool // sources with a running transfer
+	failed   map[rt.NodeID]sourceFailure
+	waiters  []rt.Waiter // tasks waiting for a transfer to end
 }
 
-// failure says why a source is not asked for a while.
-type failure struct {
-	err   error
-	again time.Duration
+// sourceFailure records a source's last error and when the source may be tried again.
+type sourceFailure struct {
+	err     error
+	retryAt time.Duration
 }
 
-// awayRest is how long a source is not asked after a failure other than ErrBusy.
-const awayRest = 30 * time.Second
+// failureBackoff is how long a source is skipped after a failure other than ErrBusy.
+const failureBackoff = 30 * time.Second
 
-// newTransferQueue returns the queue of shares, which are in order. near has their sources, nearest first.
-func newTransferQueue(self rt.NodeID, shares []share, near []rt.NodeID,
-	taken map[copyKey]bool) *transferQueue {
-	q := &transferQueue{self: self, near: near, taken: taken, going: map[partition]bool{},
+// newTransferQueue returns a queue of assignments, which must be in transfer order. sources lists their
+// sources, nearest first.
+func newTransferQueue(self rt.NodeID, assignments []assignment, sources []rt.NodeID,
+	copied map[copyKey]bool) *transferQueue {
+	q := &transferQueue{self: self, sources: sources, copied: copied, inFlight: map[partition]bool{},
 		busy:   map[rt.NodeID]bool{},
-		failed: map[rt.NodeID]failure{}}
-	q.done = func(s share) bool {
-		return s.Done(func(peer rt.NodeID) bool { return taken[s.key(peer)] })
+		failed: map[rt.NodeID]sourceFailure{}}
+	q.done = func(s assignment) bool {
+		return s.Done(func(peer rt.NodeID) bool { return copied[s.copyKeyFor(peer)] })
 	}
-	q.open = slices.Clone(shares)
+	q.remaining = slices.Clone(assignments)
 	q.removeDone()
 	return q
 }
 
-// removeDone removes the shares that are copied from enough sources, and returns their number.
+// removeDone removes the assignments that have been copied from enough sources, and returns their number.
 func (q *transferQueue) removeDone() int {
-	before := len(q.open)
-	q.open = slices.DeleteFunc(q.open, q.done)
-	return before - len(q.open)
+	before := len(q.remaining)
+	q.remaining = slices.DeleteFunc(q.remaining, q.done)
+	return before - len(q.remaining)
 }
 
-// next starts a transfer: the first shares that one source can serve now. The batch is empty if no source can
-// be asked. idle says that this will not change, since no transfer is running.
-func (q *transferQueue) next(now time.Duration) (peer rt.NodeID, batch []share, idle bool) {
-	for _, s := range q.open {
-		if q.going[s.partition] || len(batch) > 0 && s.asSource() != batch[0].asSource() {
+// beginTransfer picks the next transfer, the earliest assignments that one source can serve now, and marks it
+// as running. The batch is empty if no source is available. idle reports that no transfer is running either,
+// so waiting for one to end is pointless.
+func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch []assignment, idle bool) {
+	for _, s := range q.remaining {
+		if q.inFlight[s.partition] || len(batch) > 0 && s.sourceRequirement() != batch[0].sourceRequirement() {
 			continue
 		}
-		from := q.source(s, now)
+		from := q.pickSource(s, now)
 		if from.IsZero() || len(batch) > 0 && from != peer {
 			continue
 		}
 		peer, batch = from, append(batch, s)
-		if len(batch) == partsMax {
+		if len(batch) == transferPartitionsMax {
 			break
 		}
 	}
 	for _, s := range batch {
-		q.going[s.partition] = true
+		q.inFlight[s.partition] = true
 		q.busy[peer] = true
 	}
 	return peer, batch, len(q.busy) == 0
 }
 
-// source returns the next source of a share: the planned one, or else the nearest that can be asked; zero if
-// none can.
-func (q *transferQueue) source(s share, now time.Duration) rt.NodeID {
-	can := func(id rt.NodeID) bool {
-		return id != q.self && !q.busy[id] && q.failed[id].again <= now && !q.taken[s.key(id)] &&
+// pickSource returns the planned source of an assignment if it is available, otherwise the nearest available
+// source, or zero if there is none.
+func (q *transferQueue) pickSource(s assignment, now time.Duration) rt.NodeID {
+	eligible := func(id rt.NodeID) bool {
+		return id != q.self && !q.busy[id] && q.failed[id].retryAt <= now && !q.copied[s.copyKeyFor(id)] &&
 			slices.Contains(s.Set.Nodes, id)
 	}
-	if can(s.From) {
+	if eligible(s.From) {
 		return s.From
 	}
-	if i := slices.IndexFunc(q.near, can); i >= 0 {
-		return q.near[i]
+	if i := slices.IndexFunc(q.sources, eligible); i >= 0 {
+		return q.sources[i]
 	}
 	return rt.NodeID{}
 }
 
-// end ends a transfer, and returns how many shares it completed. A source that failed is not asked for a
-// while.
-func (q *transferQueue) end(now time.Duration, peer rt.NodeID, batch []share, err error) int {
+// endTransfer records the result of a transfer and returns the number of assignments it completed. A source
+// that failed is skipped for a while.
+func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []assignment, err error) int {
 	delete(q.busy, peer)
 	for _, s := range batch {
-		delete(q.going, s.partition)
+		delete(q.inFlight, s.partition)
 		if err == nil {
-			q.taken[s.key(peer)] = true
+			q.copied[s.copyKeyFor(peer)] = true
 		}
 	}
 	switch {
 	case errors.Is(err, ErrBusy):
-		q.failed[peer] = failure{err, now + retryEvery}
+		q.failed[peer] = sourceFailure{err, now + retryInterval}
 	case err != nil:
-		q.failed[peer] = failure{err, now + awayRest}
+		q.failed[peer] = sourceFailure{err, now + failureBackoff}
 	default:
 		delete(q.failed, peer)
 	}
-	for _, w := range q.wakes {
+	for _, w := range q.waiters {
 		w.Unpark()
 	}
 	return q.removeDone()
 }
 
-// failures returns the errors of the sources, in their order.
-func (q *transferQueue) failures() error {
+// sourceErrors joins the last error of each source, nearest first.
+func (q *transferQueue) sourceErrors() error {
 	var fails []error
-	for _, id := range q.near {
+	for _, id := range q.sources {
 		fails = append(fails, q.failed[id].err)
 	}
 	return errors.Join(fails...)

@@ -29,7 +29,7 @@ type fleet struct {
 // mover is a node of the fleet.
 type mover struct {
 	id     rt.NodeID
-	shares []share
+	shares []assignment
 	near   []rt.NodeID
 	taken  map[copyKey]bool
 	queue  *transferQueue
@@ -38,7 +38,7 @@ type mover struct {
 
 type transfer struct {
 	peer  rt.NodeID
-	batch []share
+	batch []assignment
 }
 
 // change returns two versions of a cluster in four zones. The second has up to four new nodes, and may lack
@@ -71,7 +71,7 @@ func newFleet(t *testing.T, seed uint64) *fleet {
 	before, newest := change(t, f.r)
 	for _, id := range newest.StorageNodes() {
 		m := &mover{id: id, near: before.StorageNodes(), taken: map[copyKey]bool{}}
-		pending := migration.Pending{Version: 2, Newest: 2}
+		pending := migration.PendingWork{Version: 2, Newest: 2}
 		if slices.Contains(m.near, id) {
 			pending.Synced = 1
 		}
@@ -79,16 +79,17 @@ func newFleet(t *testing.T, seed uint64) *fleet {
 		transfers, steps := layout.Transfers(before, newest, id), layout.MigrationSteps(before, newest)
 		for p := range layout.Partition(newest.Params.Partitions) {
 			first, last := p.Range(newest.Params.Partitions)
-			view := migration.View{Layout: 2, Live: []layout.Set{before.Set(first), newest.Set(first)}}
-			if s, ok := pending.Share(id, view); ok {
+			view := migration.View{Layout: 2, Live: []layout.QuorumSet{before.QuorumSet(first),
+				newest.QuorumSet(first)}}
+			if s, ok := pending.SyncTarget(id, view); ok {
 				transfer, moves := transfers[p]
 				if !moves {
 					transfer.Round = 1 << 20
 				}
-				m.shares = append(m.shares, share{partition{first, last, false}, s, steps[p], transfer})
+				m.shares = append(m.shares, assignment{partition{first, last, false}, s, steps[p], transfer})
 			}
 		}
-		slices.SortStableFunc(m.shares, share.compare)
+		slices.SortStableFunc(m.shares, assignment.compare)
 		f.nodes = append(f.nodes, m)
 	}
 	for _, id := range before.StorageNodes() {
@@ -106,15 +107,15 @@ func (f *fleet) begin(m *mover) {
 	if m.queue == nil {
 		m.queue = newTransferQueue(m.id, m.shares, m.near, m.taken)
 	}
-	peer, batch, idle := m.queue.next(f.now)
+	peer, batch, idle := m.queue.beginTransfer(f.now)
 	switch {
 	case idle:
 		m.queue = nil // start again
 	case len(batch) == 0:
 	case peer == f.dead:
-		m.queue.end(f.now, peer, batch, errors.New("dead"))
-	case !f.slots[peer].take(m.id, f.now):
-		m.queue.end(f.now, peer, batch, ErrBusy)
+		m.queue.endTransfer(f.now, peer, batch, errors.New("dead"))
+	case !f.slots[peer].tryLease(m.id, f.now):
+		m.queue.endTransfer(f.now, peer, batch, ErrBusy)
 	default:
 		m.going = append(m.going, transfer{peer, batch})
 		if f.sending[peer]++; f.sending[peer] > layout.TransfersPerNode {
@@ -135,8 +136,8 @@ func (f *fleet) end(m *mover) {
 	if f.r.IntN(10) == 0 {
 		err = errors.New("interrupted")
 	}
-	m.queue.end(f.now, done.peer, done.batch, err)
-	delete(f.slots[done.peer].until, m.id)
+	m.queue.endTransfer(f.now, done.peer, done.batch, err)
+	delete(f.slots[done.peer].expiry, m.id)
 	f.sending[done.peer]--
 }
 
@@ -144,15 +145,15 @@ func (f *fleet) end(m *mover) {
 func (f *fleet) left() (n int) {
 	for _, m := range f.nodes {
 		if m.id != f.dead {
-			n += len(newTransferQueue(m.id, m.shares, m.near, m.taken).open)
+			n += len(newTransferQueue(m.id, m.shares, m.near, m.taken).remaining)
 		}
 	}
 	return n
 }
 
-// TestTransfersAtOnce: no node sends or receives more transfers at once than it may. All data is copied
-// although one node is dead and some transfers fail.
-func TestTransfersAtOnce(t *testing.T) {
+// TestConcurrentTransferLimit: no node exceeds its limit of concurrent incoming or outgoing transfers. All
+// data is copied although one node is dead and some transfers fail.
+func TestConcurrentTransferLimit(t *testing.T) {
 	for seed := range uint64(40) {
 		f := newFleet(t, seed)
 		steps := 0
@@ -181,36 +182,36 @@ func TestTransferOrder(t *testing.T) {
 	f := newFleet(t, 7)
 	for _, m := range f.nodes {
 		a := newTransferQueue(m.id, m.shares, m.near, m.taken)
-		for peer, batch, idle := a.next(0); !idle; peer, batch, idle = a.next(0) {
-			for _, s := range a.open {
+		for peer, batch, idle := a.beginTransfer(0); !idle; peer, batch, idle = a.beginTransfer(0) {
+			for _, s := range a.remaining {
 				if s.compare(batch[0]) < 0 {
 					t.Fatalf("%v: round %d of step %d before round %d of step %d", m.id, batch[0].Round,
 						batch[0].step, s.Round, s.step)
 				}
 			}
-			if s := batch[0]; !s.From.IsZero() && !m.taken[s.key(s.From)] && peer != s.From {
+			if s := batch[0]; !s.From.IsZero() && !m.taken[s.copyKeyFor(s.From)] && peer != s.From {
 				t.Errorf("%v: from %v, and %v was planned", m.id, peer, s.From)
 			}
-			if len(batch) > partsMax {
+			if len(batch) > transferPartitionsMax {
 				t.Errorf("%d partitions in one transfer", len(batch))
 			}
-			a.end(0, peer, batch, nil)
+			a.endTransfer(0, peer, batch, nil)
 		}
-		if len(a.open) > 0 {
-			t.Errorf("%v: %d partitions are left", m.id, len(a.open))
+		if len(a.remaining) > 0 {
+			t.Errorf("%v: %d partitions are left", m.id, len(a.remaining))
 		}
 	}
 }
 
-// TestTransferSlots: a source leases a bounded number of slots. It keeps those that are renewed, and leases
-// those again that are freed or expired.
+// TestTransferSlots: a source leases a bounded number of slots. Renewed leases are kept, and released or
+// expired slots are reused.
 func TestTransferSlots(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: a source serves everybody") {
 		s := sched.New(sched.Options{Seed: 1, Mutants: []string{mutant}})
 		env := s.NewEnv(rt.NodeID{1}, "source")
 		m := &Mover{Config: Config{Env: env}, lock: env.NewLock(), slots: newTransferSlots(2)}
 		ask := func(node byte, leave bool) bool {
-			_, err := m.handleSlot(context.Background(), rt.NodeID{node}, &slotRequest{Leave: leave})
+			_, err := m.handleSlot(context.Background(), rt.NodeID{node}, &slotRequest{Release: leave})
 			if err != nil && !errors.Is(err, ErrBusy) {
 				t.Error(err)
 			}
@@ -227,7 +228,7 @@ func TestTransferSlots(t *testing.T) {
 			if !ask(4, false) {
 				t.Error("a freed slot was refused")
 			}
-			_ = env.Sleep(rt.Forever, leaseTime-1)
+			_ = env.Sleep(rt.Forever, leaseTTL-1)
 			ask(4, false)
 			_ = env.Sleep(rt.Forever, 1)
 			if !ask(5, false) || mutant == "" && ask(6, false) {

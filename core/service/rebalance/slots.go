@@ -11,91 +11,93 @@ import (
 	"granary/core/rt"
 )
 
-// ErrBusy means that a source has no free transfer slot. The caller asks another source first, and tries
-// again later.
+// ErrBusy means that a source has no free transfer slot. The caller should try another source first, and this
+// one again later.
 var ErrBusy = rpc.RegisterError("transition.busy", errors.New("the source serves others"))
 
 const (
-	// leaseTime is how long a source keeps the slot of a silent node, which may be dead or paused.
-	leaseTime = 30 * time.Second
-	// renewEvery is how often a node renews its slot.
-	renewEvery = leaseTime / 3
+	// leaseTTL is how long a source keeps a slot for a node that has stopped renewing it, and may be dead or
+	// paused.
+	leaseTTL = 30 * time.Second
+	// renewInterval is how often a node renews the lease on its slot.
+	renewInterval = leaseTTL / 3
 )
 
-// slotRequest asks a source for a transfer slot, or renews it.
+// slotRequest acquires, renews or releases a transfer slot at a source.
 type slotRequest struct {
-	Leave bool `cbor:"1,keyasint,omitempty"` // frees the slot
+	Release bool `cbor:"1,keyasint,omitempty"` // release the slot instead of acquiring it
 }
 
 type slotResponse struct{}
 
-// methodSlot goes from a node that copies data for a new layout to a source: it reserves one of the source's
-// few transfer slots.
+// methodSlot is sent by a node that is copying data for a new layout, to lease one of a source's transfer
+// slots.
 var methodSlot = rpc.NewMethod[slotRequest, slotResponse]("transition.place", rpc.Meta)
 
-// transferSlots are the slots of a source. Each is leased to one node.
+// transferSlots limits the number of transfers that a source serves. Each slot is leased to one node.
 type transferSlots struct {
-	most  int
-	until map[rt.NodeID]time.Duration // when the lease of a node expires
+	capacity int
+	expiry   map[rt.NodeID]time.Duration // when each node's lease expires
 }
 
-func newTransferSlots(most int) transferSlots {
-	return transferSlots{most, map[rt.NodeID]time.Duration{}}
+func newTransferSlots(capacity int) transferSlots {
+	return transferSlots{capacity, map[rt.NodeID]time.Duration{}}
 }
 
-// take leases or renews a node's slot, and reports whether it has one.
-func (p transferSlots) take(node rt.NodeID, now time.Duration) bool {
-	for id, until := range p.until {
+// tryLease grants or renews a node's lease, and reports whether the node now holds a slot.
+func (p transferSlots) tryLease(node rt.NodeID, now time.Duration) bool {
+	for id, until := range p.expiry {
 		if until <= now {
-			delete(p.until, id)
+			delete(p.expiry, id)
 		}
 	}
-	if _, has := p.until[node]; !has && len(p.until) >= p.most {
+	if _, has := p.expiry[node]; !has && len(p.expiry) >= p.capacity {
 		return false
 	}
-	p.until[node] = now + leaseTime
+	p.expiry[node] = now + leaseTTL
 	return true
 }
 
-// handleSlot leases, renews or frees a slot of this node.
+// handleSlot grants, renews or releases one of this node's transfer slots.
 func (m *Mover) handleSlot(_ context.Context, from rt.NodeID, req *slotRequest) (*slotResponse, error) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	switch {
-	case req.Leave:
-		delete(m.slots.until, from)
-	case !m.slots.take(from, m.Env.Now()):
+	case req.Release:
+		delete(m.slots.expiry, from)
+	case !m.slots.tryLease(from, m.Env.Now()):
 		m.Env.Sometimes("a source had no place", true)
 		return nil, fmt.Errorf("%d transfers at once: %w", layout.TransfersPerNode, ErrBusy)
 	}
-	m.Env.Gauge("layout_served", float64(len(m.slots.until)))
+	m.Env.Gauge("layout_served", float64(len(m.slots.expiry)))
 	return &slotResponse{}, nil
 }
 
-// slot is a slot that this node has at a source.
-type slot struct {
-	m      *Mover
-	source rt.NodeID
-	asked  time.Duration
+// slotLease is this node's lease on a transfer slot at a source.
+type slotLease struct {
+	m         *Mover
+	source    rt.NodeID
+	renewedAt time.Duration
 }
 
-// keep leases the slot, and renews it in time.
+// acquireOrRenew acquires the slot on the first call, and renews the lease on later calls if renewInterval
+// has passed.
 //
-// Errors: ErrBusy, those of the call.
-func (p *slot) keep(ctx context.Context) error {
+// Errors: ErrBusy; RPC errors.
+func (p *slotLease) acquireOrRenew(ctx context.Context) error {
 	now := p.m.Env.Now()
-	if p.asked > 0 && now < p.asked+renewEvery {
+	if p.renewedAt > 0 && now < p.renewedAt+renewInterval {
 		return nil
 	}
-	p.asked = now
+	p.renewedAt = now
 	_, err := methodSlot.Call(ctx, p.m.Endpoint, p.source, &slotRequest{})
 	return err
 }
 
-// leave frees the slot, without waiting for the source's answer.
-func (p *slot) leave() {
+// releaseAsync releases the slot without waiting for the source's response.
+func (p *slotLease) releaseAsync() {
 	p.m.Group.Go("layout leave", func(ctx context.Context) error {
-		_, _ = methodSlot.Call(ctx, p.m.Endpoint, p.source, &slotRequest{Leave: true})
+		_, _ = methodSlot.Call(ctx, p.m.Endpoint, p.source, &slotRequest{Release: true})
 		return nil
 	})
 }

@@ -21,32 +21,33 @@ import (
 )
 
 const (
-	// retryEvery is the mean pause before another attempt.
-	retryEvery = 2 * time.Second
-	// bytesPerSecond is the initial speed of the job.
-	bytesPerSecond = 64 << 20
-	// lostWait is how long a replacement store waits before it copies: 1.5 times the longest deadline. By
-	// then every operation that counted an answer of the lost store is decided.
-	lostWait = replica.WriteTimeout * 3 / 2
-	// dropMax is how many rows one transaction drops, dropPause the pause between two.
-	dropMax   = 256
-	dropPause = 10 * time.Millisecond
-	// dropEvery is how often surplus rows are looked for again: writes to a replica of the version before may
-	// arrive late.
-	dropEvery = 10 * time.Minute
+	// retryInterval is the mean delay before a failed step or a busy source is retried.
+	retryInterval = 2 * time.Second
+	// defaultSpeed is the migration job's default rate limit, in bytes per second.
+	defaultSpeed = 64 << 20
+	// replacementDelay is how long a replacement store waits before it starts copying: 1.5 times the longest
+	// request deadline. By then every operation that counted a response from the lost store has been decided.
+	replacementDelay = replica.WriteTimeout * 3 / 2
+	// dropRowsMax is the number of surplus rows dropped per transaction, and dropPause the pause between
+	// transactions.
+	dropRowsMax = 256
+	dropPause   = 10 * time.Millisecond
+	// dropInterval is how often surplus ranges are rechecked, because writes addressed to the previous
+	// layout's replicas may arrive late.
+	dropInterval = 10 * time.Minute
 )
 
-// JobName is the name of the migration job.
+// JobName is the name of the layout migration job.
 const JobName = "layout"
 
 // Blocks is the part of a *block.Store that a Mover needs.
 type Blocks interface {
-	// Awaited returns how many blocks are missing here that references in a range of prefixes name, and that
-	// some replica may have.
-	Awaited(first, last layout.Prefix) (int64, error)
+	// Recoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
+	// this node and that another replica may hold.
+	Recoverable(first, last layout.Prefix) (int64, error)
 }
 
-// Config has what a Mover needs. All fields are required.
+// Config holds the dependencies of a Mover. All fields are required.
 type Config struct {
 	Env       rt.Env
 	Cluster   *membership.Cluster
@@ -54,41 +55,41 @@ type Config struct {
 	Registers *paxos.Registers
 	Blocks    Blocks
 	Endpoint  *rpc.Endpoint
-	Group     *rt.Group // of the node
+	Group     *rt.Group // the node's task group, which runs background work
 	Jobs      *job.Registry
 }
 
 // Mover migrates one node's store to the newest layout.
 type Mover struct {
 	Config
-	job      *job.Job
-	started  time.Duration
-	pending  migration.Pending
-	steps    map[layout.Partition]layout.Transfer // of stepsOf, by partition
-	stepsOf  uint64                               // a version
-	begun    time.Duration                        // when this node learned of the newest version
-	reportAt time.Duration                        // when the next report is due
-	dropped  surplus                              // the last surplus that was dropped
-	dropAt   time.Duration                        // when to look for surplus rows again
-	lock     rt.Locker                            // guards the fields below
-	// copies from sources that are fenced for the newest version
-	taken map[copyKey]bool
-	slots transferSlots
+	job          *job.Job
+	started      time.Duration
+	pending      migration.PendingWork
+	transferPlan map[layout.Partition]layout.Transfer // planned transfers to this node, by partition
+	planVersion  uint64                               // layout version that transferPlan was computed for
+	begun        time.Duration                        // when this node learned of the newest version
+	reportAt     time.Duration                        // earliest time of the next progress report
+	dropped      surplusSummary                       // the surplus that was dropped last
+	dropAt       time.Duration                        // when to recheck for surplus rows
+	lock         rt.Locker                            // guards the fields below
+	// copied records the finished copies from sources fenced for the newest layout version.
+	copied map[copyKey]bool
+	slots  transferSlots
 }
 
-// surplus counts the partitions that this node has and a version gives to others. During a migration it only
-// grows.
-type surplus struct {
+// surplusSummary counts the partitions that this node holds but a layout version assigns to other nodes. The
+// count only grows during a migration.
+type surplusSummary struct {
 	version    uint64
 	partitions int
 }
 
-// New returns a node's mover.
+// New returns a node's Mover and registers its job and RPC handler.
 func New(c Config) *Mover {
-	m := &Mover{Config: c, lock: c.Env.NewLock(), taken: map[copyKey]bool{},
+	m := &Mover{Config: c, lock: c.Env.NewLock(), copied: map[copyKey]bool{},
 		slots: newTransferSlots(layout.TransfersPerNode),
 		job:   c.Jobs.New(JobName, "partitions copied for the newest layout")}
-	m.job.SetSpeed(bytesPerSecond)
+	m.job.SetSpeed(defaultSpeed)
 	rpc.Handle(c.Endpoint, methodSlot, m.handleSlot)
 	c.Cluster.OnChange(m.job.Wake)
 	return m
@@ -97,27 +98,27 @@ func New(c Config) *Mover {
 // Start starts the migration task.
 func (m *Mover) Start() {
 	m.started = m.Env.Now()
-	m.job.Start(m.Group, m.step)
+	m.job.Start(m.Group, m.runStep)
 }
 
-// step does what can be done now of a pending migration. Without one, it drops surplus rows.
-func (m *Mover) step(ctx context.Context) (rest time.Duration, err error) {
+// runStep advances a pending migration as far as currently possible. If there is none, it drops surplus rows.
+func (m *Mover) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if pending, ok := m.Cluster.PendingMigration(); ok {
-		err = m.migrate(ctx, pending)
+		err = m.advanceMigration(ctx, pending)
 	} else {
-		err = m.drop(ctx)
+		err = m.dropSurplus(ctx)
 	}
 	if err != nil {
-		return rt.Jitter(m.Env.Rand("transition"), retryEvery), err
+		return rt.Jitter(m.Env.Rand("transition"), retryInterval), err
 	}
-	return dropEvery, nil
+	return dropInterval, nil
 }
 
-// migrate does all that can be done now of a pending migration. An error says why some of it is left.
-// Registers and rows do not wait for each other.
-func (m *Mover) migrate(ctx context.Context, pending migration.Pending) (err error) {
-	if pending.Newest != m.pending.Newest { // the copies were made behind another fence
-		clear(m.taken)
+// advanceMigration transfers the registers and copies the rows of a pending migration; a failure of one does
+// not block the other. A non-nil error explains why work remains.
+func (m *Mover) advanceMigration(ctx context.Context, pending migration.PendingWork) (err error) {
+	if pending.Newest != m.pending.Newest { // earlier copies were made behind an older fence
+		clear(m.copied)
 		m.begun, m.reportAt = m.Env.Now(), 0
 	}
 	m.pending = pending
@@ -125,20 +126,22 @@ func (m *Mover) migrate(ctx context.Context, pending migration.Pending) (err err
 		err = m.transferRegisters(ctx, pending.Newest)
 	}
 	if pending.Sync && ctx.Err() == nil {
-		err = errors.Join(err, m.sync(ctx, pending))
+		err = errors.Join(err, m.syncWithLayout(ctx, pending))
 	}
 	return err
 }
 
-// sync gets this node in sync with a version: it copies rows and waits for blocks.
-func (m *Mover) sync(ctx context.Context, pending migration.Pending) error {
-	if s := m.shares(); len(s) > 0 && len(peersOf(s, m.Env.Self())) == 0 { // the only replica of everything
+// syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
+// have arrived, and reports the result to the cluster.
+func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
+	// this node is the only replica, so no data needs copying
+	if s := m.assignments(); len(s) > 0 && len(peersOf(s, m.Env.Self())) == 0 {
 		return m.Cluster.SetSynced(ctx, pending.Version)
 	}
-	if wait := m.started + lostWait - m.Env.Now(); pending.Lost && wait > 0 {
+	if wait := m.started + replacementDelay - m.Env.Now(); pending.Lost && wait > 0 {
 		m.Env.Sometimes("lost store waits before it syncs", true)
 		m.job.SetError(fmt.Errorf("a replacement store copies from others %v after its start, when all that "+
-			"counted an answer of the lost store is decided", lostWait))
+			"counted an answer of the lost store is decided", replacementDelay))
 		if err := m.Env.Sleep(ctx, wait); err != nil {
 			return err
 		}
@@ -146,10 +149,10 @@ func (m *Mover) sync(ctx context.Context, pending migration.Pending) error {
 	if err := m.copyRows(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(m.reportSteps(ctx), m.drop(ctx)); err != nil {
+	if err := errors.Join(m.reportSteps(ctx), m.dropSurplus(ctx)); err != nil {
 		return err
 	}
-	if err := m.missingBlocks(); err != nil {
+	if err := m.checkBlocksArrived(); err != nil {
 		return err
 	}
 	m.Env.Info("this node holds all data that the layout gives it", "version", pending.Version)
@@ -158,8 +161,8 @@ func (m *Mover) sync(ctx context.Context, pending migration.Pending) error {
 	return m.Cluster.SetSynced(ctx, pending.Version)
 }
 
-// transferRegisters makes sure that this node's registers are decided among the voters of the new version
-// too.
+// transferRegisters ensures that the values of this node's registers are also decided among the voters of the
+// new layout version.
 func (m *Mover) transferRegisters(ctx context.Context, version uint64) error {
 	if err := m.Registers.Transfer(ctx); err != nil {
 		return fmt.Errorf("transfer the registers to the new voters: %w", err)
@@ -167,10 +170,10 @@ func (m *Mover) transferRegisters(ctx context.Context, version uint64) error {
 	return m.Cluster.SetRegistersTransferred(ctx, version)
 }
 
-// drop deletes the rows of partitions that belong to other nodes and are surplus here.
-func (m *Mover) drop(ctx context.Context) error {
+// dropSurplus deletes the local rows of partitions that now belong only to other nodes.
+func (m *Mover) dropSurplus(ctx context.Context) error {
 	version, ranges, partitions := m.Cluster.Surplus()
-	found := surplus{version, partitions}
+	found := surplusSummary{version, partitions}
 	again := found == m.dropped
 	if partitions == 0 || again && m.Env.Now() < m.dropAt {
 		return nil
@@ -185,19 +188,19 @@ func (m *Mover) drop(ctx context.Context) error {
 	}
 	m.Env.Sometimes("surplus rows dropped", total > 0)
 	m.Env.Sometimes("surplus rows came late", total > 0 && again)
-	m.dropped, m.dropAt = found, m.Env.Now()+dropEvery
+	m.dropped, m.dropAt = found, m.Env.Now()+dropInterval
 	return nil
 }
 
-// dropRange drops a range in small transactions, with pauses between them.
+// dropRange drops the rows of a prefix range in small transactions, pausing between them.
 func (m *Mover) dropRange(ctx context.Context, version uint64, r migration.Range) (total int, err error) {
 	for {
 		if err := m.job.Wait(ctx); err != nil {
 			return total, err
 		}
-		n, err := m.Tables.DropSurplus(ctx, r.First, r.Last, version, dropMax)
+		n, err := m.Tables.DropSurplus(ctx, r.First, r.Last, version, dropRowsMax)
 		m.Env.Count("layout_dropped_rows_total", float64(n))
-		if total += n; err != nil || n < dropMax {
+		if total += n; err != nil || n < dropRowsMax {
 			return total, err
 		}
 		if err := m.Env.Sleep(ctx, dropPause); err != nil {
@@ -206,69 +209,70 @@ func (m *Mover) dropRange(ctx context.Context, version uint64, r migration.Range
 	}
 }
 
-// copyRows copies each share from as many replicas as it needs.
+// copyRows copies each assignment from as many replicas as it requires.
 func (m *Mover) copyRows(ctx context.Context) error {
-	shares := m.shares()
-	m.job.Begin(int64(len(shares)))
-	queue := newTransferQueue(m.Env.Self(), shares, m.Cluster.Nearest(peersOf(shares, m.Env.Self())), m.taken)
-	m.job.Add(int64(len(shares) - len(queue.open)))
-	err := m.whileReporting(ctx, func(ctx context.Context) error {
+	assigned := m.assignments()
+	m.job.BeginPass(int64(len(assigned)))
+	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(peersOf(assigned, m.Env.Self())), m.copied)
+	m.job.Add(int64(len(assigned) - len(queue.remaining)))
+	err := m.copyWithProgress(ctx, func(ctx context.Context) error {
 		return rt.Each(ctx, m.Env, "layout transfer", layout.TransfersPerNode, layout.TransfersPerNode,
-			func(ctx context.Context, _ int) error { return m.transfers(ctx, queue) })
+			func(ctx context.Context, _ int) error { return m.runTransfers(ctx, queue) })
 	})
-	if len(queue.open) > 0 {
-		left := fmt.Errorf("%d of %d partitions are not copied yet: %w", len(queue.open), len(shares),
+	if len(queue.remaining) > 0 {
+		left := fmt.Errorf("%d of %d partitions are not copied yet: %w", len(queue.remaining), len(assigned),
 			migration.ErrSyncing)
-		return errors.Join(err, queue.failures(), left)
+		return errors.Join(err, queue.sourceErrors(), left)
 	}
 	return err
 }
 
-// transfers runs one transfer after the other, until none is left and none can start later.
-func (m *Mover) transfers(ctx context.Context, queue *transferQueue) error {
+// runTransfers runs transfers one after another, until none is running and no other can start.
+func (m *Mover) runTransfers(ctx context.Context, queue *transferQueue) error {
 	wake := m.Env.NewWaiter()
 	m.lock.Lock()
-	queue.wakes = append(queue.wakes, wake)
+	queue.waiters = append(queue.waiters, wake)
 	m.lock.Unlock()
 	for {
 		if err := m.job.Wait(ctx); err != nil {
 			return err
 		}
 		m.lock.Lock()
-		peer, batch, idle := queue.next(m.Env.Now())
+		peer, batch, idle := queue.beginTransfer(m.Env.Now())
 		m.lock.Unlock()
 		switch {
 		case idle:
 			return nil
 		case len(batch) == 0:
-			if err := wake.ParkFor(ctx, retryEvery); err != nil && !errors.Is(err, rt.ErrTimeout) {
+			if err := wake.ParkFor(ctx, retryInterval); err != nil && !errors.Is(err, rt.ErrTimeout) {
 				return err
 			}
 			continue
 		}
-		err := m.transfer(ctx, peer, batch)
+		err := m.copyFromPeer(ctx, peer, batch)
 		if err != nil {
 			err = fmt.Errorf("copy from %s: %w", m.Cluster.Describe(peer), err)
 		}
 		m.lock.Lock()
-		done := queue.end(m.Env.Now(), peer, batch, err)
+		done := queue.endTransfer(m.Env.Now(), peer, batch, err)
 		m.lock.Unlock()
 		m.job.Add(int64(done))
 	}
 }
 
-// transfer copies shares from one peer. All belong to sets of one version.
-func (m *Mover) transfer(ctx context.Context, peer rt.NodeID, shares []share) error {
-	at := &slot{m: m, source: peer}
-	if err := at.keep(ctx); err != nil {
+// copyFromPeer copies a batch of assignments from one peer. Their replica sets must all belong to the same
+// layout version.
+func (m *Mover) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []assignment) error {
+	lease := &slotLease{m: m, source: peer}
+	if err := lease.acquireOrRenew(ctx); err != nil {
 		return err
 	}
-	defer at.leave()
-	source := shares[0].asSource()
+	defer lease.releaseAsync()
+	source := batch[0].sourceRequirement()
 	source.Fenced = m.pending.Newest
 	var ranges []rowkey.Range
 	global := false
-	for _, s := range shares {
+	for _, s := range batch {
 		if global = global || s.global; s.global {
 			ranges = append(ranges, m.Tables.GlobalRanges()...)
 		} else {
@@ -279,61 +283,62 @@ func (m *Mover) transfer(ctx context.Context, peer rt.NodeID, shares []share) er
 		if err := m.job.Pace(ctx, int64(bytes)); err != nil {
 			return err
 		}
-		return at.keep(ctx)
+		return lease.acquireOrRenew(ctx)
 	})
 	m.Env.Count("layout_taken_bytes_total", float64(done.Bytes))
 	m.Env.Count("layout_taken_rows_total", float64(done.Received))
 	m.Env.Sometimes("rows taken over for a layout", done.Received > 0)
 	if err == nil && m.pending.Lost && global {
-		err = m.Registers.TakeOver(ctx, peer, source)
+		err = m.Registers.CopyVotesFrom(ctx, peer, source)
 	}
 	return err
 }
 
-// shares returns the partitions that this node has to hold, in the order of transfers: by steps, of which the
-// global tables are the first. Within a step, data that moves here comes before data that the node may have
-// already.
+// assignments returns the partitions that this node must hold, in transfer order: by migration step, with the
+// global tables first. Within a step, partitions that move to this node precede partitions that it may
+// already hold.
 //
-// A replacement store needs its votes for registers before it is in sync with any version. So it copies the
-// global tables even if its version gives it none: that version may be retired there.
-func (m *Mover) shares() (all []share) {
+// A replacement store needs its register votes before it can be in sync with any version. It therefore copies
+// the global tables even if its layout version does not assign them, since that version may already be
+// retired for them.
+func (m *Mover) assignments() (all []assignment) {
 	add := func(p partition, v migration.View, transfer layout.Transfer) {
-		s, ok := m.pending.Share(m.Env.Self(), v)
+		s, ok := m.pending.SyncTarget(m.Env.Self(), v)
 		if ok || p.global && m.pending.Lost {
-			all = append(all, share{p, s, v.Step, transfer})
+			all = append(all, assignment{p, s, v.Step, transfer})
 		}
 	}
 	if v, err := m.Cluster.GlobalView(); err == nil {
 		add(partition{global: true}, v, layout.Transfer{Round: -1})
 	}
 	live := m.Cluster.Layouts()
-	m.schedule(live)
+	m.planTransfers(live)
 	m.Cluster.EachView(func(first, last layout.Prefix, v migration.View) {
-		transfer, moves := m.steps[layout.PartitionOf(first, live.Layout.Params.Partitions)]
+		transfer, moves := m.transferPlan[layout.PartitionOf(first, live.Layout.Params.Partitions)]
 		if !moves {
 			transfer.Round = math.MaxInt
 		}
 		add(partition{first, last, false}, v, transfer)
 	})
-	slices.SortStableFunc(all, share.compare)
+	slices.SortStableFunc(all, assignment.compare)
 	return all
 }
 
-// schedule computes the transfers to this node for the newest version, once.
-func (m *Mover) schedule(live migration.Layouts) {
-	if m.stepsOf == live.Number() {
+// planTransfers computes the transfers to this node, once per layout version.
+func (m *Mover) planTransfers(live migration.Layouts) {
+	if m.planVersion == live.Number() {
 		return
 	}
-	m.steps, m.stepsOf = nil, live.Number()
+	m.transferPlan, m.planVersion = nil, live.Number()
 	if live.Before != nil {
-		m.steps = layout.Transfers(live.Before, live.Layout, m.Env.Self())
+		m.transferPlan = layout.Transfers(live.Before, live.Layout, m.Env.Self())
 	}
 }
 
-// peersOf returns the sources of the shares, without duplicates.
-func peersOf(shares []share, self rt.NodeID) (peers []rt.NodeID) {
+// peersOf returns the distinct sources of the assignments, excluding self.
+func peersOf(assigned []assignment, self rt.NodeID) (peers []rt.NodeID) {
 	seen := map[rt.NodeID]bool{self: true}
-	for _, s := range shares {
+	for _, s := range assigned {
 		for _, id := range s.Set.Nodes {
 			if !seen[id] {
 				seen[id] = true
@@ -344,12 +349,13 @@ func peersOf(shares []share, self rt.NodeID) (peers []rt.NodeID) {
 	return peers
 }
 
-// missingBlocks returns an error while blocks are missing that the copied rows name. It ignores blocks that
-// no replica has: they may belong to an aborted upload, whose references stay until the migration is over.
-func (m *Mover) missingBlocks() error {
+// checkBlocksArrived returns an error while blocks referenced by the copied rows are missing. It ignores
+// blocks that no replica has, which may belong to an aborted upload whose references remain until the
+// migration ends.
+func (m *Mover) checkBlocksArrived() error {
 	var missing int64
-	for _, s := range m.shares() {
-		n, err := m.blocksMissing(s)
+	for _, s := range m.assignments() {
+		n, err := m.countMissingBlocks(s)
 		if err != nil {
 			return err
 		}
@@ -361,10 +367,10 @@ func (m *Mover) missingBlocks() error {
 	return nil
 }
 
-// blocksMissing returns how many blocks of a share are missing here.
-func (m *Mover) blocksMissing(s share) (int64, error) {
+// countMissingBlocks returns the number of an assignment's recoverable blocks that this node is missing.
+func (m *Mover) countMissingBlocks(s assignment) (int64, error) {
 	if s.global {
 		return 0, nil
 	}
-	return m.Blocks.Awaited(s.first, s.last)
+	return m.Blocks.Recoverable(s.first, s.last)
 }

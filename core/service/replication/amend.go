@@ -12,63 +12,65 @@ import (
 	"granary/core/store/object"
 )
 
-// The headers of a lock, and the form of its date.
+// S3 Object Lock headers, and the time layout of the retain-until date.
 const (
-	headerMode  = "X-Amz-Object-Lock-Mode"
-	headerUntil = "X-Amz-Object-Lock-Retain-Until-Date"
-	headerHold  = "X-Amz-Object-Lock-Legal-Hold"
-	lockTime    = "2006-01-02T15:04:05.000Z"
+	headerMode     = "X-Amz-Object-Lock-Mode"
+	headerUntil    = "X-Amz-Object-Lock-Retain-Until-Date"
+	headerHold     = "X-Amz-Object-Lock-Legal-Hold"
+	lockTimeLayout = "2006-01-02T15:04:05.000Z"
 )
 
-// lockHeaders sets the headers that lock a new version. A retention that is over would be refused.
-func lockHeaders(h http.Header, l object.Lock, now time.Time) {
-	if l.Mode != bucket.NoRetention && l.Date().After(now) {
+// setLockHeaders sets the headers that lock a new version at the destination. It omits an expired retention,
+// which the destination would refuse.
+func setLockHeaders(h http.Header, l object.Lock, now time.Time) {
+	if l.Mode != bucket.NoRetention && l.RetainUntil().After(now) {
 		h.Set(headerMode, l.Mode.String())
-		h.Set(headerUntil, l.Date().Format(lockTime))
+		h.Set(headerUntil, l.RetainUntil().Format(lockTimeLayout))
 	}
-	if l.Hold {
+	if l.LegalHold {
 		h.Set(headerHold, "ON")
 	}
 }
 
-// amend gives a copy the tags and the lock that its original has. h are the headers of the copy, and changed
-// says that the tags may be others than they were.
-func (c *copying) amend(ctx context.Context, to *there, info *object.Info, id string, h http.Header,
+// syncMetadata updates the tags and lock of a destination object to match the source. h holds the destination
+// object's headers, and changed is set if the source's tags may have changed.
+func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
+	h http.Header,
 	changed bool) error {
-	key := to.to.Prefix + string(info.Key)
+	key := dest.target.Prefix + string(info.Key)
 	tags, err := tagging.Parse(object.TaggingOf(info.Headers))
 	if err != nil {
 		return err
 	}
 	count, _ := strconv.Atoi(h.Get("X-Amz-Tagging-Count"))
-	if !to.noTags.Load() && (changed || count != len(tags)) {
-		if err := to.SetTags(ctx, key, id, tags); s3client.Unsupported(err) {
-			to.noTags.Store(true)
+	if !dest.noTags.Load() && (changed || count != len(tags)) {
+		if err := dest.SetTags(ctx, key, id, tags); s3client.IsUnsupported(err) {
+			dest.noTags.Store(true)
 		} else if err != nil {
 			return err
 		}
 	}
-	if !to.locks {
+	if !dest.locks {
 		return nil
 	}
-	return c.amendLock(ctx, to, key, id, info.Lock, h)
+	return c.syncLock(ctx, dest, key, id, info.Lock, h)
 }
 
-// amendLock locks a copy as its original. It never makes a retention shorter: the other store may have one of
-// its own. Nor does it end a legal hold there, unless deletions are repeated.
-func (c *copying) amendLock(ctx context.Context, to *there, key, id string, l object.Lock,
+// syncLock updates the object lock at the destination to match the source. It never shortens a retention,
+// since the destination may apply its own, and it removes a legal hold only if deletions are replicated.
+func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, key, id string, l object.Lock,
 	h http.Header) error {
 	until, _ := time.Parse(time.RFC3339, h.Get(headerUntil))
-	if l.Mode != bucket.NoRetention && l.Date().After(until) && l.Date().After(c.w.Env.Wall()) {
-		if err := to.SetRetention(ctx, key, id, l.Mode.String(), l.Date().Format(lockTime)); err != nil {
+	if l.Mode != bucket.NoRetention && l.RetainUntil().After(until) && l.RetainUntil().After(c.w.Env.Wall()) {
+		if err := dest.SetRetention(ctx, key, id, l.Mode.String(), l.RetainUntil().Format(lockTimeLayout)); err != nil {
 			return err
 		}
 	}
 	switch held := h.Get(headerHold) == "ON"; {
-	case l.Hold && !held:
-		return to.SetHold(ctx, key, id, true)
-	case !l.Hold && held && to.to.Deletions:
-		return to.SetHold(ctx, key, id, false)
+	case l.LegalHold && !held:
+		return dest.SetLegalHold(ctx, key, id, true)
+	case !l.LegalHold && held && dest.target.Deletions:
+		return dest.SetLegalHold(ctx, key, id, false)
 	}
 	return nil
 }

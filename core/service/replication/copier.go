@@ -1,14 +1,14 @@
-// Package replication copies buckets to other stores: another cluster, or any S3 endpoint.
+// Package replication implements asynchronous bucket replication to another cluster or any S3 endpoint.
 //
-// Each bucket is the work of one node: the first of its replicas that is up and has all acknowledged data.
-// The work is a list of changes, see object.Store.Changes. It begins with all that is in the bucket. A change
-// says only which key to look at: the copier compares both sides, and brings the other one to the present
-// state of the key. So it may repeat anything, and two nodes that do it at once do no harm. A change leaves
-// the list when the other side has it. What fails stays on it, and is tried again later and later. It holds
-// up no other key.
+// Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
+// consumes the bucket's change feed (see object.Store.Changes), which starts with a backfill of all existing
+// keys. A change only identifies a key: the node compares source and destination and brings the destination
+// to the key's current state. Every step is therefore idempotent, and concurrent work by two nodes is safe. A
+// change is acknowledged once the destination has it. A key that fails is retried with exponential backoff
+// and does not block other keys.
 //
-// If both buckets keep versions, each version is copied, the oldest first. A copy names its version in its
-// metadata, so that the copier finds it again.
+// If both buckets are versioned, every version is replicated, oldest first. Each replicated version records
+// its source version ID in its user metadata, so that it can be matched later.
 package replication
 
 import (
@@ -26,20 +26,22 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the job.
+// Job is the name of the bucket replication job.
 const Job = "copy"
 
 const (
-	// look is the time between two looks for buckets to copy, and between two for changes.
-	look = 5 * time.Second
-	// tasksMax is how many keys of a bucket are copied at a time, and nodeMax how many of all buckets.
-	tasksMax = 16
-	nodeMax  = 32
+	// pollInterval is the interval between scans for buckets to replicate, and between polls of an idle
+	// change feed.
+	pollInterval = 5 * time.Second
+	// keysPerBucketMax is the number of keys replicated concurrently per bucket, and keysPerNodeMax the
+	// number across all buckets.
+	keysPerBucketMax = 16
+	keysPerNodeMax   = 32
 )
 
-// Config has the parts of a Worker. All are needed.
+// Config holds the dependencies of a Worker. All fields are required.
 type Config struct {
-	Env      rt.Env // its wall clock signs requests
+	Env      rt.Env // its wall clock is used to sign requests
 	KV       kv.Store
 	Objects  *object.Store
 	Buckets  *bucket.Store
@@ -49,96 +51,97 @@ type Config struct {
 	Jobs     *job.Registry
 }
 
-// Worker is the job of a node.
+// Worker replicates the buckets assigned to one node.
 type Worker struct {
 	Config
-	job    *job.Job
-	group  *rt.Group
-	places *rt.Semaphore // of keys that are copied
+	job       *job.Job
+	group     *rt.Group
+	nodeSlots *rt.Semaphore // limits the keys being replicated to keysPerNodeMax
 
-	lock   rt.Locker
-	copies map[bucket.BucketID]*copying
+	lock        rt.Locker
+	replicators map[bucket.BucketID]*bucketReplicator
 }
 
-// New returns the job of a node, and registers what it answers.
+// New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.New(Job, "objects copied"), places: rt.NewSemaphore(c.Env, nodeMax),
-		lock: c.Env.NewLock(), copies: map[bucket.BucketID]*copying{}}
-	rpc.Handle(c.Endpoint, methodState, w.handleState)
+	w := &Worker{Config: c, job: c.Jobs.New(Job, "objects copied"), nodeSlots: rt.NewSemaphore(c.Env, keysPerNodeMax),
+		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{}}
+	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	return w
 }
 
-// Start begins the work.
+// Start runs the job in group g.
 func (w *Worker) Start(g *rt.Group) {
 	w.group = g
-	w.job.Begin(0)
-	w.job.Start(g, w.step)
+	w.job.BeginPass(0)
+	w.job.Start(g, w.startReplicators)
 }
 
-// Set says where a bucket is copied to; nil: nowhere. All that is in the bucket is compared with what is
-// there.
+// SetDestination sets a bucket's replication destination, or disables replication if to is nil. All existing
+// objects are then compared with the destination.
 //
-// Errors: those of bucket.Store.SetCopyTo.
-func (w *Worker) Set(ctx context.Context, b bucket.Bucket, to *bucket.CopyTo) error {
-	if err := w.Buckets.SetCopyTo(ctx, b, to); err != nil {
+// Errors: any error from storing the bucket's setting or starting the backfill.
+func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
+	if err := w.Buckets.SetReplication(ctx, b, to); err != nil {
 		return err
 	}
 	defer w.job.Wake()
-	noted, err := w.noted(b.ID)
-	if err != nil || to == nil || !noted {
-		return err // else the task of the bucket does the rest
+	hasFeed, err := w.hasChangeFeed(b.ID)
+	if err != nil || to == nil || !hasFeed {
+		return err // without a feed, the bucket's replicator starts the backfill
 	}
-	return w.Objects.Relist(ctx, b.ID, bucket.Copier)
+	return w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator)
 }
 
-// step starts a task for each bucket that is this node's work and has none.
-func (w *Worker) step(ctx context.Context) (time.Duration, error) {
-	err := w.Buckets.Fresh(ctx)
+// startReplicators starts a replicator for each bucket that is assigned to this node and has none, and
+// returns the errors of the running replicators.
+func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
+	err := w.Buckets.AwaitLease(ctx)
 	if err != nil {
-		return look, err
+		return pollInterval, err
 	}
 	all, err := w.Buckets.All()
 	if err != nil {
-		return look, err
+		return pollInterval, err
 	}
 	var failed []error
 	for i := range all {
-		if c := w.of(all[i].ID); c != nil {
-			failed = append(failed, c.trouble())
+		if c := w.replicatorFor(all[i].ID); c != nil {
+			failed = append(failed, c.jobError())
 			continue
 		}
-		noted, err := w.noted(all[i].ID)
+		hasFeed, err := w.hasChangeFeed(all[i].ID)
 		failed = append(failed, err)
-		if (noted || all[i].CopyTo != nil) && assignment.IsLocal(w.Env, w.Topology, all[i].ID) {
-			w.begin(all[i])
+		if (hasFeed || all[i].Replication != nil) && assignment.IsLocal(w.Env, w.Topology, all[i].ID) {
+			w.startReplicator(all[i])
 		}
 	}
-	return look, errors.Join(failed...)
+	return pollInterval, errors.Join(failed...)
 }
 
-// noted reports whether the changes of a bucket are noted for this job.
-func (w *Worker) noted(b bucket.BucketID) (bool, error) {
+// hasChangeFeed reports whether replication is registered as a consumer of a bucket's changes.
+func (w *Worker) hasChangeFeed(b bucket.BucketID) (bool, error) {
 	all, err := w.Buckets.ConsumersOf(b)
-	return all&bucket.Copier != 0, err
+	return all&bucket.Replicator != 0, err
 }
 
-// of returns the task of a bucket, nil if there is none.
-func (w *Worker) of(b bucket.BucketID) *copying {
+// replicatorFor returns a bucket's running replicator, or nil if there is none.
+func (w *Worker) replicatorFor(b bucket.BucketID) *bucketReplicator {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	return w.copies[b]
+	return w.replicators[b]
 }
 
-func (w *Worker) begin(b bucket.Bucket) {
-	c := &copying{w: w, id: b.ID, name: b.Name, slots: rt.NewSemaphore(w.Env, tasksMax),
-		lock: w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*failure{}}
+func (w *Worker) startReplicator(b bucket.Bucket) {
+	c := &bucketReplicator{w: w, id: b.ID, name: b.Name, slots: rt.NewSemaphore(w.Env, keysPerBucketMax),
+		lock: w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{}}
 	w.lock.Lock()
-	w.copies[b.ID] = c
+	w.replicators[b.ID] = c
 	w.lock.Unlock()
 	w.group.Go("copy bucket", func(ctx context.Context) error {
 		defer func() {
 			w.lock.Lock()
-			delete(w.copies, b.ID)
+			delete(w.replicators, b.ID)
 			w.lock.Unlock()
 		}()
 		c.run(ctx)

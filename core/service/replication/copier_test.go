@@ -13,52 +13,53 @@ import (
 	"granary/sim/sched"
 )
 
-// TestSame: the other side has an object if its content and metadata are equal, and nothing else counts.
-func TestSame(t *testing.T) {
+// TestMatchesSource: a destination object matches if its content and metadata equal the source's; other
+// headers are ignored.
+func TestMatchesSource(t *testing.T) {
 	info := object.Info{Size: 3, ETag: "00", Headers: []object.Header{
 		{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
 		{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}}}
 	there := http.Header{"Etag": {`"00"`}, "Content-Type": {"text/plain"}, "X-Amz-Meta-Color": {"red"},
 		headerVersion: {"v1"}, "Server": {"other"}}
-	if !same(&info, there, 3) {
+	if !matchesSource(&info, there, 3) {
 		t.Error("an equal object counts as another one")
 	}
 	for name, value := range map[string]string{"Etag": "01", "Content-Type": "text/html",
 		"X-Amz-Meta-Color": "blue", "X-Amz-Meta-Size": "1"} {
 		h := there.Clone()
-		if h.Set(name, value); same(&info, h, 3) {
+		if h.Set(name, value); matchesSource(&info, h, 3) {
 			t.Errorf("%s %s makes no difference", name, value)
 		}
 	}
-	if same(&info, there, 4) {
+	if matchesSource(&info, there, 4) {
 		t.Error("the size makes no difference")
 	}
 }
 
-// TestTurns: changes are grouped by key. A key waits while it is in hand, and after a failure, each time
-// longer. When all has failed for long, one key at a time is tried.
-func TestTurns(t *testing.T) {
+// TestKeySchedulingAndBackoff: changes are grouped by key. A key is deferred while it is in progress, and
+// with growing backoff after failures. After many consecutive failures, keys are attempted one at a time.
+func TestKeySchedulingAndBackoff(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
-	c := &copying{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
-		busy: map[object.Key]bool{"b": true}, failed: map[object.Key]*failure{}}
+	c := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
+		busy: map[object.Key]bool{"b": true}, failed: map[object.Key]*keyFailure{}}
 	page := []object.Change{{Key: "a"}, {Key: "b"}, {Key: "c"}, {Key: "a"},
-		{Kind: object.Rest, Key: "a", Size: 7}}
+		{Kind: object.BackfillCursor, Key: "a", Size: 7}}
 	turns := func() string {
 		var all []string
-		for _, it := range c.sort(page) {
+		for _, it := range c.groupByKey(page) {
 			all = append(all, fmt.Sprint(it.key, len(it.changes)))
 		}
 		return strings.Join(all, " ")
 	}
 	env.Go("test", func() {
-		if got := turns(); got != "a2 c1 1" || c.listed != 7 {
-			t.Errorf("first %s, %d listed", got, c.listed)
+		if got := turns(); got != "a2 c1 1" || c.backfilled != 7 {
+			t.Errorf("first %s, %d listed", got, c.backfilled)
 		}
 		refused := errors.New("refused")
 		for i := range 3 {
-			c.finish(item{key: "a"}, refused)
+			c.recordResult(keyChanges{key: "a"}, refused)
 			_ = env.Sleep(env.Background(), retryBackoff.Min<<i-time.Second)
 			early := turns()
 			_ = env.Sleep(env.Background(), time.Second)
@@ -66,10 +67,10 @@ func TestTurns(t *testing.T) {
 				t.Errorf("after %d failures %s, then %s", i+1, early, late)
 			}
 		}
-		for range tasksMax {
-			c.finish(item{key: "c"}, refused)
+		for range keysPerBucketMax {
+			c.recordResult(keyChanges{key: "c"}, refused)
 		}
-		if first, second := c.stalled(), c.stalled(); !errors.Is(first, refused) || second != nil {
+		if first, second := c.checkStalled(), c.checkStalled(); !errors.Is(first, refused) || second != nil {
 			t.Errorf("%v, then %v", first, second)
 		}
 	})

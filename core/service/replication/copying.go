@@ -14,164 +14,169 @@ import (
 )
 
 const (
-	// around is how often the list of changes is read from its start, since some appear late. It bounds the
-	// pauses after which the settings are read again, too.
-	around = time.Minute
-	// takeover is how long a node waits before it goes on where another one was, or itself before a restart.
-	// By then the other store has finished most requests of that time, and none is repeated.
-	takeover = time.Minute
-	// failuresMax is how many keys may fail before others wait for them.
+	// rescanInterval is how often the change feed is reread from its start, to find changes that arrived
+	// late. It also caps the backoff after which the bucket's settings are reread.
+	rescanInterval = time.Minute
+	// takeoverDelay is how long a node waits before it resumes replication begun by another node, or by
+	// itself before a restart. By then the destination has finished most earlier requests, so they are not
+	// duplicated.
+	takeoverDelay = time.Minute
+	// failuresMax is the number of failed keys at which no new keys are attempted until some succeed.
 	failuresMax = 10_000
 )
 
 // retryBackoff is the delay after consecutive failures of a key or of a whole bucket.
 var retryBackoff = rt.Backoff{Min: 10 * time.Second, Max: 10 * time.Minute}
 
-// copying is the work for one bucket.
-type copying struct {
+// bucketReplicator replicates one bucket to its destination.
+type bucketReplicator struct {
 	w     *Worker
 	id    bucket.BucketID
 	name  string
 	slots *rt.Semaphore
 
-	lock   rt.Locker
-	b      bucket.Bucket // with the present settings
-	to     *there        // nil: not seen yet
-	busy   map[object.Key]bool
-	done   []object.Change // not yet taken off the list
-	failed map[object.Key]*failure
-	row    int   // failures since the last success
-	last   error // the last failure
-	err    error // of the whole bucket
-	// listing says that not all that was in the bucket is on the list yet, and listed counts the keys that
-	// are, or were.
-	listing bool
-	listed  int64
+	lock          rt.Locker
+	b             bucket.Bucket // the bucket with its latest settings
+	dest          *destination  // nil until the destination has been probed
+	busy          map[object.Key]bool
+	done          []object.Change // replicated but not yet acknowledged
+	failed        map[object.Key]*keyFailure
+	failureStreak int   // failures since the last success
+	lastErr       error // most recent failure of any key
+	err           error // error that blocks the whole bucket
+	// backfilling is set while existing keys are still being added to the change feed, and backfilled counts
+	// the keys added so far.
+	backfilling bool
+	backfilled  int64
 }
 
-// failure is a key that could not be copied.
-type failure struct {
-	tries int
-	again time.Duration // when it may be tried
-	err   error
+// keyFailure is the retry state of a key that could not be replicated.
+type keyFailure struct {
+	tries   int
+	retryAt time.Duration // earliest time of the next attempt
+	err     error
 }
 
-// run copies the bucket as long as that is this node's work.
-func (c *copying) run(ctx context.Context) {
+// run replicates the bucket for as long as it is assigned to this node and has a destination.
+func (c *bucketReplicator) run(ctx context.Context) {
 	tasks := rt.NewGroup(c.w.Env, ctx)
 	defer func() {
 		tasks.Cancel()
 		_ = tasks.Wait()
-		c.end(ctx)
+		c.cleanUp(ctx)
 	}()
-	if noted, _ := c.w.noted(c.id); noted {
-		_ = c.w.Env.Sleep(ctx, takeover)
+	if hasFeed, _ := c.w.hasChangeFeed(c.id); hasFeed {
+		_ = c.w.Env.Sleep(ctx, takeoverDelay)
 	}
 	var from []byte
-	var turn time.Duration // when the list was read from its start
+	var scanStarted time.Duration // when the feed was last read from its start
 	for tries := 0; ctx.Err() == nil; {
-		if now := c.w.Env.Now(); from == nil || now-turn > around {
-			from, turn = nil, now
+		if now := c.w.Env.Now(); from == nil || now-scanStarted > rescanInterval {
+			from, scanStarted = nil, now
 		}
-		b, err := c.settings(ctx)
+		b, err := c.refreshSettings(ctx)
 		if b == nil && err == nil {
 			return
 		}
 		var idle bool
 		if err == nil {
-			from, idle, err = c.page(ctx, tasks, from)
+			from, idle, err = c.processPage(ctx, tasks, from)
 		}
-		if c.report(err); err != nil && ctx.Err() == nil {
+		if c.setError(err); err != nil && ctx.Err() == nil {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
 		}
 		if err != nil {
-			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), around))
+			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
 			tries++
 		} else if tries = 0; idle && from == nil {
-			_ = c.w.Env.Sleep(ctx, look)
+			_ = c.w.Env.Sleep(ctx, pollInterval)
 		}
 	}
 }
 
-// end leaves nothing behind that another node will not need. A node that stops goes on later.
-func (c *copying) end(ctx context.Context) {
-	c.gauge(0, 0)
-	if ctx.Err() != nil || c.to == nil {
+// cleanUp acknowledges completed changes and aborts this node's multipart uploads, which no other node could
+// resume. It skips both on shutdown, since the node resumes them after its restart.
+func (c *bucketReplicator) cleanUp(ctx context.Context) {
+	c.setGauges(0, 0)
+	if ctx.Err() != nil || c.dest == nil {
 		return
 	}
-	if err := errors.Join(c.take(ctx), c.abortAll(ctx, c.to)); err != nil {
+	if err := errors.Join(c.ackCompleted(ctx), c.abortAll(ctx, c.dest)); err != nil {
 		c.w.Env.Warn("the end of a copy left something behind", "bucket", c.name, "err", err)
 	}
 }
 
-// settings reads those of the bucket. They are nil if there is nothing more to do here.
-func (c *copying) settings(ctx context.Context) (*bucket.Bucket, error) {
+// refreshSettings rereads the bucket, enables or disables its change feed to match its settings, and probes
+// the destination. It returns a nil bucket and no error if this node should stop replicating.
+func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
 	b, err := c.w.Buckets.ByName(ctx, c.name)
 	if errors.Is(err, bucket.ErrNoSuchBucket) ||
 		err == nil && (b.ID != c.id || !assignment.IsLocal(c.w.Env, c.w.Topology, b.ID)) {
 		return nil, nil
 	}
-	var noted bool
+	var hasFeed bool
 	if err == nil {
-		noted, err = c.w.noted(b.ID)
+		hasFeed, err = c.w.hasChangeFeed(b.ID)
 	}
 	switch {
 	case err != nil:
 		return nil, err
-	case b.CopyTo != nil && !noted:
-		err = c.start(ctx, b)
-	case b.CopyTo == nil && noted:
+	case b.Replication != nil && !hasFeed:
+		err = c.enableChangeFeed(ctx, b)
+	case b.Replication == nil && hasFeed:
 		err = c.w.Buckets.SetConsumers(ctx, b, func(all bucket.Consumer) bucket.Consumer {
-			return all &^ bucket.Copier
+			return all &^ bucket.Replicator
 		})
 	}
-	if b.CopyTo == nil || err != nil {
+	if b.Replication == nil || err != nil {
 		return nil, err
 	}
-	return &b, c.meet(ctx, &b)
+	return &b, c.probeCapabilities(ctx, &b)
 }
 
-// start puts all that is in the bucket on the list, and has its changes noted.
-func (c *copying) start(ctx context.Context, b bucket.Bucket) error {
-	if err := c.w.Objects.Relist(ctx, b.ID, bucket.Copier); err != nil {
+// enableChangeFeed starts the backfill of existing keys and registers replication as a consumer of the
+// bucket's changes.
+func (c *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket) error {
+	if err := c.w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
 		return err
 	}
 	return c.w.Buckets.SetConsumers(ctx, b, func(c bucket.Consumer) bucket.Consumer {
-		return c | bucket.Copier
+		return c | bucket.Replicator
 	})
 }
 
-// item is a key to look at, and the changes that say so.
-type item struct {
+// keyChanges is a key to replicate and the changes that reported it.
+type keyChanges struct {
 	key     object.Key
 	changes []object.Change
 }
 
-// page reads a page of changes, and starts to copy their keys. idle: there was nothing to start.
-func (c *copying) page(ctx context.Context, tasks *rt.Group, from []byte) (next []byte, idle bool,
+// processPage reads a page of changes and starts replicating their keys. idle reports that no work could be
+// started.
+func (c *bucketReplicator) processPage(ctx context.Context, tasks *rt.Group, from []byte) (next []byte, idle bool,
 	err error) {
-	if err := c.take(ctx); err != nil {
+	if err := c.ackCompleted(ctx); err != nil {
 		return from, false, err
 	}
-	page, next, err := c.w.Objects.Changes(ctx, c.id, bucket.Copier, from)
+	page, next, err := c.w.Objects.Changes(ctx, c.id, bucket.Replicator, from)
 	if err == nil && from == nil {
-		err = c.measure(ctx, page, next != nil)
+		err = c.measureLag(ctx, page, next != nil)
 	}
 	if err != nil {
 		return from, false, err
 	}
-	if len(page) == 0 && from == nil && c.rests() {
-		return nil, true, c.abortAll(ctx, c.to)
+	if len(page) == 0 && from == nil && c.isIdle() {
+		return nil, true, c.abortAll(ctx, c.dest)
 	}
-	items, began := c.sort(page), c.w.Env.Now()
+	items, began := c.groupByKey(page), c.w.Env.Now()
 	for _, it := range items {
 		switch {
-		case c.w.Env.Now()-began > around:
+		case c.w.Env.Now()-began > rescanInterval:
 			return nil, false, nil
-		case it.changes[0].Kind == object.Rest:
-			err = c.more(ctx, it.changes[0])
+		case it.changes[0].Kind == object.BackfillCursor:
+			err = c.continueBackfill(ctx, it.changes[0])
 		default:
-			err = c.launch(ctx, tasks, it)
+			err = c.startKey(ctx, tasks, it)
 		}
 		if err != nil {
 			return from, false, err
@@ -180,16 +185,16 @@ func (c *copying) page(ctx context.Context, tasks *rt.Group, from []byte) (next 
 	return next, len(items) == 0, nil
 }
 
-// rests reports whether no key is in hand.
-func (c *copying) rests() bool {
+// isIdle reports whether no key is being replicated or awaiting acknowledgement.
+func (c *bucketReplicator) isIdle() bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	return len(c.busy) == 0
 }
 
-// launch starts to copy a key, once there is a place for it.
-func (c *copying) launch(ctx context.Context, tasks *rt.Group, it item) error {
-	if err := c.wait(ctx); err != nil {
+// startKey waits for a free slot and starts a task that replicates one key.
+func (c *bucketReplicator) startKey(ctx context.Context, tasks *rt.Group, it keyChanges) error {
+	if err := c.acquireSlots(ctx); err != nil {
 		return err
 	}
 	c.lock.Lock()
@@ -197,24 +202,25 @@ func (c *copying) launch(ctx context.Context, tasks *rt.Group, it item) error {
 	c.lock.Unlock()
 	tasks.Go("copy object", func(ctx context.Context) error {
 		defer c.slots.Release(1)
-		defer c.w.places.Release(1)
-		c.finish(it, rt.Guard(c.w.Env, "copy object", func() error { return c.bring(ctx, it) }))
+		defer c.w.nodeSlots.Release(1)
+		c.recordResult(it, rt.Guard(c.w.Env, "copy object", func() error { return c.syncKey(ctx, it) }))
 		return nil
 	})
 	return nil
 }
 
-// wait waits until another key may be copied. Its error is that of the other side if everything fails.
-func (c *copying) wait(ctx context.Context) error {
+// acquireSlots waits until the per-bucket and per-node limits allow another key. If all recent attempts
+// failed, it returns the last failure instead.
+func (c *bucketReplicator) acquireSlots(ctx context.Context) error {
 	if err := c.w.job.Wait(ctx); err != nil {
 		return err
 	}
 	if err := c.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	err := c.stalled()
+	err := c.checkStalled()
 	if err == nil {
-		err = c.w.places.Acquire(ctx, 1)
+		err = c.w.nodeSlots.Acquire(ctx, 1)
 	}
 	if err != nil {
 		c.slots.Release(1)
@@ -222,90 +228,91 @@ func (c *copying) wait(ctx context.Context) error {
 	return err
 }
 
-// stalled returns the last failure if there was no success for long. After that, one more key may be tried.
-func (c *copying) stalled() error {
+// checkStalled is a circuit breaker: after keysPerBucketMax consecutive failures it returns the last error,
+// and then allows one more attempt.
+func (c *bucketReplicator) checkStalled() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if c.row < tasksMax {
+	if c.failureStreak < keysPerBucketMax {
 		return nil
 	}
-	c.row = tasksMax - 1
-	return fmt.Errorf("the last %d tries have failed: %w", tasksMax, c.last)
+	c.failureStreak = keysPerBucketMax - 1
+	return fmt.Errorf("the last %d tries have failed: %w", keysPerBucketMax, c.lastErr)
 }
 
-// sort groups changes by key, and leaves out keys that are in hand or wait after a failure.
-func (c *copying) sort(page []object.Change) (items []item) {
+// groupByKey groups a page of changes by key, skipping keys that are in progress or backing off.
+func (c *bucketReplicator) groupByKey(page []object.Change) (items []keyChanges) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	at := map[object.Key]int{} // place among the items, from 1
-	for _, one := range page {
-		if one.Kind == object.Rest {
-			c.listing, c.listed = true, one.Size
-			items = append(items, item{changes: []object.Change{one}})
+	at := map[object.Key]int{} // 1-based index into items
+	for _, change := range page {
+		if change.Kind == object.BackfillCursor {
+			c.backfilling, c.backfilled = true, change.Size
+			items = append(items, keyChanges{changes: []object.Change{change}})
 			continue
 		}
-		i := at[one.Key]
+		i := at[change.Key]
 		if i == 0 {
-			if c.waits(one.Key) {
+			if c.isDeferred(change.Key) {
 				continue
 			}
-			items = append(items, item{key: one.Key})
+			items = append(items, keyChanges{key: change.Key})
 			i = len(items)
-			at[one.Key] = i
+			at[change.Key] = i
 		}
-		items[i-1].changes = append(items[i-1].changes, one)
+		items[i-1].changes = append(items[i-1].changes, change)
 	}
 	return items
 }
 
-// waits reports whether a key must wait: it is in hand, or it has failed, or too many others have. Call it
-// under the lock.
-func (c *copying) waits(k object.Key) bool {
+// isDeferred reports whether a key must wait because it is in progress, is backing off, or too many other
+// keys have failed. The caller must hold c.lock.
+func (c *bucketReplicator) isDeferred(k object.Key) bool {
 	f := c.failed[k]
-	return c.busy[k] || f != nil && c.w.Env.Now() < f.again || f == nil && len(c.failed) >= failuresMax
+	return c.busy[k] || f != nil && c.w.Env.Now() < f.retryAt || f == nil && len(c.failed) >= failuresMax
 }
 
-// more puts the next keys that were in the bucket on the list.
-func (c *copying) more(ctx context.Context, rest object.Change) error {
-	n, more, err := c.w.Objects.RelistMore(ctx, c.id, bucket.Copier, rest)
+// continueBackfill adds the next page of existing keys to the change feed and acknowledges the cursor.
+func (c *bucketReplicator) continueBackfill(ctx context.Context, cursor object.Change) error {
+	n, more, err := c.w.Objects.ContinueBackfill(ctx, c.id, bucket.Replicator, cursor)
 	if err != nil {
 		return err
 	}
 	c.lock.Lock()
-	c.listing, c.listed = more, n
+	c.backfilling, c.backfilled = more, n
 	c.lock.Unlock()
-	return c.w.Objects.Take(ctx, c.id, bucket.Copier, []object.Change{rest})
+	return c.w.Objects.AckChanges(ctx, c.id, bucket.Replicator, []object.Change{cursor})
 }
 
-// finish notes what became of a key.
-func (c *copying) finish(it item, err error) {
+// recordResult records the outcome of replicating a key, and schedules a retry if it failed.
+func (c *bucketReplicator) recordResult(it keyChanges, err error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if err == nil {
-		c.done = append(c.done, it.changes...) // the key stays busy until they are taken
-		c.row = 0
+		c.done = append(c.done, it.changes...) // the key stays busy until these are acknowledged
+		c.failureStreak = 0
 		delete(c.failed, it.key)
 		return
 	}
 	delete(c.busy, it.key)
-	c.row, c.last = c.row+1, err
+	c.failureStreak, c.lastErr = c.failureStreak+1, err
 	f := c.failed[it.key]
 	if f == nil {
-		f = &failure{}
+		f = &keyFailure{}
 		c.failed[it.key] = f
 	}
-	f.again, f.err = c.w.Env.Now()+retryBackoff.Delay(f.tries), err
+	f.retryAt, f.err = c.w.Env.Now()+retryBackoff.Delay(f.tries), err
 	f.tries++
 }
 
-// take takes off the list what is done.
-func (c *copying) take(ctx context.Context) error {
+// ackCompleted acknowledges the changes of the keys that have been replicated.
+func (c *bucketReplicator) ackCompleted(ctx context.Context) error {
 	c.lock.Lock()
 	done := c.done
 	c.done = nil
 	c.lock.Unlock()
 	for page := range slices.Chunk(done, 1000) {
-		if err := c.w.Objects.Take(ctx, c.id, bucket.Copier, page); err != nil {
+		if err := c.w.Objects.AckChanges(ctx, c.id, bucket.Replicator, page); err != nil {
 			c.lock.Lock()
 			c.done = append(c.done, done...)
 			c.lock.Unlock()
@@ -314,22 +321,22 @@ func (c *copying) take(ctx context.Context) error {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	for _, one := range done {
-		delete(c.busy, one.Key)
+	for _, change := range done {
+		delete(c.busy, change.Key)
 	}
 	return nil
 }
 
-// report notes what blocks the whole bucket; nil: nothing.
-func (c *copying) report(err error) {
+// setError records the error that blocks the whole bucket; nil clears it.
+func (c *bucketReplicator) setError(err error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.err = err
 }
 
-// trouble returns what keeps the copy from being complete; nil: nothing. It names no objects, because the
-// status of jobs is visible to tokens with the scope read.
-func (c *copying) trouble() error {
+// jobError returns the error to show in the job's status, or nil if replication is healthy. It contains no
+// object keys, because job status is visible to tokens with the read scope.
+func (c *bucketReplicator) jobError() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.err != nil {

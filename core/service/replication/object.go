@@ -13,71 +13,73 @@ import (
 	"granary/core/store/object"
 )
 
-// bring brings the other side to the present state of a key.
-func (c *copying) bring(ctx context.Context, it item) error {
+// syncKey brings the destination to the current state of one key.
+func (c *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
 	c.lock.Lock()
-	to := c.to
+	dest := c.dest
 	c.lock.Unlock()
-	if to.versions {
-		return c.bringVersions(ctx, to, it)
+	if dest.versions {
+		return c.syncVersions(ctx, dest, it)
 	}
-	key := to.to.Prefix + string(it.key)
-	h, size, err := to.Head(ctx, key, "")
+	key := dest.target.Prefix + string(it.key)
+	h, size, err := dest.Head(ctx, key, "")
 	found := err == nil
-	// A key that cannot be sent counts as absent there, so that deleting it here takes it off the list.
-	if err != nil && !s3client.Absent(err) && !errors.Is(err, s3client.ErrDotSegment) {
+	// A key that cannot be sent counts as absent at the destination, so that deleting it at the source clears
+	// it from the backlog.
+	if err != nil && !s3client.IsNotFound(err) && !errors.Is(err, s3client.ErrDotSegment) {
 		return err
 	}
 	info, err := c.w.Objects.Head(ctx, c.id, it.key, "")
 	switch {
-	case errors.Is(err, object.ErrNoSuchKey) && (!found || !to.to.Deletions):
+	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
 		return nil
 	case errors.Is(err, object.ErrNoSuchKey):
-		return to.Delete(ctx, key, "")
+		return dest.Delete(ctx, key, "")
 	case err != nil:
 		return err
-	case found && same(&info, h, size):
-		return c.amend(ctx, to, &info, "", h, it.amended())
+	case found && matchesSource(&info, h, size):
+		return c.syncMetadata(ctx, dest, &info, "", h, it.metadataChanged())
 	}
 	o, err := c.w.Objects.Get(ctx, c.id, it.key, object.GetOptions{})
 	if errors.Is(err, object.ErrNoSuchKey) {
-		return nil // there is another change, which says so
+		return nil // a later change reports the deletion
 	} else if err != nil {
 		return err
 	}
 	defer o.Close()
-	return c.put(ctx, to, o, "")
+	return c.putObject(ctx, dest, o, "")
 }
 
-// amended reports whether tags or a lock were changed.
-func (it item) amended() bool {
-	for _, one := range it.changes {
-		if one.Kind == object.Amended {
+// metadataChanged reports whether any of the changes modified tags or the object lock.
+func (it keyChanges) metadataChanged() bool {
+	for _, change := range it.changes {
+		if change.Kind == object.MetadataChanged {
 			return true
 		}
 	}
 	return false
 }
 
-// put copies an object, or a version of it, whose mark is not empty then.
-func (c *copying) put(ctx context.Context, to *there, o *object.Object, mark string) error {
+// putObject writes an object to the destination with its headers, tags and lock. sourceID is the value of
+// headerVersion for a version, and empty otherwise.
+func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object, sourceID string) error {
 	info := o.Info()
-	h := headers(&info)
-	if mark != "" {
-		h.Set(headerVersion, mark)
+	h := replicatedHeaders(&info)
+	if sourceID != "" {
+		h.Set(headerVersion, sourceID)
 	}
 	tags := object.TaggingOf(info.Headers)
-	if tags != "" && !to.noTags.Load() {
+	if tags != "" && !dest.noTags.Load() {
 		h.Set(object.HeaderTagging, tags)
 	}
-	if to.locks {
-		lockHeaders(h, info.Lock, c.w.Env.Wall())
+	if dest.locks {
+		setLockHeaders(h, info.Lock, c.w.Env.Wall())
 	}
-	err := c.send(ctx, to, o, h)
-	if s3client.Unsupported(err) && h.Get(object.HeaderTagging) != "" {
-		to.noTags.Store(true)
+	err := c.uploadObject(ctx, dest, o, h)
+	if s3client.IsUnsupported(err) && h.Get(object.HeaderTagging) != "" {
+		dest.noTags.Store(true)
 		h.Del(object.HeaderTagging)
-		err = c.send(ctx, to, o, h)
+		err = c.uploadObject(ctx, dest, o, h)
 	}
 	if err == nil {
 		c.w.job.Add(1)
@@ -85,11 +87,12 @@ func (c *copying) put(ctx context.Context, to *there, o *object.Object, mark str
 	return err
 }
 
-// send sends an object in one request, or in the parts that it has.
-func (c *copying) send(ctx context.Context, to *there, o *object.Object, h http.Header) error {
+// uploadObject sends an object's content in a single request, or as a multipart upload if the source has
+// parts.
+func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, o *object.Object, h http.Header) error {
 	info := o.Info()
 	if info.Parts > 0 {
-		return c.sendParts(ctx, to, o, h)
+		return c.sendParts(ctx, dest, o, h)
 	}
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
@@ -99,6 +102,6 @@ func (c *copying) send(ctx context.Context, to *there, o *object.Object, h http.
 		return err
 	}
 	defer body.Close()
-	_, err = to.Put(ctx, to.to.Prefix+string(info.Key), h, transfer.Throttle(ctx, c.w.job, body), info.Size)
+	_, err = dest.Put(ctx, dest.target.Prefix+string(info.Key), h, transfer.Throttle(ctx, c.w.job, body), info.Size)
 	return err
 }

@@ -11,114 +11,113 @@ import (
 	"granary/core/store/object"
 )
 
-// lateMax is how many of the waiting keys a State names.
-const lateMax = 10
+// pendingKeysMax is the maximum number of pending keys listed in a Status.
+const pendingKeysMax = 10
 
-// State says what of a bucket is not there yet.
-type State struct {
-	Waiting int64 `cbor:"1,keyasint,omitempty"` // changes
-	// Since is when the oldest of them was made, in ms since the Unix epoch; 0: there is none.
-	Since int64  `cbor:"2,keyasint,omitempty"`
-	Late  []Late `cbor:"3,keyasint,omitempty"` // the first of them
-	// Listing says that the copy has not yet come to all that was in the bucket when it began. Listed counts
-	// the keys that it has come to.
-	Listing bool   `cbor:"4,keyasint,omitempty"`
-	Listed  int64  `cbor:"5,keyasint,omitempty"`
-	Failed  int    `cbor:"6,keyasint,omitempty"` // keys that could not be copied, and are tried again
-	Error   string `cbor:"7,keyasint,omitempty"` // that blocks all of it
-	// Lost is what the other side does not keep: "versions", "locks", "tags".
-	Lost []string `cbor:"8,keyasint,omitempty"`
+// Status reports the backlog and errors of a bucket's replication.
+type Status struct {
+	Backlog int64 `cbor:"1,keyasint,omitempty"` // number of changes not yet replicated
+	// Since is the time of the oldest pending change, in ms since the Unix epoch, or 0 if there is none.
+	Since   int64        `cbor:"2,keyasint,omitempty"`
+	Pending []PendingKey `cbor:"3,keyasint,omitempty"` // the keys of the oldest pending changes
+	// Backfilling is set until every key that existed when replication began has been queued. Backfilled
+	// counts the keys queued so far.
+	Backfilling bool   `cbor:"4,keyasint,omitempty"`
+	Backfilled  int64  `cbor:"5,keyasint,omitempty"`
+	Failed      int    `cbor:"6,keyasint,omitempty"` // keys that failed to replicate and will be retried
+	Error       string `cbor:"7,keyasint,omitempty"` // error that blocks the whole bucket
+	// Unsupported lists the features that the destination does not preserve: "versions", "locks" or "tags".
+	Unsupported []string `cbor:"8,keyasint,omitempty"`
 }
 
-// Late is a key that the other side does not have as it is here.
-type Late struct {
+// PendingKey is a key whose current state has not been replicated yet.
+type PendingKey struct {
 	Key   object.Key `cbor:"1,keyasint"`
 	Since int64      `cbor:"2,keyasint"`
-	Error string     `cbor:"3,keyasint,omitempty"` // of the last try; empty: its turn has not come
+	Error string     `cbor:"3,keyasint,omitempty"` // error of the last attempt; empty if the key has not been attempted
 }
 
-type stateRequest struct {
+type statusRequest struct {
 	Bucket bucket.BucketID `cbor:"1,keyasint"`
 }
 
-// methodState goes from the node that an operator asked to the one that copies a bucket: it tells what is not
-// there yet.
-var methodState = rpc.NewMethod[stateRequest, State]("copier.state", rpc.Meta)
+// methodStatus asks the node that replicates a bucket for its replication status.
+var methodStatus = rpc.NewMethod[statusRequest, Status]("copier.state", rpc.Meta)
 
-// State tells what of a bucket is not there yet.
+// Status returns the replication status of a bucket. It may be called on any node.
 //
-// Errors: that of the call to the node that copies the bucket.
-func (w *Worker) State(ctx context.Context, b bucket.BucketID) (State, error) {
+// Errors: no in-sync replica is reachable, or the call to the replicating node failed.
+func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (Status, error) {
 	node, err := assignment.Node(w.Topology, b)
 	if err != nil {
-		return State{}, err
+		return Status{}, err
 	}
-	s, err := methodState.Call(ctx, w.Endpoint, node, &stateRequest{b})
+	s, err := methodStatus.Call(ctx, w.Endpoint, node, &statusRequest{b})
 	if err != nil {
-		return State{}, err
+		return Status{}, err
 	}
 	return *s, nil
 }
 
-func (w *Worker) handleState(ctx context.Context, _ rt.NodeID, q *stateRequest) (*State, error) {
-	s := &State{}
-	if c := w.of(q.Bucket); c != nil {
-		s = c.state()
+func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest) (*Status, error) {
+	s := &Status{}
+	if c := w.replicatorFor(q.Bucket); c != nil {
+		s = c.localStatus()
 	}
-	noted, err := w.noted(q.Bucket)
+	hasFeed, err := w.hasChangeFeed(q.Bucket)
 	if err != nil {
 		return nil, err
 	}
-	s.Listing = s.Listing || !noted // it has not begun
-	if s.Waiting, err = w.Objects.Waiting(ctx, q.Bucket, bucket.Copier); err != nil {
+	s.Backfilling = s.Backfilling || !hasFeed // the backfill has not started yet
+	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, q.Bucket, bucket.Replicator); err != nil {
 		return nil, err
 	}
-	page, _, err := w.Objects.Changes(ctx, q.Bucket, bucket.Copier, nil)
+	page, _, err := w.Objects.Changes(ctx, q.Bucket, bucket.Replicator, nil)
 	if err != nil {
 		return nil, err
 	}
 	seen := map[object.Key]bool{}
-	for _, one := range page {
+	for _, change := range page {
 		if s.Since == 0 {
-			s.Since = one.At.UnixMilli()
+			s.Since = change.At.UnixMilli()
 		}
-		if one.Kind == object.Rest || seen[one.Key] || len(s.Late) == lateMax {
+		if change.Kind == object.BackfillCursor || seen[change.Key] || len(s.Pending) == pendingKeysMax {
 			continue
 		}
-		seen[one.Key] = true
-		late := Late{Key: one.Key, Since: one.At.UnixMilli()}
-		if c := w.of(q.Bucket); c != nil {
-			late.Error = c.why(one.Key)
+		seen[change.Key] = true
+		pending := PendingKey{Key: change.Key, Since: change.At.UnixMilli()}
+		if c := w.replicatorFor(q.Bucket); c != nil {
+			pending.Error = c.keyError(change.Key)
 		}
-		s.Late = append(s.Late, late)
+		s.Pending = append(s.Pending, pending)
 	}
 	return s, nil
 }
 
-// state returns what the task knows.
-func (c *copying) state() *State {
+// localStatus returns the part of the Status that the replicator holds in memory.
+func (c *bucketReplicator) localStatus() *Status {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	s := &State{Listing: c.listing, Listed: c.listed, Failed: len(c.failed)}
+	s := &Status{Backfilling: c.backfilling, Backfilled: c.backfilled, Failed: len(c.failed)}
 	if c.err != nil {
 		s.Error = c.err.Error()
 	}
-	if c.to != nil {
+	if c.dest != nil {
 		for _, lost := range []struct {
 			what string
 			is   bool
-		}{{"versions", c.b.Versioning != bucket.Unversioned && !c.to.versions},
-			{"locks", c.b.ObjectLock != nil && !c.to.locks}, {"tags", c.to.noTags.Load()}} {
+		}{{"versions", c.b.Versioning != bucket.Unversioned && !c.dest.versions},
+			{"locks", c.b.ObjectLock != nil && !c.dest.locks}, {"tags", c.dest.noTags.Load()}} {
 			if lost.is {
-				s.Lost = append(s.Lost, lost.what)
+				s.Unsupported = append(s.Unsupported, lost.what)
 			}
 		}
 	}
 	return s
 }
 
-// why returns why a key could not be copied, "" if that is not known.
-func (c *copying) why(k object.Key) string {
+// keyError returns the last replication error of a key, or "" if it has none.
+func (c *bucketReplicator) keyError(k object.Key) string {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if f := c.failed[k]; f != nil {
@@ -127,23 +126,23 @@ func (c *copying) why(k object.Key) string {
 	return ""
 }
 
-// measure exports how far behind the other side is. page is the start of the list.
-func (c *copying) measure(ctx context.Context, page []object.Change, more bool) error {
+// measureLag exports the backlog and lag metrics. page must be the first page of the change feed.
+func (c *bucketReplicator) measureLag(ctx context.Context, page []object.Change, more bool) error {
 	waiting, lag := int64(len(page)), time.Duration(0)
 	if len(page) > 0 {
 		lag = max(0, c.w.Env.Wall().Sub(page[0].At))
 	}
 	if more {
 		var err error
-		if waiting, err = c.w.Objects.Waiting(ctx, c.id, bucket.Copier); err != nil {
+		if waiting, err = c.w.Objects.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
 			return err
 		}
 	}
-	c.gauge(waiting, lag)
+	c.setGauges(waiting, lag)
 	return nil
 }
 
-func (c *copying) gauge(waiting int64, lag time.Duration) {
+func (c *bucketReplicator) setGauges(waiting int64, lag time.Duration) {
 	c.w.Env.Gauge("copy_waiting", float64(waiting), "bucket", c.name)
 	c.w.Env.Gauge("copy_lag_seconds", lag.Seconds(), "bucket", c.name)
 }

@@ -12,84 +12,91 @@ import (
 	"granary/core/store/object"
 )
 
-// there is the other side.
-type there struct {
+// destination is the remote bucket of a replication, with the capabilities that were probed.
+type destination struct {
 	s3client.Bucket
-	to    bucket.CopyTo
-	asked time.Duration // when it was asked what it keeps
-	// versions says that it keeps versions of a bucket that does so here, and locks that copies are locked as
-	// their originals. summed says that it wants the MD5 of content first, since it locks what it gets.
-	versions, locks, summed bool
-	// noTags is set once it has refused tags.
+	target   bucket.ReplicationTarget
+	probedAt time.Duration // when its capabilities were probed
+	// versions is set if both the source and the destination are versioned, and locks if object locks are
+	// replicated too. requiresMD5 is set if the destination has Object Lock enabled, and therefore requires a
+	// Content-MD5 header.
+	versions, locks, requiresMD5 bool
+	// noTags is set once the destination has rejected tags as unsupported.
 	noTags atomic.Bool
 }
 
-// askEvery is how often the other side is asked what it keeps.
-const askEvery = time.Hour
+// probeInterval is how often the destination's capabilities are probed again.
+const probeInterval = time.Hour
 
-// meet finds out what the other side keeps, unless that is known.
-func (c *copying) meet(ctx context.Context, b *bucket.Bucket) (err error) {
+// probeCapabilities determines whether the destination supports versioning and object lock, unless a recent
+// result is cached.
+func (c *bucketReplicator) probeCapabilities(ctx context.Context, b *bucket.Bucket) (err error) {
 	c.lock.Lock()
-	to := c.to
+	dest := c.dest
 	c.b = *b
 	c.lock.Unlock()
 	now := c.w.Env.Now()
-	if to != nil && to.to == *b.CopyTo && now-to.asked < askEvery {
+	if dest != nil && dest.target == *b.Replication && now-dest.probedAt < probeInterval {
 		return nil
 	}
-	to = &there{to: *b.CopyTo, asked: now, Bucket: s3client.Bucket{Env: c.w.Env, HTTP: c.w.HTTP,
-		Endpoint: b.CopyTo.Endpoint, Name: b.CopyTo.Bucket, Region: b.CopyTo.Region, Key: b.CopyTo.Key,
-		Secret: b.CopyTo.Secret, RefuseDotSegments: !b.CopyTo.AllowDotSegments}}
+	dest = &destination{target: *b.Replication, probedAt: now, Bucket: s3client.Bucket{Env: c.w.Env, HTTP: c.w.HTTP,
+		Endpoint: b.Replication.Endpoint, Name: b.Replication.Bucket, Region: b.Replication.Region,
+		Key:    b.Replication.Key,
+		Secret: b.Replication.Secret, RefuseDotSegments: !b.Replication.AllowDotSegments}}
 	if b.Versioning != bucket.Unversioned {
-		var kept string
-		kept, err = to.Versioning(ctx)
-		to.versions = kept == s3client.Enabled
+		var versioning string
+		versioning, err = dest.Versioning(ctx)
+		dest.versions = versioning == s3client.VersioningEnabled
 	}
 	if err == nil {
-		to.summed, err = to.KeepsLocks(ctx)
-		to.locks = to.summed && to.versions && b.ObjectLock != nil
+		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
+		dest.locks = dest.requiresMD5 && dest.versions && b.ObjectLock != nil
 	}
 	if err != nil {
 		return err
 	}
 	c.lock.Lock()
-	c.to = to
+	c.dest = dest
 	c.lock.Unlock()
 	return nil
 }
 
-// headerVersion is the metadata by which a copy names the version that it is of.
+// headerVersion is the user metadata header in which a replicated version records its source version.
 const headerVersion = "X-Amz-Meta-Granary-Version"
 
-// markOf returns the value of headerVersion. Null versions have the same name, one after the other.
-func markOf(name string, id object.VersionID) string {
+// sourceVersionID returns the value of headerVersion for a version. Successive null versions share one
+// version ID, so their internal ID is appended.
+func sourceVersionID(name string, id object.VersionID) string {
 	if name == object.NullVersion {
 		return name + "." + id.String()
 	}
 	return name
 }
 
-// headers are those that an object has there, without its tags and lock.
-func headers(info *object.Info) http.Header {
+// replicatedHeaders returns the headers that an object should have at the destination, excluding its tags and
+// lock.
+func replicatedHeaders(info *object.Info) http.Header {
 	h := http.Header{}
-	for _, one := range info.Headers {
-		if one.Name != object.HeaderTagging && one.Name != object.HeaderClass { // classes mean others there
-			h.Set(one.Name, one.Value)
+	for _, header := range info.Headers {
+		// storage classes have other meanings at the destination
+		if header.Name != object.HeaderTagging && header.Name != object.HeaderClass {
+			h.Set(header.Name, header.Value)
 		}
 	}
 	h.Del(headerVersion)
 	return h
 }
 
-// same reports whether the other side has the object as it is here.
-func same(info *object.Info, h http.Header, size int64) bool {
+// matchesSource reports whether a destination object with headers h and the given size has the same content
+// and metadata as the source object.
+func matchesSource(info *object.Info, h http.Header, size int64) bool {
 	equal, metadata := true, 0
 	count := func(name string, n int) {
 		if strings.HasPrefix(name, "X-Amz-Meta-") && name != headerVersion {
 			metadata += n
 		}
 	}
-	for name, want := range headers(info) { //det:ok each is compared
+	for name, want := range replicatedHeaders(info) { //det:ok each is compared
 		equal = equal && h.Get(name) == want[0]
 		count(name, 1)
 	}

@@ -11,24 +11,25 @@ import (
 	"granary/core/store/object"
 )
 
-// versionsMax is how many versions of a key are copied.
+// versionsMax is the maximum number of source versions read for one key.
 const versionsMax = 100_000
 
-var errVersions = errors.New("the key has more than 100,000 versions that are not copied")
+var errTooManyVersions = errors.New("the key has more than 100,000 versions that are not copied")
 
-// history is the versions of a key here, the newest first, as far as they were read.
-type history struct {
-	c    *copying
-	key  object.Key
-	all  []object.VersionEntry
-	next object.VersionsQuery
-	end  bool
+// sourceHistory is the list of a key's versions in the source bucket, newest first. It is read lazily, page
+// by page.
+type sourceHistory struct {
+	c        *bucketReplicator
+	key      object.Key
+	versions []object.VersionEntry
+	next     object.VersionsQuery
+	complete bool
 }
 
-// read reads the next page.
-func (h *history) read(ctx context.Context) error {
-	if len(h.all) >= versionsMax {
-		return errVersions
+// readPage appends the next page of the key's versions.
+func (h *sourceHistory) readPage(ctx context.Context) error {
+	if len(h.versions) >= versionsMax {
+		return errTooManyVersions
 	}
 	h.next.Prefix, h.next.Max = string(h.key), object.PageMax
 	page, err := h.c.w.Objects.ListVersions(ctx, h.c.id, h.next)
@@ -36,91 +37,94 @@ func (h *history) read(ctx context.Context) error {
 		return err
 	}
 	for _, v := range page.Versions {
-		if h.end = v.Key != h.key; h.end { // a longer key
+		if h.complete = v.Key != h.key; h.complete { // the listing has reached a longer key with the same prefix
 			return nil
 		}
-		h.all = append(h.all, v)
+		h.versions = append(h.versions, v)
 	}
-	h.end = !page.Truncated
+	h.complete = !page.Truncated
 	h.next.KeyMarker, h.next.VersionMarker = page.NextKey, page.NextVersion
 	return nil
 }
 
-// find returns the place of the version with a mark, from a place on; -1 if there is none.
-func (h *history) find(ctx context.Context, mark string, from int) (int, error) {
+// findVersion returns the index, at or after from, of the version whose sourceVersionID is sourceID, or -1 if
+// there is none.
+func (h *sourceHistory) findVersion(ctx context.Context, sourceID string, from int) (int, error) {
 	for {
-		for i := from; i < len(h.all); i++ {
-			if v := h.all[i]; !v.Marker && markOf(v.Version, v.ID) == mark {
+		for i := from; i < len(h.versions); i++ {
+			if v := h.versions[i]; !v.Marker && sourceVersionID(v.Version, v.ID) == sourceID {
 				return i, nil
 			}
 		}
-		if from = len(h.all); h.end {
+		if from = len(h.versions); h.complete {
 			return -1, nil
 		}
-		if err := h.read(ctx); err != nil {
+		if err := h.readPage(ctx); err != nil {
 			return -1, err
 		}
 	}
 }
 
-// copies compares the versions of a key there with those here.
-type copies struct {
-	c    *copying
-	to   *there
-	key  string // there
-	here *history
-	// changed are the names of versions that were deleted or amended, and whose copies are not found yet.
-	changed map[string]bool
-	whole   bool // all versions there are looked at
-	// newest is the place among those here of the newest one with a copy, last that of the last one that was
-	// found. Both are -1 before the first.
+// versionSync compares a key's versions at the destination with its versions in the source bucket.
+type versionSync struct {
+	c      *bucketReplicator
+	dest   *destination
+	key    string // key at the destination
+	source *sourceHistory
+	// changed holds the IDs of source versions that were deleted or amended and have not yet been found at
+	// the destination.
+	changed  map[string]bool
+	fullScan bool // examine every destination version instead of stopping early
+	// newest is the source index of the newest version that exists at the destination, and last is the source
+	// index of the latest match. Both are -1 before the first match.
 	newest, last int
-	// markers are the delete markers there between that one and the next.
+	// markers holds the destination's delete markers seen since the latest match.
 	markers []string
 }
 
-// bringVersions copies the versions of a key that are not there, the oldest first. Before that it repeats
-// deletions and changes of those that are there.
-func (c *copying) bringVersions(ctx context.Context, to *there, it item) error {
-	s := &copies{c: c, to: to, key: to.to.Prefix + string(it.key), here: &history{c: c, key: it.key},
+// syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
+// changes to the versions that the destination already has.
+func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
+	s := &versionSync{c: c, dest: dest, key: dest.target.Prefix + string(it.key), source: &sourceHistory{c: c,
+		key: it.key},
 		changed: map[string]bool{}, newest: -1, last: -1}
-	for _, one := range it.changes {
-		if one.Kind == object.Amended || one.Kind == object.VersionDeleted && to.to.Deletions {
-			s.changed[one.Version] = true
+	for _, change := range it.changes {
+		if change.Kind == object.MetadataChanged || change.Kind == object.VersionDeleted && dest.target.Deletions {
+			s.changed[change.Version] = true
 		}
-		s.whole = s.whole || one.Kind == object.Listed
+		s.fullScan = s.fullScan || change.Kind == object.BackfillKey
 	}
-	missing, err := s.compare(ctx)
+	missing, err := s.findMissing(ctx)
 	if err != nil {
 		return err
 	}
 	for _, v := range slices.Backward(missing) {
-		if err := s.copy(ctx, v); err != nil {
+		if err := s.replicateVersion(ctx, v); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// compare goes through the versions there, the newest first, until it has found the newest copy and those
-// that changed. It returns what is missing there.
-func (s *copies) compare(ctx context.Context) (missing []object.VersionEntry, err error) {
+// findMissing scans the destination's versions, newest first, until it has found the newest replicated
+// version and all changed versions. It returns the source versions that the destination lacks.
+func (s *versionSync) findMissing(ctx context.Context) (missing []object.VersionEntry, err error) {
 	for after, id := "", ""; ; {
-		page, err := s.to.ListVersions(ctx, s.key, after, id)
+		page, err := s.dest.ListVersions(ctx, s.key, after, id)
 		if err != nil {
 			return nil, err
 		}
 		for _, v := range page.Versions {
 			if v.Key != s.key {
-				page.NextKey = "" // a longer key
+				page.NextKey = "" // the listing has reached a longer key with the same prefix
 				break
 			}
-			if s.newest >= 0 && len(s.changed) == 0 && !s.whole {
+			if s.newest >= 0 && len(s.changed) == 0 && !s.fullScan {
 				return missing, nil
 			}
-			if v.Marker() {
+			if v.IsDeleteMarker() {
 				s.markers = append(s.markers, v.VersionId)
-			} else if missing, err = s.look(ctx, v.VersionId, missing); err != nil {
+			} else if missing, err = s.matchVersion(ctx, v.VersionId, missing); err != nil {
 				return nil, err
 			}
 		}
@@ -128,42 +132,46 @@ func (s *copies) compare(ctx context.Context) (missing []object.VersionEntry, er
 			break
 		}
 	}
-	for !s.here.end {
-		if err := s.here.read(ctx); err != nil {
+	for !s.source.complete {
+		if err := s.source.readPage(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return s.meet(ctx, len(s.here.all), missing)
+	return s.reconcileGap(ctx, len(s.source.versions), missing)
 }
 
-// look looks at a version there, which is no delete marker.
-func (s *copies) look(ctx context.Context, id string, missing []object.VersionEntry) ([]object.VersionEntry,
+// matchVersion matches one destination version, which is not a delete marker, with its source version, and
+// applies any pending change to it.
+func (s *versionSync) matchVersion(ctx context.Context, id string,
+	missing []object.VersionEntry) ([]object.VersionEntry,
 	error) {
-	h, _, err := s.to.Head(ctx, s.key, id)
-	mark := h.Get(headerVersion)
-	if err != nil || mark == "" {
+	h, _, err := s.dest.Head(ctx, s.key, id)
+	sourceID := h.Get(headerVersion)
+	if err != nil || sourceID == "" {
 		return missing, err
 	}
-	if name, _, _ := strings.Cut(mark, "."); s.changed[name] {
+	if name, _, _ := strings.Cut(sourceID, "."); s.changed[name] {
 		delete(s.changed, name)
-		if err := s.change(ctx, id, mark, h); err != nil {
+		if err := s.applyVersionChange(ctx, id, sourceID, h); err != nil {
 			return missing, err
 		}
 	}
-	at, err := s.here.find(ctx, mark, s.last+1)
+	at, err := s.source.findVersion(ctx, sourceID, s.last+1)
 	if at < 0 || err != nil {
 		return missing, err
 	}
-	return s.meet(ctx, at, missing)
+	return s.reconcileGap(ctx, at, missing)
 }
 
-// meet compares what is between the last copy that was found and the next one, which is of the version at a
-// place. Delete markers have no mark, so they are counted: those that are too many there were deleted here.
-func (s *copies) meet(ctx context.Context, at int, missing []object.VersionEntry) ([]object.VersionEntry,
+// reconcileGap compares the versions between the previous match and the match at source index at. Delete
+// markers carry no metadata, so they are compared by count: any surplus at the destination was deleted at the
+// source.
+func (s *versionSync) reconcileGap(ctx context.Context, at int, missing []object.VersionEntry) ([]object.VersionEntry,
 	error) {
-	between, extra := s.here.all[s.last+1:at], len(s.markers)
+	between, extra := s.source.versions[s.last+1:at], len(s.markers)
 	if s.newest < 0 {
-		// These are not there, but for the oldest ones if they are markers.
+		// These versions are missing at the destination, except for delete markers at the oldest end that it
+		// already has.
 		missing = between
 		for extra > 0 && len(missing) > 0 && missing[len(missing)-1].Marker {
 			missing, extra = missing[:len(missing)-1], extra-1
@@ -179,8 +187,8 @@ func (s *copies) meet(ctx context.Context, at int, missing []object.VersionEntry
 	gone := s.markers[:max(extra, 0)]
 	s.last, s.markers = at, nil
 	for _, id := range gone {
-		if s.to.to.Deletions {
-			if err := s.to.Delete(ctx, s.key, id); err != nil {
+		if s.dest.target.Deletions {
+			if err := s.dest.Delete(ctx, s.key, id); err != nil {
 				return missing, err
 			}
 		}
@@ -188,25 +196,28 @@ func (s *copies) meet(ctx context.Context, at int, missing []object.VersionEntry
 	return missing, nil
 }
 
-// change brings the copy of a version to the version's present state. h are the headers of the copy.
-func (s *copies) change(ctx context.Context, id, mark string, h http.Header) error {
-	name, _, _ := strings.Cut(mark, ".")
-	info, err := s.c.w.Objects.Head(ctx, s.c.id, s.here.key, name)
+// applyVersionChange deletes or amends a destination version to match the current state of its source
+// version. h holds the destination version's headers.
+func (s *versionSync) applyVersionChange(ctx context.Context, id, sourceID string, h http.Header) error {
+	name, _, _ := strings.Cut(sourceID, ".")
+	info, err := s.c.w.Objects.Head(ctx, s.c.id, s.source.key, name)
 	gone := errors.Is(err, object.ErrNoSuchVersion) ||
-		err == nil && markOf(info.VersionName, info.Version) != mark // another null version
+		// a newer null version has replaced it
+		err == nil && sourceVersionID(info.VersionName, info.Version) != sourceID
 	switch {
-	case gone && s.to.to.Deletions:
-		return s.to.Delete(ctx, s.key, id)
+	case gone && s.dest.target.Deletions:
+		return s.dest.Delete(ctx, s.key, id)
 	case gone:
 		return nil
 	case err != nil:
 		return err
 	}
-	return s.c.amend(ctx, s.to, &info, id, h, true)
+	return s.c.syncMetadata(ctx, s.dest, &info, id, h, true)
 }
 
-// copiedFrom returns the mark of a version that is a copy itself.
-func copiedFrom(info *object.Info) string {
+// replicatedFrom returns the headerVersion of a version that was itself created by replication, or ""
+// otherwise.
+func replicatedFrom(info *object.Info) string {
 	for _, h := range info.Headers {
 		if strings.EqualFold(h.Name, headerVersion) {
 			return h.Value
@@ -215,31 +226,31 @@ func copiedFrom(info *object.Info) string {
 	return ""
 }
 
-// copy copies a version, or a delete marker.
-func (s *copies) copy(ctx context.Context, v object.VersionEntry) error {
+// replicateVersion replicates one version or delete marker.
+func (s *versionSync) replicateVersion(ctx context.Context, v object.VersionEntry) error {
 	if v.Marker {
-		if !s.to.to.Deletions {
+		if !s.dest.target.Deletions {
 			return nil
 		}
-		return s.to.Delete(ctx, s.key, "")
+		return s.dest.Delete(ctx, s.key, "")
 	}
 	o, err := s.c.w.Objects.Get(ctx, s.c.id, v.Key, object.GetOptions{Version: v.Version})
 	if errors.Is(err, object.ErrNoSuchVersion) {
-		return nil // there is another change, which says so
+		return nil // a later change reports the deletion
 	} else if err != nil {
 		return err
 	}
 	defer o.Close()
 	info := o.Info()
-	if of := copiedFrom(&info); of != "" {
-		// The version is a copy itself. Its original may be there, if that bucket is copied to this one.
+	if of := replicatedFrom(&info); of != "" {
+		// The version was itself replicated. With two-way replication, the destination may hold its original.
 		name, _, _ := strings.Cut(of, ".")
-		h, size, err := s.to.Head(ctx, s.key, name)
-		if err == nil && same(&info, h, size) {
+		h, size, err := s.dest.Head(ctx, s.key, name)
+		if err == nil && matchesSource(&info, h, size) {
 			return nil
-		} else if err != nil && !s3client.Refused(err) {
+		} else if err != nil && !s3client.IsRejected(err) {
 			return err
 		}
 	}
-	return s.c.put(ctx, s.to, o, markOf(v.Version, v.ID))
+	return s.c.putObject(ctx, s.dest, o, sourceVersionID(v.Version, v.ID))
 }

@@ -1,10 +1,11 @@
-// Package restart lets nodes stop one after the other, so that no request fails.
+// Package restart coordinates rolling restarts, so that stopping nodes never makes requests fail.
 //
-// A node that may stop gets a permit, in a Paxos register. Nodes with permits count as stopped for the next
-// one that asks. So of two that ask at once, and must not stop together, one is refused. A permit ends when
-// its node is back, or after PermitTime: by then a node that has stopped is seen to be down.
+// A node that may safely stop is granted a permit, recorded in a Paxos register. Later requests treat nodes
+// with permits as already stopped, so if two nodes that must not be down together ask at the same time, one
+// is refused. A permit ends when its node has restarted, or after PermitTTL, by which time a stopped node has
+// been detected as down.
 //
-// Source: the eviction API of Kubernetes, with its disruption budgets.
+// Source: the Kubernetes eviction API and its disruption budgets.
 package restart
 
 import (
@@ -21,68 +22,72 @@ import (
 	"granary/core/rt"
 )
 
-// PermitTime is how long a node has to stop.
-const PermitTime = 2 * time.Minute
+// PermitTTL is how long a node has to stop after it is granted a permit.
+const PermitTTL = 2 * time.Minute
 
-// answerTime is how long a node that restarts lets its answer travel.
-const answerTime = time.Second
+// responseGrace is how long a node waits before restarting, so that its RPC response can be delivered.
+const responseGrace = time.Second
 
 const registerKey = "stop permits"
 
 var kindPermits = codec.Register(0x8a, 1, "permits to stop")
 
-// permit lets one run of a node end.
+// permit allows one incarnation of a node to stop.
 type permit struct {
-	Node   rt.NodeID `cbor:"1,keyasint"`
-	Starts uint64    `cbor:"2,keyasint"` // as in membership.NodeStatus
-	Given  int64     `cbor:"3,keyasint"` // seconds since 1970
+	Node      rt.NodeID `cbor:"1,keyasint"`
+	Starts    uint64    `cbor:"2,keyasint"` // the node's start count, as in membership.NodeStatus
+	GrantedAt int64     `cbor:"3,keyasint"` // seconds since the Unix epoch
 }
 
-// holds reports whether the node may still stop, or has stopped and is not back.
-func (p permit) holds(c membership.Status, now time.Time) bool {
-	return now.Sub(time.Unix(p.Given, 0).UTC()).Abs() < PermitTime &&
+// isActive reports whether the permit has not expired and its node has not restarted yet.
+func (p permit) isActive(c membership.Status, now time.Time) bool {
+	return now.Sub(time.Unix(p.GrantedAt, 0).UTC()).Abs() < PermitTTL &&
 		!slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
 			return n.ID == p.Node && n.Starts > p.Starts
 		})
 }
 
-// Decision says whether nodes may stop: they may if nothing Stops.
+// Decision is the answer to a request to stop nodes. Stops describes the outage that stopping them would
+// cause; they may stop only if it is empty.
 type Decision struct {
 	Stops outage.Effect `cbor:"1,keyasint"`
-	// Others have permits, and count as stopped.
+	// Others are the other nodes that hold permits and were therefore treated as stopped.
 	Others []rt.NodeID `cbor:"2,keyasint,omitempty"`
 }
 
-// Config has the parts of Permits.
+// Config holds the dependencies of Permits.
 type Config struct {
-	Env       rt.Env // its wall clock is that of the cluster
+	Env       rt.Env // its wall clock must be the cluster's
 	Cluster   *membership.Cluster
 	Registers *paxos.Registers
 	Endpoint  *rpc.Endpoint
-	Group     *rt.Group // of the node
-	// Status returns the state of the cluster, with what reads need because of missing blocks.
+	Group     *rt.Group // the node's task group, which runs background work
+	// Status returns the cluster status, with read requirements adjusted for replicas that are missing
+	// blocks.
 	Status func(context.Context) membership.Status
-	// Restart has this node stopped in order, and started again. It must not wait. nil: that is not possible.
+	// Restart triggers a graceful shutdown and restart of this node. It must not block. It is nil if the node
+	// cannot restart itself.
 	Restart func()
 }
 
-// Permits gives permits to stop. Safe for concurrent use.
+// Permits grants nodes permission to stop. It is safe for concurrent use.
 type Permits struct{ config Config }
 
-// New returns the Permits of a node, and registers their method with the endpoint.
+// New returns a node's Permits and registers its RPC handler with the endpoint.
 func New(c Config) *Permits {
 	p := &Permits{c}
 	rpc.Handle(c.Endpoint, methodRestart, p.handleRestart)
 	return p
 }
 
-// errUnchanged leaves the register as it is.
+// errUnchanged aborts a register update when no permit is granted.
 var errUnchanged = errors.New("no permit is given")
 
-// Ask decides whether nodes may stop together. If they may, and reserve is true, they get permits.
+// RequestStop decides whether the given nodes may stop together. If they may and reserve is true, it grants
+// them permits.
 //
-// Errors: *quorum.Error. Rounds: 2, and one for the status.
-func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d Decision, err error) {
+// Errors: *quorum.Error. Cost: 2 round trips, plus one for the cluster status.
+func (p *Permits) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bool) (d Decision, err error) {
 	c := p.config.Status(ctx)
 	_, err = p.config.Registers.Change(ctx, registerKey, func(raw []byte) (_ []byte, err error) {
 		var held []permit
@@ -91,7 +96,7 @@ func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d D
 				return nil, err
 			}
 		}
-		if d, held = p.decide(c, held, nodes); !reserve || !d.Stops.Nothing() {
+		if d, held = p.decideStop(c, held, nodes); !reserve || !d.Stops.IsZero() {
 			return nil, errUnchanged
 		}
 		return codec.Seal(kindPermits, 1, held)
@@ -102,11 +107,11 @@ func (p *Permits) Ask(ctx context.Context, nodes []rt.NodeID, reserve bool) (d D
 	return d, err
 }
 
-// decide returns the decision, and all permits if nodes get theirs.
-func (p *Permits) decide(c membership.Status, held []permit, nodes []rt.NodeID) (d Decision, next []permit) {
+// decideStop returns the decision for nodes, and the list of permits to store if they are granted theirs.
+func (p *Permits) decideStop(c membership.Status, held []permit, nodes []rt.NodeID) (d Decision, next []permit) {
 	now := p.config.Env.Wall()
 	for _, other := range held {
-		if other.holds(c, now) && !slices.Contains(nodes, other.Node) {
+		if other.isActive(c, now) && !slices.Contains(nodes, other.Node) {
 			d.Others, next = append(d.Others, other.Node), append(next, other)
 		}
 	}
@@ -121,13 +126,12 @@ func (p *Permits) decide(c membership.Status, held []permit, nodes []rt.NodeID) 
 	return d, next
 }
 
-// methodRestart goes from the node that an operator asked to another one: it restarts that node, if it gets a
-// permit to stop.
+// methodRestart asks a node to restart itself, provided that it obtains a permit to stop.
 var methodRestart = rpc.NewMethod[struct{}, Decision]("restart.node", rpc.Meta)
 
-// Restart asks a node to restart. The node does so if it gets a permit, for which it asks itself.
+// Restart asks a node to restart. The node requests a permit itself, and restarts only if it is granted.
 //
-// Errors: those of rpc and of Ask.
+// Errors: RPC errors, and the errors of RequestStop.
 func (p *Permits) Restart(ctx context.Context, node rt.NodeID) (Decision, error) {
 	d, err := methodRestart.Call(ctx, p.config.Endpoint, node, &struct{}{})
 	if err != nil {
@@ -141,11 +145,11 @@ func (p *Permits) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}
 	if c.Restart == nil {
 		return nil, errors.New("this node cannot restart itself")
 	}
-	d, err := p.Ask(ctx, []rt.NodeID{c.Env.Self()}, true)
-	if err == nil && d.Stops.Nothing() {
+	d, err := p.RequestStop(ctx, []rt.NodeID{c.Env.Self()}, true)
+	if err == nil && d.Stops.IsZero() {
 		c.Env.Info("restarting", "asked by", c.Cluster.Describe(from))
 		c.Group.Go("restart", func(ctx context.Context) error {
-			if c.Env.Sleep(ctx, answerTime) == nil {
+			if c.Env.Sleep(ctx, responseGrace) == nil {
 				c.Restart()
 			}
 			return nil

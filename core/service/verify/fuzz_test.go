@@ -14,10 +14,10 @@ import (
 //fuzz:others
 func FuzzParse(f *testing.F) {
 	at := time.Unix(1e9, 0).UTC()
-	good := &Report{Cluster: "c", Node: "n", Began: at, Ended: at, Verdict: Degraded, Wanted: 2}
-	good.add(Object{Bucket: "b", Key: "k", Redundancy: Redundancy{Copies: 1, Sites: 1}})
+	good := &Report{Cluster: "c", Node: "n", Began: at, Ended: at, Verdict: Degraded, CopiesWanted: 2}
+	good.addObject(ObjectRedundancy{Bucket: "b", Key: "k", Redundancy: Redundancy{Copies: 1, Zones: 1}})
 	good.faultsOf("n").Missing++
-	failed := good.sign(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+	failed := good.signWith(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
 	seed, err := json.Marshal(good)
 	if _, refused := Parse(seed); errors.Join(failed, err, refused) != nil {
 		f.Fatal(failed, err, refused)

@@ -13,74 +13,73 @@ import (
 	"granary/core/store/object"
 )
 
-// objectsMax and blocksMax bound the work of one round, and so of one message.
+// roundObjectsMax and roundBlocksMax limit the objects and blocks inspected per round, and thus per message.
 const (
-	objectsMax = 512
-	blocksMax  = 128
+	roundObjectsMax = 512
+	roundBlocksMax  = 128
 )
 
-// state is what a node has found of its copy of a row or a block.
-type state uint8
+// copyState is the result of a node's inspection of its copy of a row or block.
+type copyState uint8
 
 const (
-	unanswered state = iota
-	whole
-	missing
-	damaged
-	replaced // of a row: the node has a newer one
+	copyUnanswered copyState = iota
+	copyIntact
+	copyMissing
+	copyCorrupt
+	copyReplaced // rows only: the node has a newer version
 )
 
-// stateOf returns the state that the error of an inspection stands for.
-func stateOf(err error) state {
+// stateOf maps the error of an inspection to a copyState.
+func stateOf(err error) copyState {
 	switch {
 	case err == nil:
-		return whole
+		return copyIntact
 	case errors.Is(err, block.ErrNotFound), errors.Is(err, object.ErrNoSuchVersion):
-		return missing
+		return copyMissing
 	case errors.Is(err, block.ErrCorrupt), errors.Is(err, codec.ErrCorrupt):
-		return damaged
+		return copyCorrupt
 	case errors.Is(err, object.ErrReplaced):
-		return replaced
+		return copyReplaced
 	}
-	return unanswered
+	return copyUnanswered
 }
 
 type inspectRequest struct {
-	Bucket  bucket.BucketID     `cbor:"1,keyasint"`
-	Objects []object.Inspection `cbor:"2,keyasint,omitempty"`
-	Blocks  []block.Hash        `cbor:"3,keyasint,omitempty"`
+	Bucket  bucket.BucketID         `cbor:"1,keyasint"`
+	Objects []object.InspectRequest `cbor:"2,keyasint,omitempty"`
+	Blocks  []block.Hash            `cbor:"3,keyasint,omitempty"`
 }
 
 type inspectResponse struct {
-	Copies []inspected `cbor:"1,keyasint"` // of the objects, then of the blocks
+	Copies []copyResult `cbor:"1,keyasint"` // in request order: objects first, then blocks
 }
 
-// inspected is one node's copy of a row or a block.
-type inspected struct {
-	State   state            `cbor:"1,keyasint"`
-	Content object.Inspected `cbor:"2,keyasint,omitzero"` // of a whole row
+// copyResult describes one node's copy of a row or block.
+type copyResult struct {
+	State   copyState            `cbor:"1,keyasint"`
+	Content object.InspectResult `cbor:"2,keyasint,omitzero"` // set only for an intact row
 
 	node rt.NodeID
 }
 
-// methodInspect goes from the node that verifies to a replica: it reads its copies of rows and blocks, and
-// tells which are whole.
+// methodInspect asks a replica to read its copies of rows and blocks and report which are intact.
 var methodInspect = rpc.NewMethod[inspectRequest, inspectResponse]("verify.inspect", rpc.Bulk)
 
 func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectRequest) (*inspectResponse,
 	error) {
-	if len(req.Objects) > objectsMax || len(req.Blocks) > blocksMax {
+	if len(req.Objects) > roundObjectsMax || len(req.Blocks) > roundBlocksMax {
 		return nil, fmt.Errorf("%d objects and %d blocks, at most %d and %d: %w", len(req.Objects),
-			len(req.Blocks), objectsMax, blocksMax, rpc.ErrMalformed)
+			len(req.Blocks), roundObjectsMax, roundBlocksMax, rpc.ErrMalformed)
 	}
 	resp := &inspectResponse{}
 	for _, q := range req.Objects {
-		q.Max = min(q.Max, blocksMax)
+		q.Max = min(q.Max, roundBlocksMax)
 		content, err := v.Objects.Inspect(req.Bucket, q)
-		resp.Copies = append(resp.Copies, inspected{State: stateOf(err), Content: content})
+		resp.Copies = append(resp.Copies, copyResult{State: stateOf(err), Content: content})
 	}
 	for _, h := range req.Blocks {
-		resp.Copies = append(resp.Copies, inspected{State: stateOf(v.Blocks.Inspect(ctx, h))})
+		resp.Copies = append(resp.Copies, copyResult{State: stateOf(v.Blocks.Inspect(ctx, h))})
 	}
 	return resp, ctx.Err()
 }
@@ -94,8 +93,7 @@ type keyResponse struct {
 	Key object.Key `cbor:"1,keyasint"`
 }
 
-// methodKey goes from the node that verifies to a replica of a bucket: it returns the key with a random rank,
-// where a spot check begins.
+// methodKey asks a replica of a bucket for the key at a random rank, where a spot check will start.
 var methodKey = rpc.NewMethod[keyRequest, keyResponse]("verify.key", rpc.Meta)
 
 func (v *Verifier) handleKey(_ context.Context, _ rt.NodeID, req *keyRequest) (*keyResponse, error) {

@@ -13,69 +13,72 @@ import (
 	"granary/core/rt"
 )
 
-// namedMax bounds the objects, and the buckets, that a report names. It counts all.
-const namedMax = 20
+// listedMax limits the objects and failed buckets that a report lists individually. The counts include all of
+// them.
+const listedMax = 20
 
-// Verdict is the result of a verification in one word.
+// Verdict summarizes the result of a verification in one word.
 type Verdict string
 
-// The verdicts, from the best to the worst.
+// Verdicts, from best to worst.
 const (
-	Intact     Verdict = "intact"     // each object that was read has all its copies
-	Degraded   Verdict = "degraded"   // some have fewer, and each has at least one
+	Intact     Verdict = "intact"     // every object that was read has all its copies
+	Degraded   Verdict = "degraded"   // some objects lack copies, but each has at least one
 	Unknown    Verdict = "unknown"    // some buckets could not be listed
-	Unreadable Verdict = "unreadable" // some objects have no whole copy on the nodes that answered
+	Unreadable Verdict = "unreadable" // some objects have no intact copy on the nodes that responded
 )
 
-// Report is what a verification has found. Each version of an object counts as an object.
+// Report is the result of a verification. Each version of an object counts as one object.
 type Report struct {
 	Cluster string    `json:"cluster"`
-	Node    string    `json:"node"`             // name and zone of the node that verified
-	Bucket  string    `json:"bucket,omitempty"` // empty: all buckets
+	Node    string    `json:"node"`             // name and zone of the node that ran the verification
+	Bucket  string    `json:"bucket,omitempty"` // empty if all buckets were verified
 	Began   time.Time `json:"began"`
-	Ended   time.Time `json:"ended,omitzero"`    // absent: it is running
-	Verdict Verdict   `json:"verdict,omitempty"` // absent: it is running
-	// Sample says that time ran out before all was read.
+	Ended   time.Time `json:"ended,omitzero"`    // unset while the verification is running
+	Verdict Verdict   `json:"verdict,omitempty"` // unset while the verification is running
+	// Sample is set if the time limit expired before all objects were read.
 	Sample  bool  `json:"sample,omitempty"`
 	Buckets int   `json:"buckets"`
 	Objects int64 `json:"objects"`
-	Bytes   int64 `json:"bytes"` // of one copy of what was read
-	// Changed counts other objects, which clients replaced or deleted before they were read.
+	Bytes   int64 `json:"bytes"` // size of the verified content, counting one copy
+	// Changed counts objects that clients overwrote or deleted before they were read. They are not included
+	// in Objects.
 	Changed int64 `json:"changed,omitempty"`
-	// Wanted is the number of copies that the layout asks for.
-	Wanted int `json:"copies_wanted"`
-	// Classes counts the objects by their copies, the best first.
-	Classes []Class `json:"classes,omitempty"`
-	// Nodes are those with faults, ordered by name.
+	// CopiesWanted is the layout's replication factor.
+	CopiesWanted int `json:"copies_wanted"`
+	// Classes counts the objects by redundancy, highest first.
+	Classes []RedundancyClass `json:"classes,omitempty"`
+	// Nodes lists the nodes with faulty copies, ordered by name.
 	Nodes []NodeFaults `json:"nodes,omitempty"`
-	// Worst names some of the objects that lack copies, those with the fewest first.
-	Worst []Object `json:"worst,omitempty"`
-	// Unlisted counts the buckets that could not be listed, and Errors has some of the reasons.
+	// Worst lists some of the objects that lack copies, fewest copies first.
+	Worst []ObjectRedundancy `json:"worst,omitempty"`
+	// Unlisted counts the buckets that could not be listed, and Errors holds some of the causes.
 	Unlisted int      `json:"unlisted,omitempty"`
 	Errors   []string `json:"errors,omitempty"`
-	// Key is the node's public key, which is its id. Signature is its signature of all other fields.
+	// Key is the node's public key, which is also its ID. Signature is the node's signature over all other
+	// fields.
 	Key       []byte `json:"key,omitempty"`
 	Signature []byte `json:"signature,omitempty"`
 }
 
-// Redundancy is the number of whole copies of an object, and of their sites. Of its row and its blocks, the
-// one with the fewest counts.
+// Redundancy is the number of intact copies of an object and the number of zones that hold them. Each is the
+// minimum over the object's row and blocks.
 type Redundancy struct {
 	Copies int `json:"copies"`
-	Sites  int `json:"sites"`
+	Zones  int `json:"sites"`
 }
 
 func (r Redundancy) compare(o Redundancy) int {
-	return cmp.Or(cmp.Compare(r.Copies, o.Copies), cmp.Compare(r.Sites, o.Sites))
+	return cmp.Or(cmp.Compare(r.Copies, o.Copies), cmp.Compare(r.Zones, o.Zones))
 }
 
-// Class is the number of objects with a redundancy.
-type Class struct {
+// RedundancyClass is the number of objects that have a given Redundancy.
+type RedundancyClass struct {
 	Redundancy
 	Objects int64 `json:"objects"`
 }
 
-// NodeFaults counts the copies of rows and blocks that were not whole on a node.
+// NodeFaults counts one node's corrupt, missing and unreported copies of rows and blocks.
 type NodeFaults struct {
 	Node       string `json:"node"` // name and zone
 	Damaged    int64  `json:"damaged"`
@@ -83,22 +86,22 @@ type NodeFaults struct {
 	Unanswered int64  `json:"unanswered"`
 }
 
-// Object is an object with its redundancy.
-type Object struct {
+// ObjectRedundancy identifies an object version and gives its redundancy.
+type ObjectRedundancy struct {
 	Bucket  string `json:"bucket"`
 	Key     string `json:"key"`
 	Version string `json:"version,omitempty"`
 	Redundancy
 }
 
-// Running reports whether the verification has begun, and not ended. r may be nil.
+// Running reports whether the verification has started and not yet ended. r may be nil.
 func (r *Report) Running() bool { return r != nil && r.Ended.IsZero() }
 
-// Complete reports whether the verification has read every object of the cluster.
+// Complete reports whether the verification covered every object in the cluster.
 func (r *Report) Complete() bool { return r.Bucket == "" && !r.Sample && r.Unlisted == 0 }
 
-// Below counts the objects with fewer than so many copies.
-func (r *Report) Below(copies int) (n int64) {
+// CountBelow returns the number of objects that have fewer than the given number of copies.
+func (r *Report) CountBelow(copies int) (n int64) {
 	for _, c := range r.Classes {
 		if c.Copies < copies {
 			n += c.Objects
@@ -107,24 +110,24 @@ func (r *Report) Below(copies int) (n int64) {
 	return n
 }
 
-// add counts an object.
-func (r *Report) add(o Object) {
+// addObject adds a verified object to the report's counts, and to Worst if it lacks copies.
+func (r *Report) addObject(o ObjectRedundancy) {
 	r.Objects++
-	i, found := slices.BinarySearchFunc(r.Classes, o, func(c Class, o Object) int {
+	i, found := slices.BinarySearchFunc(r.Classes, o, func(c RedundancyClass, o ObjectRedundancy) int {
 		return o.compare(c.Redundancy)
 	})
 	if !found {
-		r.Classes = slices.Insert(r.Classes, i, Class{Redundancy: o.Redundancy})
+		r.Classes = slices.Insert(r.Classes, i, RedundancyClass{Redundancy: o.Redundancy})
 	}
 	r.Classes[i].Objects++
-	if o.Copies < r.Wanted {
+	if o.Copies < r.CopiesWanted {
 		r.Worst = append(r.Worst, o)
-		slices.SortStableFunc(r.Worst, func(a, b Object) int { return a.compare(b.Redundancy) })
-		r.Worst = r.Worst[:min(len(r.Worst), namedMax)]
+		slices.SortStableFunc(r.Worst, func(a, b ObjectRedundancy) int { return a.compare(b.Redundancy) })
+		r.Worst = r.Worst[:min(len(r.Worst), listedMax)]
 	}
 }
 
-// faultsOf returns the entry of a node, which it adds if there is none.
+// faultsOf returns a node's entry in Nodes, adding it if necessary.
 func (r *Report) faultsOf(node string) *NodeFaults {
 	i, found := slices.BinarySearchFunc(r.Nodes, node, func(f NodeFaults, node string) int {
 		return cmp.Compare(f.Node, node)
@@ -135,13 +138,13 @@ func (r *Report) faultsOf(node string) *NodeFaults {
 	return &r.Nodes[i]
 }
 
-func (r *Report) verdict() Verdict {
+func (r *Report) computeVerdict() Verdict {
 	switch {
-	case r.Below(1) > 0:
+	case r.CountBelow(1) > 0:
 		return Unreadable
 	case r.Unlisted > 0:
 		return Unknown
-	case r.Below(r.Wanted) > 0:
+	case r.CountBelow(r.CopiesWanted) > 0:
 		return Degraded
 	}
 	return Intact
@@ -154,40 +157,40 @@ func (r *Report) clone() *Report {
 	return &c
 }
 
-// message returns what is signed.
-func (r *Report) message() ([]byte, error) {
+// signedBytes returns the bytes that the report's signature covers.
+func (r *Report) signedBytes() ([]byte, error) {
 	unsigned := *r
 	unsigned.Signature = nil
 	raw, err := json.Marshal(unsigned)
 	return append([]byte("granary verification\x00"), raw...), err
 }
 
-func (r *Report) sign(key ed25519.PrivateKey) error {
+func (r *Report) signWith(key ed25519.PrivateKey) error {
 	r.Key = key.Public().(ed25519.PublicKey)
-	message, err := r.message()
+	message, err := r.signedBytes()
 	r.Signature = ed25519.Sign(key, message)
 	return err
 }
 
-// Signer returns the id of the node that has signed.
+// Signer returns the ID of the node that signed the report.
 func (r *Report) Signer() (id rt.NodeID) {
 	copy(id[:], r.Key)
 	return id
 }
 
-// ErrSignature means that a report is not what its node has signed.
+// ErrSignature means that a report's signature does not match its content.
 var ErrSignature = errors.New("the signature does not match: the report was changed, or had not ended")
 
-// Parse reads a report in JSON, and checks that its Signer has signed it.
+// Parse decodes a JSON report and verifies that it was signed by its Signer.
 //
-// Errors: ErrSignature, those of JSON.
+// Errors: ErrSignature; JSON decoding errors.
 func Parse(raw []byte) (*Report, error) {
 	d, r := json.NewDecoder(bytes.NewReader(raw)), &Report{}
 	d.DisallowUnknownFields()
 	if err := d.Decode(r); err != nil {
 		return nil, fmt.Errorf("no report of a verification: %w", err)
 	}
-	message, err := r.message()
+	message, err := r.signedBytes()
 	if err != nil || d.More() || len(r.Key) != ed25519.PublicKeySize ||
 		!ed25519.Verify(r.Key, message, r.Signature) {
 		return nil, ErrSignature

@@ -14,47 +14,47 @@ import (
 	"granary/core/store/object"
 )
 
-// inspectTimeout bounds the time in which a replica reads its copies of a round.
+// inspectTimeout is the time a replica has to read its copies for one round.
 const inspectTimeout = time.Minute
 
-// pending is a listed object that is not counted yet.
-type pending struct {
-	object.Inspection
-	blocks  int        // estimated from its size until a replica has told
-	bytes   int64      // read so far
-	least   Redundancy // of what was read so far
-	changed bool       // since it was listed
-	done    bool
+// pendingObject is a listed object that has not been added to the report yet.
+type pendingObject struct {
+	object.InspectRequest
+	blocks     int        // estimated from the size until a replica reports the count
+	bytes      int64      // bytes verified so far
+	redundancy Redundancy // minimum over the rows and blocks verified so far
+	changed    bool       // overwritten or deleted since it was listed
+	done       bool
 }
 
-// round reads the rows of the next objects, and up to blocksMax of their blocks.
-func (w *walk) round(ctx context.Context) error {
+// runRound verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
+func (w *verification) runRound(ctx context.Context) error {
 	view, err := w.Cluster.View(object.PrefixOf(w.At.ID))
 	if err != nil {
 		return err
 	}
 	batch := w.nextBatch()
-	asked := map[rt.NodeID]*inspectRequest{}
+	requests := map[rt.NodeID]*inspectRequest{}
 	for _, node := range view.Targets() {
-		asked[node] = &inspectRequest{Bucket: w.At.ID}
+		requests[node] = &inspectRequest{Bucket: w.At.ID}
 		for _, o := range batch {
-			asked[node].Objects = append(asked[node].Objects, o.Inspection)
+			requests[node].Objects = append(requests[node].Objects, o.InspectRequest)
 		}
 	}
-	answers := w.ask(ctx, asked)
+	results := w.inspectReplicas(ctx, requests)
 	var hashes []block.Hash
-	var owners []*pending
+	var owners []*pendingObject
 	for _, o := range batch {
-		for _, h := range w.judgeRows(ctx, o, answers.next(view.Targets())) {
+		for _, h := range w.tallyRows(ctx, o, results.popEach(view.Targets())) {
 			hashes, owners = append(hashes, h), append(owners, o)
 		}
 	}
 	return w.readBlocks(ctx, hashes, owners)
 }
 
-// nextBatch chooses the objects of a round, and how many blocks of each are read.
-func (w *walk) nextBatch() (batch []*pending) {
-	left := blocksMax
+// nextBatch selects the objects for a round, and how many blocks of each to verify.
+func (w *verification) nextBatch() (batch []*pendingObject) {
+	left := roundBlocksMax
 	for _, o := range w.page {
 		if !o.done && left > 0 {
 			o.Max = min(left, o.blocks-o.From)
@@ -64,15 +64,16 @@ func (w *walk) nextBatch() (batch []*pending) {
 	return batch
 }
 
-// judgeRows counts the copies of an object's rows, and returns the blocks that they name.
-func (w *walk) judgeRows(ctx context.Context, o *pending, copies []inspected) []block.Hash {
-	content, found := majority(copies)
-	newer := slices.ContainsFunc(copies, func(c inspected) bool { return c.State == replaced })
-	if (newer || !found) && w.gone(ctx, o) {
+// tallyRows counts the intact copies of an object's rows, and returns the hashes of the blocks to verify
+// next.
+func (w *verification) tallyRows(ctx context.Context, o *pendingObject, copies []copyResult) []block.Hash {
+	content, found := majorityContent(copies)
+	newer := slices.ContainsFunc(copies, func(c copyResult) bool { return c.State == copyReplaced })
+	if (newer || !found) && w.wasReplaced(ctx, o) {
 		o.changed, o.done = true, true
 		return nil
 	}
-	w.judge(o, copies)
+	w.tallyCopies(o, copies)
 	hashes := content.Hashes[:min(len(content.Hashes), o.Max)]
 	o.From, o.blocks = o.From+len(hashes), content.Blocks
 	o.done = o.From >= o.blocks || len(hashes) < o.Max
@@ -81,13 +82,14 @@ func (w *walk) judgeRows(ctx context.Context, o *pending, copies []inspected) []
 	return hashes
 }
 
-// majority returns the content that most whole rows have, and marks those that differ as damaged.
-func majority(copies []inspected) (content object.Inspected, found bool) {
+// majorityContent returns the content reported by the most intact rows, and marks the rows that differ as
+// corrupt.
+func majorityContent(copies []copyResult) (content object.InspectResult, found bool) {
 	most := 0
 	for _, c := range copies {
 		n := 0
 		for _, other := range copies {
-			if other.State == whole && reflect.DeepEqual(c.Content, other.Content) {
+			if other.State == copyIntact && reflect.DeepEqual(c.Content, other.Content) {
 				n++
 			}
 		}
@@ -96,24 +98,25 @@ func majority(copies []inspected) (content object.Inspected, found bool) {
 		}
 	}
 	for i, c := range copies {
-		if c.State == whole && !reflect.DeepEqual(c.Content, content) {
-			copies[i].State = damaged
+		if c.State == copyIntact && !reflect.DeepEqual(c.Content, content) {
+			copies[i].State = copyCorrupt
 		}
 	}
 	return content, most > 0
 }
 
-// gone reports whether a quorum read finds an object replaced or deleted. One replica cannot tell: it may
-// hold a write that failed.
-func (w *walk) gone(ctx context.Context, o *pending) bool {
+// wasReplaced reports whether a quorum read finds the object overwritten or deleted. A single replica cannot
+// decide this, because it may hold a failed write.
+func (w *verification) wasReplaced(ctx context.Context, o *pendingObject) bool {
 	now, err := w.Objects.Head(ctx, w.At.ID, o.Key, o.Version)
 	return err == nil && now.Version != o.ID || errors.Is(err, object.ErrNoSuchVersion) ||
-		errors.As(err, new(*object.DeleteMarker))
+		errors.As(err, new(*object.DeleteMarkerError))
 }
 
-// readBlocks has all replicas read blocks, and counts the copies for the object of each.
-func (w *walk) readBlocks(ctx context.Context, hashes []block.Hash, owners []*pending) error {
-	asked, replicas := map[rt.NodeID]*inspectRequest{}, make([][]rt.NodeID, len(hashes))
+// readBlocks has every replica verify the given blocks, and counts the copies toward each block's object in
+// owners.
+func (w *verification) readBlocks(ctx context.Context, hashes []block.Hash, owners []*pendingObject) error {
+	requests, replicas := map[rt.NodeID]*inspectRequest{}, make([][]rt.NodeID, len(hashes))
 	for i, h := range hashes {
 		view, err := w.Cluster.View(layout.PrefixOf(h[:]))
 		if err != nil {
@@ -121,36 +124,38 @@ func (w *walk) readBlocks(ctx context.Context, hashes []block.Hash, owners []*pe
 		}
 		replicas[i] = view.Targets()
 		for _, node := range replicas[i] {
-			if asked[node] == nil {
-				asked[node] = &inspectRequest{}
+			if requests[node] == nil {
+				requests[node] = &inspectRequest{}
 			}
-			asked[node].Blocks = append(asked[node].Blocks, h)
+			requests[node].Blocks = append(requests[node].Blocks, h)
 		}
 	}
-	answers := w.ask(ctx, asked)
+	results := w.inspectReplicas(ctx, requests)
 	for i, o := range owners {
-		w.judge(o, answers.next(replicas[i]))
+		w.tallyCopies(o, results.popEach(replicas[i]))
 	}
 	return ctx.Err()
 }
 
-// judge counts the copies of one row or block of an object, and the faults of their nodes.
-func (w *walk) judge(o *pending, copies []inspected) {
-	n, sites := 0, map[layout.ZoneName]bool{}
+// tallyCopies updates an object's redundancy with the copies of one of its rows or blocks, and records the
+// faults of their nodes.
+func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
+	n, zones := 0, map[layout.ZoneName]bool{}
 	for _, c := range copies {
-		if c.State == whole {
-			n, sites[w.Cluster.Zone(c.node)] = n+1, true
+		if c.State == copyIntact {
+			n, zones[w.Cluster.Zone(c.node)] = n+1, true
 		}
 	}
-	o.least = Redundancy{min(o.least.Copies, n), min(o.least.Sites, len(sites))}
+	o.redundancy = Redundancy{min(o.redundancy.Copies, n), min(o.redundancy.Zones, len(zones))}
 	for _, c := range copies {
-		if c.State == whole || c.State != damaged && n >= w.Report.Wanted { // a migration has more replicas
+		// during a migration, the extra replicas need not have a copy
+		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.CopiesWanted {
 			continue
 		}
 		switch faults := w.Report.faultsOf(w.Cluster.Describe(c.node)); c.State {
-		case damaged:
+		case copyCorrupt:
 			faults.Damaged++
-		case missing, replaced:
+		case copyMissing, copyReplaced:
 			faults.Missing++
 		default:
 			faults.Unanswered++
@@ -158,30 +163,31 @@ func (w *walk) judge(o *pending, copies []inspected) {
 	}
 }
 
-// answers has the copies that each node has told of, in the order of its request.
-type answers map[rt.NodeID][]inspected
+// replicaResults holds each node's inspection results, in the order of its request.
+type replicaResults map[rt.NodeID][]copyResult
 
-// next removes and returns the first copy of each of the nodes.
-func (a answers) next(nodes []rt.NodeID) []inspected {
-	copies := make([]inspected, len(nodes))
+// popEach removes and returns the next result of each of the given nodes.
+func (a replicaResults) popEach(nodes []rt.NodeID) []copyResult {
+	copies := make([]copyResult, len(nodes))
 	for i, node := range nodes {
-		if told := a[node]; len(told) > 0 {
-			copies[i], a[node] = told[0], told[1:]
+		if queued := a[node]; len(queued) > 0 {
+			copies[i], a[node] = queued[0], queued[1:]
 		}
 		copies[i].node = node
 	}
 	return copies
 }
 
-// ask sends each node its request, all at once. The copies of a node that fails are unanswered.
-func (w *walk) ask(ctx context.Context, asked map[rt.NodeID]*inspectRequest) answers {
+// inspectReplicas sends each node its request concurrently. The copies of a node that fails count as
+// unanswered.
+func (w *verification) inspectReplicas(ctx context.Context, requests map[rt.NodeID]*inspectRequest) replicaResults {
 	ctx, cancel := w.Env.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	nodes := slices.SortedFunc(maps.Keys(asked), rt.NodeID.Compare)
+	nodes := slices.SortedFunc(maps.Keys(requests), rt.NodeID.Compare)
 	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !w.Cluster.Reaches(node) })
-	all, lock := answers{}, w.Env.NewLock()
+	all, lock := replicaResults{}, w.Env.NewLock()
 	err := rt.Each(ctx, w.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		resp, err := methodInspect.Call(ctx, w.Endpoint, nodes[i], asked[nodes[i]])
+		resp, err := methodInspect.Call(ctx, w.Endpoint, nodes[i], requests[nodes[i]])
 		if err == nil {
 			lock.Lock()
 			defer lock.Unlock()

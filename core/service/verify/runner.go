@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	// saveEvery is how often a full verification stores its progress.
-	saveEvery = 10 * time.Second
-	// resumeAfter is the time from a start until it goes on. Else nodes that still connect would lack copies.
-	resumeAfter = 30 * time.Second
+	// saveInterval is how often a full verification persists its progress.
+	saveInterval = 10 * time.Second
+	// resumeDelay is how long a restarted node waits before it resumes a verification. Without it, the copies
+	// on nodes that have not reconnected yet would count as unanswered.
+	resumeDelay = 30 * time.Second
 )
 
 var (
@@ -26,42 +27,42 @@ var (
 	kindProgress = codec.Register(0x88, 1, "progress of a verification")
 )
 
-// runner is a job that runs one verification after the other.
+// runner is a background job that runs one verification at a time.
 type runner struct {
 	*Verifier
-	job   *job.Job
-	shown atomic.Pointer[Report] // never changed
+	job    *job.Job
+	latest atomic.Pointer[Report] // the report is immutable once stored
 
-	// changing is held to replace the walk, and to show or store its progress.
-	changing *rt.Mutex
-	walk     atomic.Pointer[walk] // nil: none is running
-	saved    time.Duration        // by Env.Now
+	// mu is held to replace the current verification, and to publish or save its progress.
+	mu       *rt.Mutex
+	current  atomic.Pointer[verification] // nil if no verification is running
+	saved    time.Duration                // on the Env.Now clock
 	resumeAt time.Duration
 }
 
 func newRunner(v *Verifier, name string) *runner {
-	r := &runner{Verifier: v, job: v.Jobs.New(name, "objects"), changing: rt.NewMutex(v.Env)}
-	r.job.SetSpeed(speed)
+	r := &runner{Verifier: v, job: v.Jobs.New(name, "objects"), mu: rt.NewMutex(v.Env)}
+	r.job.SetSpeed(defaultSpeed)
 	return r
 }
 
-// whileAt runs f under the mutex, if w is the present walk. It reports whether it was.
-func (r *runner) whileAt(ctx context.Context, w *walk, f func() error) (ran bool, err error) {
-	if err := r.changing.Lock(ctx); err != nil {
+// ifCurrent runs f under the mutex if w is still the current verification, and reports whether it did.
+func (r *runner) ifCurrent(ctx context.Context, w *verification, f func() error) (ran bool, err error) {
+	if err := r.mu.Lock(ctx); err != nil {
 		return false, err
 	}
-	defer r.changing.Unlock()
-	if r.walk.Load() != w {
+	defer r.mu.Unlock()
+	if r.current.Load() != w {
 		return false, nil
 	}
 	return true, f()
 }
 
-func (r *runner) begin(ctx context.Context, w *walk) error {
-	ran, err := r.whileAt(ctx, nil, func() error {
-		err := r.save(ctx, w)
+func (r *runner) startVerification(ctx context.Context, w *verification) error {
+	ran, err := r.ifCurrent(ctx, nil, func() error {
+		err := r.saveProgress(ctx, w)
 		if err == nil {
-			r.run(w)
+			r.activate(w)
 		}
 		return err
 	})
@@ -71,28 +72,28 @@ func (r *runner) begin(ctx context.Context, w *walk) error {
 	return err
 }
 
-// run hands a walk to the job.
-func (r *runner) run(w *walk) {
-	r.job.Begin(w.Total)
+// activate makes w the current verification and wakes the job.
+func (r *runner) activate(w *verification) {
+	r.job.BeginPass(w.Total)
 	r.job.Add(w.Report.Objects)
-	r.shown.Store(w.Report.clone())
-	r.walk.Store(w)
+	r.latest.Store(w.Report.clone())
+	r.current.Store(w)
 	r.job.Wake()
 }
 
-func (r *runner) cancel(ctx context.Context) error {
-	if w := r.walk.Load(); w != nil {
-		return r.end(ctx, w, nil)
+func (r *runner) cancelCurrent(ctx context.Context) error {
+	if w := r.current.Load(); w != nil {
+		return r.endVerification(ctx, w, nil)
 	}
 	return nil
 }
 
-// end forgets a walk, and shows its result.
-func (r *runner) end(ctx context.Context, w *walk, result *Report) error {
-	_, err := r.whileAt(ctx, w, func() error {
-		r.walk.Store(nil)
-		r.shown.Store(result)
-		r.job.End()
+// endVerification discards a verification and its saved progress, and makes result the latest report.
+func (r *runner) endVerification(ctx context.Context, w *verification, result *Report) error {
+	_, err := r.ifCurrent(ctx, w, func() error {
+		r.current.Store(nil)
+		r.latest.Store(result)
+		r.job.EndPass()
 		if w.spot {
 			return nil
 		}
@@ -101,9 +102,9 @@ func (r *runner) end(ctx context.Context, w *walk, result *Report) error {
 	return err
 }
 
-// step is that of the job.
-func (r *runner) step(ctx context.Context) (rest time.Duration, err error) {
-	w := r.walk.Load()
+// runStep advances the current verification by one step. It is the job's step function.
+func (r *runner) runStep(ctx context.Context) (rest time.Duration, err error) {
+	w := r.current.Load()
 	if w == nil {
 		return job.Idle, nil
 	}
@@ -111,20 +112,20 @@ func (r *runner) step(ctx context.Context) (rest time.Duration, err error) {
 		return wait, nil
 	}
 	objects, bytes := w.Report.Objects, w.Report.Bytes
-	more, err := w.step(ctx)
+	more, err := w.advance(ctx)
 	if err != nil {
 		return 0, err
 	}
 	if !more {
-		return 0, r.finish(ctx, w)
+		return 0, r.publishAndEnd(ctx, w)
 	}
-	_, err = r.whileAt(ctx, w, func() error {
-		r.shown.Store(w.Report.clone())
+	_, err = r.ifCurrent(ctx, w, func() error {
+		r.latest.Store(w.Report.clone())
 		r.job.Add(w.Report.Objects - objects)
-		if r.Env.Now()-r.saved < saveEvery {
+		if r.Env.Now()-r.saved < saveInterval {
 			return nil
 		}
-		return r.save(ctx, w)
+		return r.saveProgress(ctx, w)
 	})
 	if err != nil {
 		return 0, err
@@ -132,25 +133,26 @@ func (r *runner) step(ctx context.Context) (rest time.Duration, err error) {
 	return 0, r.job.Pace(ctx, w.Report.Bytes-bytes)
 }
 
-// finish signs and publishes the report. Without a quorum this node shows it, and the job tries again.
-func (r *runner) finish(ctx context.Context, w *walk) error {
+// publishAndEnd signs and publishes the report. Without a quorum, the report is visible only on this node and
+// the job retries.
+func (r *runner) publishAndEnd(ctx context.Context, w *verification) error {
 	if w.Report.Running() {
-		if err := r.conclude(w.Report); err != nil {
+		if err := r.finalizeReport(w.Report); err != nil {
 			return err
 		}
 	}
-	failed := r.publish(ctx, w.Report)
+	failed := r.publishReport(ctx, w.Report)
 	if failed == nil {
-		return r.end(ctx, w, w.Report)
+		return r.endVerification(ctx, w, w.Report)
 	}
-	if _, err := r.whileAt(ctx, w, func() error { r.shown.Store(w.Report); return nil }); err != nil {
+	if _, err := r.ifCurrent(ctx, w, func() error { r.latest.Store(w.Report); return nil }); err != nil {
 		return err
 	}
 	return fmt.Errorf("the other nodes do not have the report yet: %w", failed)
 }
 
-// save stores the progress of a full verification. Under the mutex.
-func (r *runner) save(ctx context.Context, w *walk) error {
+// saveProgress persists the progress of a full verification. The caller must hold r.mu.
+func (r *runner) saveProgress(ctx context.Context, w *verification) error {
 	if r.saved = r.Env.Now(); w.spot {
 		return nil
 	}
@@ -165,12 +167,12 @@ func (r *runner) save(ctx context.Context, w *walk) error {
 	return r.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyProgress, raw); return nil })
 }
 
-// resume loads what save has stored.
-func (r *runner) resume() error {
-	w := &walk{Verifier: r.Verifier}
+// resumeSaved resumes the verification persisted by saveProgress, if there is one.
+func (r *runner) resumeSaved() error {
+	w := &verification{Verifier: r.Verifier}
 	err := r.KV.View(func(tx kv.Reader) (err error) {
 		if raw := tx.Get(keyProgress); raw != nil {
-			w.progress, err = openProgress(raw)
+			w.progress, err = decodeProgress(raw)
 		}
 		return err
 	})
@@ -183,12 +185,12 @@ func (r *runner) resume() error {
 	if after := w.After; w.At.Name != "" {
 		w.next = &after
 	}
-	w.Report.Bytes, r.resumeAt = w.Counted, r.Env.Now()+resumeAfter
-	r.run(w)
+	w.Report.Bytes, r.resumeAt = w.Counted, r.Env.Now()+resumeDelay
+	r.activate(w)
 	return nil
 }
 
-func openProgress(raw []byte) (p progress, err error) {
+func decodeProgress(raw []byte) (p progress, err error) {
 	text, err := codec.Load[[]byte](raw, kindProgress)
 	if err == nil {
 		err = json.Unmarshal(text, &p)
@@ -196,10 +198,11 @@ func openProgress(raw []byte) (p progress, err error) {
 	return p, err
 }
 
-// CheckRecord checks the record of this package. known is false for records of other packages.
+// CheckRecord validates this package's record in the metadata store during an offline check. known is false
+// for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known = bytes.Equal(key, keyProgress); known {
-		_, err = openProgress(value)
+		_, err = decodeProgress(value)
 	}
 	return known, err
 }

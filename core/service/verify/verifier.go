@@ -21,29 +21,29 @@ import (
 	"granary/core/store/object"
 )
 
-// The names of the jobs.
+// Names of the jobs for full verifications and spot checks.
 const (
 	FullJob = "verify"
 	SpotJob = "spot-check"
 )
 
 const (
-	// speed bounds the bytes of objects that are verified in a second, unless another speed is set.
-	speed = 128 << 20
-	// countTimeout bounds the time to count the objects, for the progress of the job.
+	// defaultSpeed is the default rate limit of a verification, in object bytes per second.
+	defaultSpeed = 128 << 20
+	// countTimeout limits the time spent counting objects for the job's progress estimate.
 	countTimeout = 5 * time.Second
 )
 
-// The files, which every node has, with the latest report and the latest complete one.
+// Names of the cluster-wide files that hold the latest report and the latest complete report.
 const (
 	fileLast     = "verify/last"
 	fileComplete = "verify/complete"
 )
 
-// ErrRunning means that a verification of the same kind is running on this node.
+// ErrRunning means that a verification of the same kind is already running on this node.
 var ErrRunning = errors.New("a verification is running on this node")
 
-// Config has the parts of a Verifier. All are needed.
+// Config holds the dependencies of a Verifier. All fields are required.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -56,13 +56,14 @@ type Config struct {
 	Jobs     *job.Registry
 }
 
-// Verifier runs the verifications of a node, and answers those of others. Safe for concurrent use.
+// Verifier runs a node's verifications and serves the inspection requests of other nodes. It is safe for
+// concurrent use.
 type Verifier struct {
 	Config
 	spotRunner, fullRunner *runner
 }
 
-// New returns a node's Verifier, and registers its methods with the endpoint.
+// New returns a node's Verifier and registers its jobs and RPC handlers.
 func New(c Config) *Verifier {
 	v := &Verifier{Config: c}
 	v.spotRunner, v.fullRunner = newRunner(v, SpotJob), newRunner(v, FullJob)
@@ -71,16 +72,16 @@ func New(c Config) *Verifier {
 	return v
 }
 
-// Start starts the jobs. A full verification that a restart has interrupted goes on.
+// Start starts the jobs, and resumes a full verification that a restart interrupted.
 func (v *Verifier) Start(g *rt.Group) {
-	if err := v.fullRunner.resume(); err != nil {
+	if err := v.fullRunner.resumeSaved(); err != nil {
 		v.Env.Error("a verification cannot go on: begin another with granary verify --full", "err", err)
 	}
-	v.spotRunner.job.Start(g, v.spotRunner.step)
-	v.fullRunner.job.Start(g, v.fullRunner.step)
+	v.spotRunner.job.Start(g, v.spotRunner.runStep)
+	v.fullRunner.job.Start(g, v.fullRunner.runStep)
 }
 
-// Begin begins a full verification or a spot check, of a bucket or, without a name, of all.
+// Begin starts a full verification or a spot check of the named bucket, or of all buckets if name is empty.
 //
 // Errors: ErrRunning, bucket.ErrNoSuchBucket, membership.ErrNoLayout, *quorum.Error.
 func (v *Verifier) Begin(ctx context.Context, name string, full bool) (*Report, error) {
@@ -88,27 +89,27 @@ func (v *Verifier) Begin(ctx context.Context, name string, full bool) (*Report, 
 	if c.Layout == nil {
 		return nil, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
 	}
-	if err := v.Buckets.Fresh(ctx); err != nil {
+	if err := v.Buckets.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	w := &walk{Verifier: v, spot: !full, end: v.Env.Now() + spotTime}
+	w := &verification{Verifier: v, spot: !full, deadline: v.Env.Now() + spotCheckTime}
 	w.Report = &Report{Cluster: hex.EncodeToString(c.ID), Node: v.Cluster.Describe(v.Env.Self()),
-		Bucket: name, Began: v.Env.Wall().UTC(), Wanted: c.Layout.Params.Replicas}
+		Bucket: name, Began: v.Env.Wall().UTC(), CopiesWanted: c.Layout.Params.Replicas}
 	if err := w.findBuckets(); err != nil {
 		return nil, err
 	}
-	if name != "" && len(w.rest) == 0 {
+	if name != "" && len(w.remaining) == 0 {
 		return nil, fmt.Errorf("bucket %.80q: %w", name, bucket.ErrNoSuchBucket)
 	}
 	begun, r := w.Report.clone(), v.spotRunner
 	if full {
-		w.Total, r = v.countObjects(ctx, w.rest), v.fullRunner
+		w.Total, r = v.countObjects(ctx, w.remaining), v.fullRunner
 	}
-	return begun, r.begin(ctx, w)
+	return begun, r.startVerification(ctx, w)
 }
 
-// countObjects estimates the number of objects in some buckets.
-func (v *Verifier) countObjects(ctx context.Context, buckets []target) int64 {
+// countObjects estimates the number of object versions in the given buckets.
+func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) int64 {
 	ctx, cancel := v.Env.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	ids := make([]bucket.BucketID, len(buckets))
@@ -126,20 +127,21 @@ func (v *Verifier) countObjects(ctx context.Context, buckets []target) int64 {
 	return sum.Objects
 }
 
-// Cancel ends the verifications that run on this node, without a report.
+// Cancel stops the verifications running on this node, without producing a report.
 func (v *Verifier) Cancel(ctx context.Context) error {
-	return errors.Join(v.spotRunner.cancel(ctx), v.fullRunner.cancel(ctx))
+	return errors.Join(v.spotRunner.cancelCurrent(ctx), v.fullRunner.cancelCurrent(ctx))
 }
 
-// Here returns the latest spot check and full verification of this node since its start; nil: there was none.
-func (v *Verifier) Here() (spot, full *Report) {
-	return v.spotRunner.shown.Load(), v.fullRunner.shown.Load()
+// LocalReports returns the reports of this node's latest spot check and full verification since startup.
+// Either is nil if there has been none.
+func (v *Verifier) LocalReports() (spot, full *Report) {
+	return v.spotRunner.latest.Load(), v.fullRunner.latest.Load()
 }
 
-// Latest returns the latest report of any node, and the latest complete one; nil: there is none. It asks no
-// other node.
+// Latest returns the latest report from any node, and the latest complete report. Either is nil if there is
+// none. It reads only local data.
 //
-// Errors: those of the store and of Parse.
+// Errors: errors of the metadata store and of Parse.
 func (v *Verifier) Latest() (last, complete *Report, err error) {
 	read := func(name string) (*Report, error) {
 		raw, err := v.Buckets.LocalFile(name)
@@ -153,15 +155,15 @@ func (v *Verifier) Latest() (last, complete *Report, err error) {
 	return last, complete, cmp.Or(err, failed)
 }
 
-// conclude ends a report, and signs it.
-func (v *Verifier) conclude(r *Report) error {
-	r.Ended, r.Verdict = v.Env.Wall().UTC(), r.verdict()
+// finalizeReport sets a report's end time and verdict, and signs it.
+func (v *Verifier) finalizeReport(r *Report) error {
+	r.Ended, r.Verdict = v.Env.Wall().UTC(), r.computeVerdict()
 	v.Env.Info("verification ended", "verdict", r.Verdict, "objects", r.Objects, "complete", r.Complete())
-	return r.sign(ed25519.NewKeyFromSeed(v.Identity.Seed[:]))
+	return r.signWith(ed25519.NewKeyFromSeed(v.Identity.Seed[:]))
 }
 
-// publish gives a report to all nodes.
-func (v *Verifier) publish(ctx context.Context, r *Report) error {
+// publishReport stores a report in the cluster-wide files that every node replicates.
+func (v *Verifier) publishReport(ctx context.Context, r *Report) error {
 	raw, err := json.Marshal(r)
 	if err == nil && r.Complete() {
 		err = v.Buckets.WriteFile(ctx, fileComplete, raw)

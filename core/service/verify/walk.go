@@ -14,87 +14,88 @@ import (
 )
 
 const (
-	// spotTime is the time after which a spot check begins no other round.
-	spotTime = 45 * time.Second
-	// settleTime is the least age of an object when it is read: its last copy comes after the answer.
+	// spotCheckTime is the time after which a spot check starts no further round.
+	spotCheckTime = 45 * time.Second
+	// settleTime is the minimum age of an object when it is verified, because its last copy is written after
+	// the client's response.
 	settleTime = 2 * time.Second
-	// A listing that fails is tried again after listPause, up to spotTries or fullTries times.
-	listPause            = 2 * time.Second
+	// A failed listing is retried after listRetryDelay, for up to spotTries or fullTries attempts.
+	listRetryDelay       = 2 * time.Second
 	spotTries, fullTries = 3, 30
-	// keyTimeout bounds the search for a random key.
+	// keyTimeout is the timeout for fetching a random start key.
 	keyTimeout = 5 * time.Second
 )
 
-// marker is a place in the listing of a bucket's versions.
-type marker struct{ Key, Version string }
+// listMarker is a position in a bucket's version listing.
+type listMarker struct{ Key, Version string }
 
-// target is a bucket to verify.
-type target struct {
+// bucketRef identifies a bucket to verify.
+type bucketRef struct {
 	ID   bucket.BucketID
 	Name string
 }
 
-// progress is what a full verification needs to go on after a restart.
+// progress is the persistent state from which a full verification resumes after a restart.
 type progress struct {
 	Report  *Report
-	At      target // buckets are walked in the order of their names
-	After   marker // of the last object that is counted
-	Counted int64  // bytes of the objects up to there
-	Total   int64  // objects, as estimated at the beginning
+	At      bucketRef  // current bucket; buckets are verified in name order
+	After   listMarker // the last object added to the report
+	Counted int64      // bytes of the objects up to and including After
+	Total   int64      // number of objects, as estimated at the start
 }
 
-// walk is one verification. It belongs to the task of its job.
-type walk struct {
+// verification is the state of one full verification or spot check. Only its job's task uses it.
+type verification struct {
 	*Verifier
 	progress
-	rest []target // the buckets after At
-	page []*pending
-	next *marker // of the next page; nil: the bucket has none
-	// tries counts the listings that failed in a row.
+	remaining []bucketRef // buckets to verify after At
+	page      []*pendingObject
+	next      *listMarker // start of the next page; nil if the bucket has no more pages
+	// tries counts consecutive failed listings.
 	tries int
 
-	// A spot check walks a bucket from behind the key start to its end, and then wraps around.
-	spot           bool
-	start          string
-	wrapped        bool
-	end, bucketEnd time.Duration // by Env.Now
+	// A spot check scans a bucket from just after the key start to its end, and then wraps around.
+	spot                     bool
+	start                    string
+	wrapped                  bool
+	deadline, bucketDeadline time.Duration // on the Env.Now clock
 }
 
-// step does the next small part of the work, and reports whether there is more.
-func (w *walk) step(ctx context.Context) (more bool, err error) {
-	w.leaveIfLate(w.end)
+// advance performs the next unit of work, and reports whether more remains.
+func (w *verification) advance(ctx context.Context) (more bool, err error) {
+	w.endBucketIfLate(w.deadline)
 	switch {
 	case len(w.page) > 0:
-		if err := w.round(ctx); err != nil {
+		if err := w.runRound(ctx); err != nil {
 			return true, err
 		}
-		w.countDone()
-		w.leaveIfLate(w.bucketEnd)
+		w.reportFinished()
+		w.endBucketIfLate(w.bucketDeadline)
 	case w.next != nil:
-		err = w.list(ctx)
-	case len(w.rest) == 0:
+		err = w.listNextPage(ctx)
+	case len(w.remaining) == 0:
 		return false, nil
-	case w.spot && w.Env.Now() >= w.end:
-		w.Report.Sample, w.rest = true, nil
+	case w.spot && w.Env.Now() >= w.deadline:
+		w.Report.Sample, w.remaining = true, nil
 	default:
 		w.enterBucket(ctx)
 	}
 	return true, err
 }
 
-// enterBucket begins with the next bucket. In a spot check, that gets an equal share of the time left.
-func (w *walk) enterBucket(ctx context.Context) {
-	w.At, w.After, w.start, w.wrapped, w.tries = w.rest[0], marker{}, "", false, 0
+// enterBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
+func (w *verification) enterBucket(ctx context.Context) {
+	w.At, w.After, w.start, w.wrapped, w.tries = w.remaining[0], listMarker{}, "", false, 0
 	if w.spot {
 		w.start = w.randomKey(ctx)
-		w.bucketEnd = w.Env.Now() + (w.end-w.Env.Now())/time.Duration(len(w.rest))
+		w.bucketDeadline = w.Env.Now() + (w.deadline-w.Env.Now())/time.Duration(len(w.remaining))
 	}
-	w.rest, w.next = w.rest[1:], &marker{Key: w.start}
+	w.remaining, w.next = w.remaining[1:], &listMarker{Key: w.start}
 	w.Report.Buckets++
 }
 
-// randomKey returns the key of a random object of the bucket. It is empty if no replica tells one.
-func (w *walk) randomKey(ctx context.Context) string {
+// randomKey returns the key of a random object in the current bucket, or "" if no replica provides one.
+func (w *verification) randomKey(ctx context.Context) string {
 	node, err := assignment.Node(w.Cluster, w.At.ID)
 	if err != nil {
 		return ""
@@ -110,23 +111,24 @@ func (w *walk) randomKey(ctx context.Context) string {
 	return string(resp.Key)
 }
 
-// leaveIfLate ends the bucket of a spot check after a time. Objects that are partly read count by that part.
-func (w *walk) leaveIfLate(end time.Duration) {
-	if !w.spot || w.Env.Now() < end || len(w.page) == 0 && w.next == nil {
+// endBucketIfLate stops a spot check's scan of the current bucket once the deadline has passed. A partly
+// verified object is reported based on the verified part.
+func (w *verification) endBucketIfLate(deadline time.Duration) {
+	if !w.spot || w.Env.Now() < deadline || len(w.page) == 0 && w.next == nil {
 		return
 	}
 	for _, o := range w.page {
 		if o.done || o.From > 0 {
-			w.count(o)
+			w.reportObject(o)
 		}
 	}
 	w.Report.Sample, w.page, w.next = true, nil, nil
 }
 
-// list reads the next page of the bucket.
-func (w *walk) list(ctx context.Context) error {
+// listNextPage lists the next page of the current bucket's versions, and waits until they are settleTime old.
+func (w *verification) listNextPage(ctx context.Context) error {
 	page, err := w.Objects.ListVersions(ctx, w.At.ID, object.VersionsQuery{KeyMarker: w.next.Key,
-		VersionMarker: w.next.Version, Max: objectsMax})
+		VersionMarker: w.next.Version, Max: roundObjectsMax})
 	if err != nil {
 		return w.listFailed(ctx, err)
 	}
@@ -140,29 +142,31 @@ func (w *walk) list(ctx context.Context) error {
 		if v.Marker {
 			continue
 		}
-		o := &pending{least: Redundancy{w.Report.Wanted, w.Report.Wanted}, Inspection: object.Inspection{
-			Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Modified.UnixMilli(), Latest: v.Latest}}
+		o := &pendingObject{redundancy: Redundancy{w.Report.CopiesWanted, w.Report.CopiesWanted},
+			InspectRequest: object.InspectRequest{
+				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Modified.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}
 		w.page, wait = append(w.page, o), max(wait, settleTime-w.Env.Wall().Sub(v.Modified))
 	}
 	if page.Truncated {
-		w.next = &marker{page.NextKey, page.NextVersion}
+		w.next = &listMarker{page.NextKey, page.NextVersion}
 	} else if w.start != "" && !w.wrapped {
-		w.next, w.wrapped = &marker{}, true
+		w.next, w.wrapped = &listMarker{}, true
 	}
 	return w.Env.Sleep(ctx, min(wait, settleTime))
 }
 
-// listFailed waits for the next try, or reports the bucket as unlisted.
-func (w *walk) listFailed(ctx context.Context, cause error) error {
+// listFailed waits before the next listing attempt or, after the last attempt, reports the bucket as
+// unlisted.
+func (w *verification) listFailed(ctx context.Context, cause error) error {
 	w.tries++
-	last := w.tries >= fullTries || w.spot && (w.tries >= spotTries || w.Env.Now()+listPause >= w.bucketEnd)
+	last := w.tries >= fullTries || w.spot && (w.tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
 	if !last || ctx.Err() != nil {
-		return w.Env.Sleep(ctx, listPause)
+		return w.Env.Sleep(ctx, listRetryDelay)
 	}
-	if w.Report.Unlisted++; w.Report.Unlisted <= namedMax {
+	if w.Report.Unlisted++; w.Report.Unlisted <= listedMax {
 		text := fmt.Sprintf("bucket %s: %.500v", w.At.Name, cause)
 		w.Report.Errors = append(w.Report.Errors, strings.ToValidUTF8(text, "?"))
 	}
@@ -170,37 +174,37 @@ func (w *walk) listFailed(ctx context.Context, cause error) error {
 	return nil
 }
 
-// countDone counts the objects at the beginning of the page that are done.
-func (w *walk) countDone() {
+// reportFinished adds the finished objects at the start of the page to the report.
+func (w *verification) reportFinished() {
 	for ; len(w.page) > 0 && w.page[0].done; w.page = w.page[1:] {
-		w.count(w.page[0])
+		w.reportObject(w.page[0])
 	}
 }
 
-func (w *walk) count(o *pending) {
+func (w *verification) reportObject(o *pendingObject) {
 	w.Counted += o.bytes
-	if w.After = (marker{string(o.Key), o.Version}); o.changed {
+	if w.After = (listMarker{string(o.Key), o.Version}); o.changed {
 		w.Report.Changed++
 		return
 	}
-	found := Object{Bucket: w.At.Name, Key: string(o.Key), Redundancy: o.least}
+	found := ObjectRedundancy{Bucket: w.At.Name, Key: string(o.Key), Redundancy: o.redundancy}
 	if o.Version != object.NullVersion {
 		found.Version = o.Version
 	}
-	w.Report.add(found)
+	w.Report.addObject(found)
 }
 
-// findBuckets finds the buckets that are still to be verified.
-func (w *walk) findBuckets() error {
+// findBuckets collects the buckets that remain to be verified. A spot check starts at a random one.
+func (w *verification) findBuckets() error {
 	all, err := w.Buckets.All()
 	for _, b := range all {
 		if b.Name > w.At.Name && (w.Report.Bucket == "" || b.Name == w.Report.Bucket) {
-			w.rest = append(w.rest, target{b.ID, b.Name})
+			w.remaining = append(w.remaining, bucketRef{b.ID, b.Name})
 		}
 	}
-	if w.spot && len(w.rest) > 0 {
-		first := w.Env.Rand("verify").IntN(len(w.rest))
-		w.rest = slices.Concat(w.rest[first:], w.rest[:first])
+	if w.spot && len(w.remaining) > 0 {
+		first := w.Env.Rand("verify").IntN(len(w.remaining))
+		w.remaining = slices.Concat(w.remaining[first:], w.remaining[:first])
 	}
 	return err
 }

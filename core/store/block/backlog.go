@@ -5,46 +5,46 @@ import (
 	"granary/core/rt"
 )
 
-// backlog has the length of a durable queue, for its job, and wakes its worker. A pass of the job begins when
-// the queue stops being empty.
-type backlog struct {
+// queueBacklog tracks the length of a durable queue, reports it as the progress of a job, and wakes the job's
+// worker. A job pass begins whenever the queue becomes non-empty.
+type queueBacklog struct {
 	job    *job.Job
 	lock   rt.Locker
 	length int64
 }
 
-func newBacklog(env rt.Env, j *job.Job) *backlog {
-	return &backlog{job: j, lock: env.NewLock()}
+func newBacklog(env rt.Env, j *job.Job) *queueBacklog {
+	return &queueBacklog{job: j, lock: env.NewLock()}
 }
 
-// found sets the length that the previous incarnation left, before any other change.
-func (b *backlog) found(n int64) {
+// setInitialLength sets the queue length found at startup. It must be called before any other method.
+func (b *queueBacklog) setInitialLength(n int64) {
 	if b.length = n; n > 0 {
-		b.job.Begin(n)
+		b.job.BeginPass(n)
 	}
 }
 
-// enqueued counts a block that entered the queue.
-func (b *backlog) enqueued() {
+// countEnqueued records that a block entered the queue.
+func (b *queueBacklog) countEnqueued() {
 	b.lock.Lock()
 	if b.length++; b.length == 1 {
-		b.job.Begin(1)
+		b.job.BeginPass(1)
 	} else {
-		b.job.Expect(1)
+		b.job.AddToTotal(1)
 	}
 	b.lock.Unlock()
 	b.job.Wake()
 }
 
-// dequeued counts a block that left the queue.
-func (b *backlog) dequeued() {
+// countDequeued records that a block left the queue.
+func (b *queueBacklog) countDequeued() {
 	b.lock.Lock()
 	defer b.lock.Unlock()
 	b.length--
 	b.job.Add(1)
 }
 
-func (b *backlog) len() int64 {
+func (b *queueBacklog) len() int64 {
 	b.lock.Lock()
 	defer b.lock.Unlock()
 	return b.length

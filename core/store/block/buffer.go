@@ -12,59 +12,62 @@ import (
 	"granary/core/rt"
 )
 
-// Limits of blocks and of their memory. The pools are separate so that no holder of a buffer waits for
-// another buffer of the same pool; see DESIGN.md.
+// Limits on block size and buffer memory. The buffer pools are separate so that the holder of a buffer never
+// waits for another buffer of the same pool, which could deadlock; see DESIGN.md.
 const (
-	// SizeMax is the largest block, in bytes before compression.
+	// SizeMax is the maximum size of a block, in bytes before compression.
 	SizeMax = 1 << 20
-	// writingMax and readingMax are how many blocks a node holds in memory for the requests that it
-	// coordinates. inboundMax and servingMax are those for blocks that other nodes send and fetch.
+	// writingMax and readingMax are the numbers of buffers for the uploads and downloads that a node
+	// coordinates. inboundMax and servingMax are the numbers of buffers for blocks that other nodes send and
+	// fetch.
 	writingMax = 32
 	readingMax = 64
 	inboundMax = 24
 	servingMax = 12
-	// helpingMax is how many blocks it holds for other nodes' resync.
-	helpingMax = 8
-	// checkingMax is how many stored blocks a node verifies at once.
+	// resyncServingMax is the number of buffers for blocks that other nodes fetch for resync.
+	resyncServingMax = 8
+	// checkingMax is the number of stored blocks that a node verifies concurrently.
 	checkingMax = 4
-	// bufferWait is how long a request waits for a buffer before it is refused.
-	bufferWait = 20 * time.Second
-	// lagMin is how long calls to the last replicas may go on after a block's acknowledgement while another
-	// request waits for its memory. lagCheck is the time between two checks of such calls.
-	lagMin   = 2 * time.Second
-	lagCheck = 10 * time.Millisecond
+	// bufferTimeout is how long a request waits for a buffer before it fails as overloaded.
+	bufferTimeout = 20 * time.Second
+	// stragglerGrace is how long writes to the remaining replicas may continue after a block reached its
+	// quorum, while another request is waiting for a buffer. stragglerCheckInterval is the interval between
+	// checks of such writes.
+	stragglerGrace         = 2 * time.Second
+	stragglerCheckInterval = 10 * time.Millisecond
 )
 
-// trailer is the length of the byte after a stored block that tells its form.
-const trailer = 1
+// trailerLen is the length of the trailer that identifies a stored block's encoding.
+const trailerLen = 1
 
-// memory has room for the stored form of any block.
-type memory [SizeMax + trailer]byte
+// blockMemory is large enough for the stored form of any block.
+type blockMemory [SizeMax + trailerLen]byte
 
-// Buffer is the memory of one block, with a reference count. It is created with one holder.
+// Buffer is reference-counted, pooled memory for one block. It starts with one reference, and every holder
+// must call Release exactly once.
 type Buffer struct {
-	// Data is the block's content; append to it up to SizeMax bytes.
-	Data  []byte
-	mem   []byte
-	pool  *pool
-	of    limit.Client
-	count atomic.Int32
+	// Data is the block's content. Callers may append to it up to SizeMax bytes.
+	Data   []byte
+	mem    []byte
+	pool   *bufferPool
+	client limit.Client
+	refs   atomic.Int32
 }
 
-// laggard is a buffer that only calls hold which nobody waits for.
-type laggard struct {
-	buffer *Buffer
-	since  time.Duration
-	stop   func()      // cancels the calls
-	stuck  func() bool // reports whether their nodes are silent
+// straggler is a buffer held only by background writes to the replicas beyond a block's write quorum.
+type straggler struct {
+	buffer       *Buffer
+	since        time.Duration
+	cancel       func()      // cancels the background writes
+	unresponsive func() bool // reports whether all remaining replicas are unresponsive
 }
 
-// Retain adds a holder.
-func (b *Buffer) Retain() { b.count.Add(1) }
+// Retain adds a reference to the buffer.
+func (b *Buffer) Retain() { b.refs.Add(1) }
 
-// Release removes a holder. The last one returns the memory to the pool.
+// Release drops a reference. The last release returns the memory to its pool.
 func (b *Buffer) Release() {
-	switch n := b.count.Add(-1); {
+	switch n := b.refs.Add(-1); {
 	case n == 0:
 		b.pool.release(b)
 	case n < 0:
@@ -72,132 +75,134 @@ func (b *Buffer) Release() {
 	}
 }
 
-// lag makes b a laggard.
-func (b *Buffer) lag(stop func(), stuck func() bool) {
+// markStraggler registers b as a straggler, so that its writes can be cancelled if other requests need the
+// memory.
+func (b *Buffer) markStraggler(cancel func(), unresponsive func() bool) {
 	p := b.pool
-	l := &laggard{b, p.env.Now(), stop, stuck}
+	l := &straggler{b, p.env.Now(), cancel, unresponsive}
 	p.lock.Lock()
-	held := b.count.Load() > 0
+	held := b.refs.Load() > 0
 	if held {
-		p.lagging = append(p.lagging, l)
+		p.stragglers = append(p.stragglers, l)
 	}
 	wanted := held && p.waiting > 0
 	p.lock.Unlock()
 	if wanted {
-		p.stopIfLate(l)
+		p.cancelIfOverdue(l)
 	}
 }
 
-// pool hands out a bounded number of buffers. While requests wait for one, the
-// client that holds the fewest is served first.
-type pool struct {
-	env     rt.Env
-	name    string
-	lock    rt.Locker
-	limit   *limit.Semaphore
-	free    rt.Pool // of *memory, shared by all pools
-	lagging []*laggard
-	waiting int  // requests without a buffer
-	watched bool // watch runs
+// bufferPool hands out a bounded number of buffers. Among waiting requests, it first serves the client that
+// holds the fewest.
+type bufferPool struct {
+	env        rt.Env
+	name       string
+	lock       rt.Locker
+	limit      *limit.Semaphore
+	free       rt.Pool // free list of *blockMemory, shared by all pools
+	stragglers []*straggler
+	waiting    int  // number of requests waiting for a buffer
+	watching   bool // watchStragglers is running
 }
 
-func newPool(env rt.Env, free rt.Pool, name string, size int64) *pool {
-	return &pool{env: env, name: name, lock: env.NewLock(), limit: limit.NewSemaphore(env, size), free: free}
+func newBufferPool(env rt.Env, free rt.Pool, name string, size int64) *bufferPool {
+	return &bufferPool{env: env, name: name, lock: env.NewLock(), limit: limit.NewSemaphore(env, size), free: free}
 }
 
 // tryAcquire returns a buffer if one is free, else nil.
-func (p *pool) tryAcquire(ctx context.Context) *Buffer {
-	c := limit.Of(ctx)
+func (p *bufferPool) tryAcquire(ctx context.Context) *Buffer {
+	c := limit.ClientFrom(ctx)
 	if !p.limit.TryAcquire(c) {
 		return nil
 	}
-	return p.make(c)
+	return p.newBuffer(c)
 }
 
-// acquire waits for a buffer, at most for bufferWait. Meanwhile it cancels lagging calls.
-func (p *pool) acquire(ctx context.Context) (*Buffer, error) {
+// acquire waits up to bufferTimeout for a buffer. While it waits, overdue stragglers are cancelled.
+func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	if b := p.tryAcquire(ctx); b != nil {
 		return b, nil
 	}
-	c := limit.Of(ctx)
+	c := limit.ClientFrom(ctx)
 	p.env.Sometimes("waited for a block buffer", true)
 	p.env.Count("block_buffer_waits_total", 1, "pool", p.name)
 	p.addWaiting(1)
 	defer p.addWaiting(-1)
-	wait, cancel := p.env.WithTimeout(ctx, bufferWait)
+	wait, cancel := p.env.WithTimeout(ctx, bufferTimeout)
 	defer cancel()
 	switch err := p.limit.Acquire(wait, c); {
 	case err == nil:
-		return p.make(c), nil
+		return p.newBuffer(c), nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return nil, fmt.Errorf("no memory for another block (%s) within %v: %w", p.name, bufferWait,
+	return nil, fmt.Errorf("no memory for another block (%s) within %v: %w", p.name, bufferTimeout,
 		rpc.ErrOverloaded)
 }
 
-// addWaiting counts the requests that wait. The first one starts watch.
-func (p *pool) addWaiting(n int) {
+// addWaiting adjusts the number of waiting requests by n. The first waiter starts watchStragglers.
+func (p *bufferPool) addWaiting(n int) {
 	p.lock.Lock()
 	p.waiting += n
-	start := p.waiting > 0 && !p.watched
-	p.watched = p.watched || start
+	start := p.waiting > 0 && !p.watching
+	p.watching = p.watching || start
 	p.lock.Unlock()
 	if start {
-		rt.NewGroup(p.env, p.env.Background()).Go("watch laggards", p.watch)
+		rt.NewGroup(p.env, p.env.Background()).Go("watch laggards", p.watchStragglers)
 	}
 }
 
-// watch checks the laggards for as long as requests wait.
-func (p *pool) watch(ctx context.Context) error {
+// watchStragglers periodically cancels overdue stragglers for as long as any request is waiting for a buffer.
+func (p *bufferPool) watchStragglers(ctx context.Context) error {
 	for {
 		p.lock.Lock()
-		p.watched = p.waiting > 0
-		wanted, all := p.watched, slices.Clone(p.lagging)
+		p.watching = p.waiting > 0
+		wanted, all := p.watching, slices.Clone(p.stragglers)
 		p.lock.Unlock()
 		if !wanted {
 			return nil
 		}
 		for _, l := range all {
-			p.stopIfLate(l)
+			p.cancelIfOverdue(l)
 		}
-		if p.env.Sleep(ctx, lagCheck) != nil {
+		if p.env.Sleep(ctx, stragglerCheckInterval) != nil {
 			return nil
 		}
 	}
 }
 
-// stopIfLate cancels the calls of a laggard if they have had lagMin, or are stuck.
-func (p *pool) stopIfLate(l *laggard) {
-	if p.env.Now()-l.since < lagMin && !l.stuck() {
+// cancelIfOverdue cancels a straggler's writes if stragglerGrace has passed or their replicas are
+// unresponsive.
+func (p *bufferPool) cancelIfOverdue(l *straggler) {
+	if p.env.Now()-l.since < stragglerGrace && !l.unresponsive() {
 		return
 	}
 	p.lock.Lock()
-	i := slices.Index(p.lagging, l)
+	i := slices.Index(p.stragglers, l)
 	if i >= 0 {
-		p.lagging = slices.Delete(p.lagging, i, i+1)
+		p.stragglers = slices.Delete(p.stragglers, i, i+1)
 	}
 	p.lock.Unlock()
 	if i >= 0 {
 		p.env.Sometimes("lagging block write ended", true)
 		p.env.Count("block_laggards_total", 1)
-		l.stop()
+		l.cancel()
 	}
 }
 
-func (p *pool) make(c limit.Client) *Buffer {
-	b := &Buffer{pool: p, of: c}
-	b.count.Store(1)
-	b.mem = rt.Reuse[memory](p.free)[:0]
+func (p *bufferPool) newBuffer(c limit.Client) *Buffer {
+	b := &Buffer{pool: p, client: c}
+	b.refs.Store(1)
+	b.mem = rt.Reuse[blockMemory](p.free)[:0]
 	b.Data = b.mem
 	return b
 }
 
-func (p *pool) release(b *Buffer) {
+func (p *bufferPool) release(b *Buffer) {
 	p.lock.Lock()
-	p.free.Put((*memory)(b.mem[:cap(b.mem)]))
+	p.free.Put((*blockMemory)(b.mem[:cap(b.mem)]))
 	b.Data, b.mem = nil, nil
-	p.lagging = slices.DeleteFunc(p.lagging, func(l *laggard) bool { return l.buffer == b })
+	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *straggler) bool { return l.buffer == b })
 	p.lock.Unlock()
-	p.limit.Release(b.of, 1)
+	p.limit.Release(b.client, 1)
 }

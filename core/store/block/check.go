@@ -12,8 +12,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// CheckRecord verifies a record of this package in a store at rest. known is false if it is of another
-// package.
+// CheckRecord validates one key and value of a metadata store during an offline check. known is false if the
+// record does not belong to this package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known, err := checkQueues(key, value); known {
 		return true, err
@@ -28,61 +28,63 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	return true, nil
 }
 
-// Inventory is the result of a Checker.
+// Inventory holds the block counts found by a Checker.
 type Inventory struct {
-	Blocks int64 // recorded as present
-	Bytes  int64 // of them, in stored form
-	// Missing are referenced blocks that are not present: other nodes stored them while this one was down.
+	Blocks int64 // blocks recorded as present
+	Bytes  int64 // their total stored size
+	// Missing counts referenced blocks that are not present, typically because they were written while this
+	// node was down.
 	Missing int64
-	// Unreferenced are present blocks without a live reference.
+	// Unreferenced counts present blocks that have no live reference.
 	Unreferenced int64
-	// Away are present blocks without a file on the disks in use, while another disk is out of use and may
-	// have them.
+	// Away counts present blocks that have no file on any disk in use, while another disk is offline and may
+	// hold them.
 	Away int64
-	// Leftover are files without a record, of writes that a crash interrupted. They are harmless.
+	// Leftover counts files without a presence record, left by writes that a crash interrupted. They are
+	// harmless.
 	Leftover int64
 }
 
-// Checker compares the blocks of a node at rest with its store's records.
+// Checker compares the block files of a stopped node with the records in its metadata store.
 type Checker struct {
 	Env  rt.Env
 	KV   kv.Reader
 	Rows *Rows
 	Disk Disk
-	// Content reads every block and compares it with its hash.
+	// Content enables reading every block and verifying it against its hash.
 	Content bool
-	// Owned reports whether the owner of a reference exists. nil: that is not checked.
+	// Owned reports whether the owner of a reference exists. If nil, owners are not checked.
 	Owned func(Ref) bool
-	// Fault is called for each fault: a recorded block without a file, or with other bytes.
+	// Fault is called for each inconsistency, such as a recorded block whose file is missing or corrupt.
 	Fault func(format string, args ...any)
 
 	codecs  *codecs
 	buf     []byte
-	partial bool // not all disks are in use
+	partial bool // at least one disk is offline
 }
 
-// listMax is how many names a Checker lists at once.
+// listMax is the page size of the disk listings in offline checks.
 const listMax = 4096
 
 // Run checks every record, file and reference.
 func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 	var found Inventory
 	c.codecs = newCodecs(c.Env, false)
-	if several, ok := c.Disk.(MultiDisk); ok {
-		for _, p := range several.Parts() {
+	if multi, ok := c.Disk.(MultiDisk); ok {
+		for _, p := range multi.Parts() {
 			c.partial = c.partial || p.Failed != nil
 		}
 	}
-	if err := c.files(ctx, &found); err != nil {
+	if err := c.checkFiles(ctx, &found); err != nil {
 		return found, err
 	}
 	var last Hash
 	c.Rows.refs.Each(c.KV, func(at replica.Address, v refRow) bool {
 		h := Hash(at.PK)
-		if v.live() && c.Owned != nil && !c.Owned(v.ref(at.Sort)) {
+		if v.isLive() && c.Owned != nil && !c.Owned(v.toRef(at.Sort)) {
 			c.Fault("block %v: its owner %x is gone, of object %q", h, at.Sort, v.Key)
 		}
-		if !v.live() || h == last {
+		if !v.isLive() || h == last {
 			return true
 		}
 		last = h
@@ -92,7 +94,7 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 		found.Missing++
 		if queued := c.KV.Get(repairKey(h)); len(queued) != 2 {
 			c.Fault("block %v: referenced, not present, and not in the repair queue", h)
-		} else if c.KV.Get(rankKey(rank(queued[0]), h)) == nil {
+		} else if c.KV.Get(rankKey(repairRank(queued[0]), h)) == nil {
 			c.Fault("block %v: in the repair queue without its rank", h)
 		}
 		return true
@@ -100,8 +102,8 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 	return found, nil
 }
 
-// files compares records and files, both in the order of hashes.
-func (c *Checker) files(ctx context.Context, found *Inventory) error {
+// checkFiles compares presence records with block files by merging both in hash order.
+func (c *Checker) checkFiles(ctx context.Context, found *Inventory) error {
 	for after, more := (Hash{}), true; more; {
 		page, err := c.Disk.List(ctx, after, listMax)
 		if err != nil {
@@ -138,26 +140,26 @@ func (c *Checker) files(ctx context.Context, found *Inventory) error {
 	return nil
 }
 
-// presentEnd is behind the last key of a block that is here.
+// presentEnd returns the exclusive upper bound of the presence record keys.
 func presentEnd() []byte {
 	end := bytes.Clone(keyPresent)
 	end[len(end)-1]++
 	return end
 }
 
-// checkPresent checks a recorded block.
-func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, here bool, found *Inventory) error {
+// checkPresent checks one block that is recorded as present.
+func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, hasFile bool, found *Inventory) error {
 	size := int64(binary.BigEndian.Uint64(value))
 	found.Blocks++
 	found.Bytes += size
-	if !c.referenced(h) {
+	if !c.isReferenced(h) {
 		found.Unreferenced++
 	}
-	if !here && c.partial {
+	if !hasFile && c.partial {
 		found.Away++
 		return nil
 	}
-	if !here {
+	if !hasFile {
 		c.Fault("block %v: recorded as present, without a file", h)
 		return nil
 	}
@@ -170,7 +172,7 @@ func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, here b
 		err = fmt.Errorf("block %v: a file of %d bytes, recorded as %d: %w", h, len(stored), size, ErrCorrupt)
 	}
 	if err == nil {
-		err = c.codecs.verify(ctx, stored, h)
+		err = c.codecs.verifyStored(ctx, stored, h)
 	}
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDisk) || errors.Is(err, ErrNotFound) {
 		c.Fault("%w", err)
@@ -179,18 +181,19 @@ func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, here b
 	return err
 }
 
-// referenced reports whether a block has a live reference.
-func (c *Checker) referenced(h Hash) (live bool) {
+// isReferenced reports whether a block has a live reference.
+func (c *Checker) isReferenced(h Hash) (live bool) {
 	err := c.Rows.refs.ScanAt(c.KV, h[:], func(_ []byte, v refRow) bool {
-		live = v.live()
+		live = v.isLive()
 		return !live
 	})
 	return live || err != nil // an unreadable reference may be live
 }
 
-// Forget deletes the records of blocks that are not on the disk, and queues those blocks for repair. It is
-// for a store that is newer or older than its disk. It returns their number.
-func Forget(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
+// ForgetMissing deletes the presence records of blocks that are not on disk, queues those blocks for repair,
+// and returns their number. Use it when the metadata store is older or newer than the disk, as after a
+// restore.
+func ForgetMissing(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
 	for after, more := (Hash{}), true; more; {
 		page, err := disk.List(ctx, after, listMax)
 		if err != nil {
@@ -201,15 +204,15 @@ func Forget(ctx context.Context, store kv.Store, disk Disk) (gone int, err error
 			after = page[len(page)-1]
 			to = append(presentKey(after), 0)
 		}
-		here := map[Hash]bool{}
+		onDisk := map[Hash]bool{}
 		for _, h := range page {
-			here[h] = true
+			onDisk[h] = true
 		}
 		err = store.Update(ctx, func(w kv.Writer) error {
 			var lost [][]byte
 			w.Ascend(from, to, func(key, value []byte) bool {
 				known, err := CheckRecord(key, value)
-				if known && err == nil && !here[Hash(key[len(keyPresent):])] {
+				if known && err == nil && !onDisk[Hash(key[len(keyPresent):])] {
 					lost = append(lost, bytes.Clone(key))
 				}
 				return true

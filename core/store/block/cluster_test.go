@@ -67,7 +67,7 @@ func (o topologyOf) View(p layout.Prefix) (migration.View, error) {
 	}
 	return o.Topology.View(p)
 }
-func (o topologyOf) Learn(context.Context, rt.NodeID) error { o.n.stale = nil; return nil }
+func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error { o.n.stale = nil; return nil }
 
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
@@ -264,8 +264,8 @@ func some(n, size int) (blocks [][]byte) {
 	return blocks
 }
 
-// A node that was down while blocks were written gets them by itself, and those that lost their last
-// reference meanwhile are not fetched.
+// A node that was down while blocks were written resyncs them automatically, except for blocks whose last
+// reference was deleted in the meantime.
 func TestResyncAfterAbsence(t *testing.T) {
 	for _, mutant := range sched.Variants("block: reference does not fetch its block") {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 30,
@@ -307,7 +307,7 @@ func TestResyncAfterAbsence(t *testing.T) {
 	}
 }
 
-// What no replica holds is asked for again until one does, and the job says what it waits for.
+// Resync retries a block that no replica holds until one does, and the job reports why it is stalled.
 func TestResyncWaitsForACopy(t *testing.T) {
 	c := newTestCluster(t, 3, sched.Options{Seed: 2})
 	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -336,7 +336,7 @@ func TestResyncWaitsForACopy(t *testing.T) {
 	c.wantAll(data)
 }
 
-// Blocks with fewer copies come first, whatever their hashes.
+// Resync fetches blocks with fewer copies first, regardless of their hashes.
 func TestResyncOrder(t *testing.T) {
 	for _, mutant := range sched.Variants("block: resync in the order of hashes") {
 		first := rareFirst(t, mutant)

@@ -12,30 +12,32 @@ import (
 	"granary/core/rt"
 )
 
-// Forms in which a block is stored and sent: its bytes, plain or compressed, and one byte that tells which.
+// Encodings of a block's stored form, used on disk and on the wire: the plain or compressed bytes, followed
+// by a one-byte trailer that holds one of these values.
 const (
 	formPlain = 0
 	formZstd  = 1
 )
 
 const (
-	// sampleSize is how much of a block is compressed to predict the gain. gainMin is the least gain, in per
-	// cent, for which a block is stored compressed.
+	// sampleSize is the length of the prefix that is compressed to predict the gain. gainMin is the minimum
+	// size reduction, in percent, for which a block is stored compressed.
 	sampleSize = 32 << 10
 	gainMin    = 10
 	// compressMin is the smallest block worth compressing.
 	compressMin = 512
-	// codersMax is how many encoders, and how many decoders, work at once. One needs a few MiB.
+	// codersMax is the maximum number of concurrent zstd encoders, and likewise of decoders. Each needs a few
+	// MiB.
 	codersMax = 4
 )
 
-// ErrCorrupt means that bytes do not match the block's hash.
+// ErrCorrupt means that a block's bytes do not match its hash.
 var ErrCorrupt = rpc.RegisterError("block.corrupt", errors.New("block corrupt"))
 
 // HashOf returns the hash of a block's content.
 func HashOf(data []byte) Hash { return blake3.Sum256(data) }
 
-// codecs turns blocks into their stored form and back.
+// codecs converts blocks to and from their stored form.
 type codecs struct {
 	env      rt.Env
 	compress bool
@@ -48,12 +50,12 @@ func newCodecs(env rt.Env, compress bool) *codecs {
 		decoders: newCoderPool(env, newDecoder)}
 }
 
-// form converts buf's content into its stored form, in place.
-func (f *codecs) form(ctx context.Context, buf *Buffer) ([]byte, error) {
+// encodeStored converts buf's content to its stored form, in place.
+func (f *codecs) encodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
 	if len(buf.Data) > SizeMax {
 		rt.Break("block of %d bytes, at most %d", len(buf.Data), SizeMax)
 	}
-	packed, err := f.pack(ctx, buf)
+	packed, err := f.tryCompress(ctx, buf)
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +65,9 @@ func (f *codecs) form(ctx context.Context, buf *Buffer) ([]byte, error) {
 	return append(buf.Data, formPlain), nil
 }
 
-// pack compresses buf's content if compression is on and gains at least gainMin, and reports whether it did.
-func (f *codecs) pack(ctx context.Context, buf *Buffer) (bool, error) {
+// tryCompress compresses buf's content if compression is enabled and saves at least gainMin percent, and
+// reports whether it did.
+func (f *codecs) tryCompress(ctx context.Context, buf *Buffer) (bool, error) {
 	data := buf.Data
 	if !f.compress || len(data) < compressMin {
 		return false, nil
@@ -74,44 +77,45 @@ func (f *codecs) pack(ctx context.Context, buf *Buffer) (bool, error) {
 		return false, err
 	}
 	defer f.encoders.release(e)
-	if n := min(len(data), sampleSize); n < len(data) && gain(n, len(e.encode(data[:n]))) < gainMin {
+	if n := min(len(data), sampleSize); n < len(data) && gainPercent(n, len(e.encode(data[:n]))) < gainMin {
 		return false, nil
 	}
 	out := e.encode(data)
 	f.env.Charge(rt.Zstd, len(data))
-	if gain(len(data), len(out)) < gainMin {
+	if gainPercent(len(data), len(out)) < gainMin {
 		return false, nil
 	}
 	buf.Data = append(buf.mem[:0], out...)
 	return true, nil
 }
 
-// gain is the reduction from a to b, in per cent of a.
-func gain(a, b int) int { return (a - b) * 100 / a }
+// gainPercent returns the size reduction from a to b, as a percentage of a.
+func gainPercent(a, b int) int { return (a - b) * 100 / a }
 
-// verify checks that stored is the stored form of the block h.
+// verifyStored checks that stored is a valid stored form of block h.
 //
-// Errors: ErrCorrupt, that of ctx.
-func (f *codecs) verify(ctx context.Context, stored []byte, h Hash) error {
-	_, err := f.open(ctx, stored, h, nil)
+// Errors: ErrCorrupt, or the context's error.
+func (f *codecs) verifyStored(ctx context.Context, stored []byte, h Hash) error {
+	_, err := f.decodeAndVerify(ctx, stored, h, nil)
 	return err
 }
 
-// content returns the verified bytes of a stored block, in dst, which may be the memory of stored.
+// decodeStored verifies a stored block and returns its content. A compressed block is decompressed into dst,
+// which may overlap stored.
 //
-// Errors: as verify.
-func (f *codecs) content(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
-	return f.open(ctx, stored, h, dst[:0])
+// Errors: as verifyStored.
+func (f *codecs) decodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+	return f.decodeAndVerify(ctx, stored, h, dst[:0])
 }
 
-func (f *codecs) open(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
-	if len(stored) == 0 || len(stored) > SizeMax+trailer {
+func (f *codecs) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+	if len(stored) == 0 || len(stored) > SizeMax+trailerLen {
 		return nil, fmt.Errorf("block %v: %d bytes stored: %w", h, len(stored), ErrCorrupt)
 	}
-	body := stored[:len(stored)-trailer]
+	body := stored[:len(stored)-trailerLen]
 	switch form := stored[len(body)]; form {
 	case formPlain:
-		return body, f.check(body, h)
+		return body, f.checkHash(body, h)
 	case formZstd:
 	default:
 		return nil, fmt.Errorf("block %v: form %d: %w", h, form, ErrCorrupt)
@@ -125,13 +129,13 @@ func (f *codecs) open(ctx context.Context, stored []byte, h Hash, dst []byte) ([
 	if err != nil {
 		return nil, fmt.Errorf("block %v: %w: %w", h, ErrCorrupt, err)
 	}
-	if err := f.check(out, h); err != nil || dst == nil {
+	if err := f.checkHash(out, h); err != nil || dst == nil {
 		return nil, err
 	}
 	return append(dst, out...), nil
 }
 
-func (f *codecs) check(content []byte, h Hash) error {
+func (f *codecs) checkHash(content []byte, h Hash) error {
 	f.env.Charge(rt.BLAKE3, len(content))
 	if got := HashOf(content); got != h {
 		return fmt.Errorf("block %v: %d bytes hash to %v: %w", h, len(content), got, ErrCorrupt)
@@ -139,7 +143,7 @@ func (f *codecs) check(content []byte, h Hash) error {
 	return nil
 }
 
-// encoder compresses into its own memory, which is valid until the next call.
+// encoder compresses into an internal buffer, which is valid until the next call.
 type encoder struct {
 	zstd *zstd.Encoder
 	out  []byte
@@ -159,7 +163,7 @@ func (e *encoder) encode(data []byte) []byte {
 	return e.out
 }
 
-// decoder decompresses into its own memory, at most SizeMax bytes, which is valid until the next call.
+// decoder decompresses at most SizeMax bytes into an internal buffer, which is valid until the next call.
 type decoder struct {
 	zstd *zstd.Decoder
 	out  []byte
@@ -176,7 +180,7 @@ func newDecoder() *decoder {
 
 func (d *decoder) decode(packed []byte) ([]byte, error) { return d.zstd.DecodeAll(packed, d.out) }
 
-// coderPool hands out up to codersMax coders.
+// coderPool is a pool of at most codersMax encoders or decoders.
 type coderPool[T any] struct {
 	limit *rt.Semaphore
 	free  rt.Pool

@@ -1,17 +1,27 @@
-// Package block stores content: blocks of up to SizeMax bytes, addressed by their hash, on the replicas that
-// the layout gives to the hash.
+// Package block implements the replicated, content-addressed store for object data. A block is up to SizeMax
+// bytes, is addressed by the BLAKE3 hash of its content, and is stored, optionally compressed, on the
+// replicas that the cluster layout assigns to that hash. Identical blocks are stored once per replica.
 //
-// A block is kept because something refers to it: its references are rows on the replicas of the block
-// itself, stored by the same call that stores the block. The contract:
+// A block is kept for as long as it has a live reference ([Ref]). Each reference names an [Owner], such as an
+// object version, and is a replicated table row stored on the block's own replicas by the same call that
+// stores the block.
 //
-//  1. [Store.Put] returns only when block and reference are durable on a write quorum.
-//  2. Bytes are verified against their hash when they arrive at a replica and when they are read,
-//     compressed or not. A block that is already there is verified before a second copy of it is
-//     skipped.
-//  3. At one replica, everything about one hash is serialised: check, file, reference. The order is
-//     file (durable), then presence and reference in one transaction, then the answer.
-//  4. What a live reference here names is fetched from other replicas if it is not here, those with the
-//     fewest copies first ([Store.Missing] counts them); what no live reference names any more is removed
-//     after a while. [Store.Release] ends references.
-//  5. Buffers are counted: their number bounds the memory of all transfers of a node.
+// [Store] is the entry point. A node calls [RegisterTables], [New], [Store.Prepare] and [Store.Start].
+// Writers use [Store.Fill] and [Store.Put], readers use [Store.Get] and [Store.Deliver], and [Store.Release]
+// deletes references. Three background jobs maintain the local [Disk]: resync fetches missing blocks, removal
+// deletes unreferenced blocks, and scrub detects corruption.
+//
+// # Guarantees
+//
+//  1. [Store.Put] returns only when the block and its reference are durable on a write quorum.
+//  2. A block, compressed or not, is verified against its hash when a replica receives it and when it is
+//     read. A replica verifies its existing copy before it skips a duplicate write.
+//  3. A replica serializes all operations on one hash. A write first makes the file durable, then commits the
+//     presence record and the reference in one transaction, and only then responds.
+//  4. A replica fetches every block that has a live local reference but is not present, starting with the
+//     blocks that have the fewest copies; [Store.Missing] counts them. A block without live references is
+//     removed after a delay.
+//  5. All transfers use buffers from fixed-size pools, which bounds a node's memory use.
+//
+// DESIGN.md describes the invariants and protocols.
 package block

@@ -11,8 +11,8 @@ import (
 
 // Constants for tests outside the package.
 const (
-	RemoveDelay = removeDelay
-	ScrubEvery  = scrubEvery
+	RemoveDelay = defaultRemoveDelay
+	ScrubEvery  = scrubInterval
 	ScrubGrace  = scrubGrace
 )
 
@@ -20,7 +20,7 @@ const (
 var ResyncMax = resyncBackoff.Max
 
 // Known reports presence.
-func (s *Store) Known(h Hash) (bool, error) { return s.present(h) }
+func (s *Store) Known(h Hash) (bool, error) { return s.isPresent(h) }
 
 // Forget deletes the record of a present block, without a change to the queues.
 func (s *Store) Forget(ctx context.Context, h Hash) error {
@@ -47,7 +47,7 @@ func (s *Store) AwaitPending(ctx context.Context, pending ...Pending) error {
 
 // RefRow is the row of an owner's reference here.
 func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
-	err = s.tables.Local(h[:], func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 		v, ok, err := s.rows.refs.Get(r, o[:])
 		if err == nil && !ok {
 			err = errors.New("no such reference")
@@ -62,5 +62,5 @@ func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
 
 // Keep stores a block here, as a call of its coordinator does.
 func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref replica.Row, p migration.Plan) error {
-	return s.keep(ctx, h, append(data, 0), func() {}, ref, p)
+	return s.storeLocal(ctx, h, append(data, 0), func() {}, ref, p)
 }

@@ -16,62 +16,62 @@ import (
 )
 
 const (
-	// getTimeout bounds the fetch of one block from one replica.
+	// getTimeout is the timeout for fetching one block from one replica.
 	getTimeout = 60 * time.Second
-	// transferTime is added to the usual round trip. A fetch that has delivered nothing more in that time is
-	// hedged.
-	transferTime = 150 * time.Millisecond
+	// hedgeSlack is added to a replica's usual round-trip time to give the hedge delay. A fetch that makes no
+	// progress within that delay is hedged.
+	hedgeSlack = 150 * time.Millisecond
 )
 
-// fetchCall is the call for a block to one replica.
+// fetchCall is the state of one block fetch from one replica.
 type fetchCall struct {
-	buf     *Buffer // set before the call starts
-	started time.Duration
-	seen    int64 // bytes that had arrived from the replica at the last check
+	buf       *Buffer // set before the call starts
+	started   time.Duration
+	bytesSeen int64 // total bytes received from the replica at the last progress check
 }
 
-// start records the start of a call to a replica.
-func (s *Store) start(c *fetchCall, from rt.NodeID) {
+// beginCall records the start time and initial byte count of a fetch from a replica.
+func (s *Store) beginCall(c *fetchCall, from rt.NodeID) {
 	c.started = s.env.Now()
-	c.seen, _ = s.arrivedFrom(from)
+	c.bytesSeen, _ = s.transferStats(from)
 }
 
-// Get fetches a block, verified, from the replica that should deliver it soonest. It asks the next one when a
-// replica fails. It also does so, if memory is free, when a replica is silent or slower than usual (hedged
-// read). size is an upper bound of the content's size. The caller releases the buffer.
+// Get fetches and verifies a block, asking first the replica expected to be fastest. It tries the next
+// replica if one fails. If a buffer is free, it also sends a hedged request when a replica is unresponsive or
+// slower than usual. size is an upper bound on the content's size. The caller must release the buffer.
 //
-// Errors: *quorum.Error if no replica delivered it; rpc.ErrOverloaded, that of ctx.
+// Errors: *quorum.Error if no replica delivered the block; rpc.ErrOverloaded; the context's error.
 func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return nil, err
 	}
-	nodes := s.order(view.Targets())
+	nodes := s.orderForRead(view.Targets())
 	calls := make([]fetchCall, len(nodes))
 	if calls[0].buf, err = s.reading.acquire(ctx); err != nil {
 		return nil, err
 	}
-	s.start(&calls[0], nodes[0])
+	s.beginCall(&calls[0], nodes[0])
 	round := quorum.Start(s.quorum, nodes, 1, getTimeout,
 		func(ctx context.Context, from rt.NodeID) (*Buffer, error) {
-			return s.fill(ctx, h, from, size, calls[slices.Index(nodes, from)].buf)
+			return s.fetchInto(ctx, h, from, size, calls[slices.Index(nodes, from)].buf)
 		})
 	defer s.closeRound(round)
 	e := &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes)}
 	for asked := 1; ; {
-		reply, err := round.Next(ctx, s.topology.HedgeDelay(nodes[asked-1:asked])+transferTime)
+		reply, err := round.Next(ctx, s.topology.HedgeDelay(nodes[asked-1:asked])+hedgeSlack)
 		switch {
 		case errors.Is(err, rt.ErrTimeout):
-			if asked == len(nodes) || s.arriving(nodes[asked-1], &calls[asked-1]) {
+			if asked == len(nodes) || s.isProgressing(nodes[asked-1], &calls[asked-1]) {
 				continue
 			}
 			if calls[asked].buf = s.reading.tryAcquire(ctx); calls[asked].buf == nil {
-				continue // no memory for a second copy
+				continue // no buffer is free for a hedged request
 			}
 			s.env.Sometimes("block read hedged", true)
 			s.env.Count("block_hedges_total", 1)
 		case errors.Is(err, quorum.ErrAllAnswered):
-			s.quorum.Missed("read")
+			s.quorum.CountFailure("read")
 			return nil, e
 		case err != nil:
 			return nil, err
@@ -86,33 +86,33 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 				return nil, err
 			}
 		}
-		s.start(&calls[asked], nodes[asked])
+		s.beginCall(&calls[asked], nodes[asked])
 		asked++
-		round.More()
+		round.CallNext()
 	}
 }
 
-// arriving reports whether the block has not yet taken longer than usual, and bytes still arrive from its
-// replica. Those may be of this block or of one before it.
-func (s *Store) arriving(from rt.NodeID, c *fetchCall) bool {
-	arrived, usual := s.arrivedFrom(from)
-	comes := arrived > c.seen
-	c.seen = arrived
-	return comes && (usual == 0 || s.env.Now()-c.started < usual)
+// isProgressing reports whether a fetch is still within the replica's usual transfer time and bytes have
+// arrived from the replica since the last check. The bytes may belong to this block or to an earlier one.
+func (s *Store) isProgressing(from rt.NodeID, c *fetchCall) bool {
+	arrived, usual := s.transferStats(from)
+	progressed := arrived > c.bytesSeen
+	c.bytesSeen = arrived
+	return progressed && (usual == 0 || s.env.Now()-c.started < usual)
 }
 
-// closeRound cancels a round of Gets and releases the buffers of late answers.
+// closeRound cancels the remaining fetches of a round and releases the buffers of late responses.
 func (s *Store) closeRound(round *quorum.Round[*Buffer]) {
 	round.Close()
 	round.Drain(func(late *Buffer) { late.Release() })
 }
 
-// fill reads a block from one node into buf, verified, and returns buf. It releases buf on an error.
-func (s *Store) fill(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer) (*Buffer, error) {
+// fetchInto reads a block from one node into buf, verifies it, and returns buf. It releases buf on error.
+func (s *Store) fetchInto(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer) (*Buffer, error) {
 	filled := false
-	source, departed := s.beginFetch(from)
+	source, started := s.beginFetch(from)
 	defer func() {
-		s.endFetch(source, departed, filled)
+		s.endFetch(source, started, filled)
 		if !filled {
 			buf.Release()
 		}
@@ -120,12 +120,12 @@ func (s *Store) fill(ctx context.Context, h Hash, from rt.NodeID, size int64, bu
 	var stored []byte
 	var err error
 	if from == s.env.Self() {
-		stored, err = s.stored(ctx, h, buf.Data[:0])
+		stored, err = s.readStored(ctx, h, buf.Data[:0])
 	} else {
-		stored, err = s.receive(ctx, h, from, size, buf, &source.arrived)
+		stored, err = s.receiveStored(ctx, h, from, size, buf, &source.received)
 	}
 	if err == nil {
-		buf.Data, err = s.codecs.content(ctx, stored, h, buf.mem)
+		buf.Data, err = s.codecs.decodeStored(ctx, stored, h, buf.mem)
 	}
 	if errors.Is(err, ErrCorrupt) {
 		s.env.Error("a replica delivered a damaged block", "node", s.topology.Describe(from), "err", err)
@@ -142,12 +142,12 @@ func (s *Store) fill(ctx context.Context, h Hash, from rt.NodeID, size int64, bu
 	return buf, nil
 }
 
-// receive fetches a block's stored form from another node: in stripes if the node is far and enough parallel
-// connections are free, else whole.
-func (s *Store) receive(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer,
+// receiveStored fetches a block's stored form from another node. It uses a striped read if the node is
+// distant and enough parallel connections are free, and otherwise a single call.
+func (s *Store) receiveStored(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer,
 	arrived *atomic.Int64) ([]byte, error) {
-	if most := int(min(size, SizeMax)) + trailer; s.useStripes(from, stripes(most)) {
-		stored, err := s.receiveStripes(ctx, h, from, most, buf, arrived)
+	if maxLen := int(min(size, SizeMax)) + trailerLen; s.useStripes(from, stripeCount(maxLen)) {
+		stored, err := s.receiveStripes(ctx, h, from, maxLen, buf, arrived)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) || errors.Is(err, ErrCorrupt) {
 			return stored, err
 		}
@@ -158,23 +158,23 @@ func (s *Store) receive(ctx context.Context, h Hash, from rt.NodeID, size int64,
 		return nil, err
 	}
 	defer body.Close()
-	return readAll(buf.Data[:0], progress{body, arrived})
+	return readAll(buf.Data[:0], countingReader{body, arrived})
 }
 
-// progress counts the bytes that a reader returns.
-type progress struct {
+// countingReader adds the number of bytes read to a shared counter.
+type countingReader struct {
 	io.Reader
 	n *atomic.Int64
 }
 
 // Read implements io.Reader.
-func (p progress) Read(b []byte) (int, error) {
+func (p countingReader) Read(b []byte) (int, error) {
 	n, err := p.Reader.Read(b)
 	p.n.Add(int64(n))
 	return n, err
 }
 
-// readAll reads a stored block into dst, up to its capacity.
+// readAll reads a stored block into dst. It returns ErrCorrupt if the block exceeds the capacity of dst.
 func readAll(dst []byte, r io.Reader) ([]byte, error) {
 	for {
 		if len(dst) == cap(dst) {

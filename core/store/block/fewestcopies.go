@@ -9,12 +9,12 @@ import (
 	"granary/core/lib/kv"
 )
 
-// byFewestCopies returns up to limit blocks that some replica holds, those with the fewest copies first.
-// During a migration, blocks with equally few copies come in the order of its steps: a partition can leave
-// its old node only when its last block is here.
+// byFewestCopies returns up to limit queued blocks that some replica holds, those with the fewest copies
+// first. During a layout migration, ties are broken by migration step, because a partition can leave its old
+// node only after its last block has arrived here.
 func (s *Store) byFewestCopies(limit int) ([]Hash, error) {
-	page, err := s.ranked(rankUnknown+1, rankMany, limit)
-	parts := s.byStep()
+	page, err := s.listByRank(rankUnknown+1, rankMany, limit)
+	parts := s.migratingRanges()
 	if err != nil || len(page) == 0 || len(parts) == 0 {
 		return page, err
 	}
@@ -34,27 +34,28 @@ func (s *Store) byFewestCopies(limit int) ([]Hash, error) {
 		}
 		return nil
 	})
-	if len(ordered) == 0 { // the first blocks were repaired meanwhile
+	if len(ordered) == 0 { // the first blocks were repaired concurrently
 		return page, err
 	}
 	return ordered, err
 }
 
-// repairPart is a key range of the repair queue, of one partition.
-type repairPart struct {
+// repairKeyRange is the repair queue's key range for one partition, with that partition's migration step.
+type repairKeyRange struct {
 	step   int
 	lo, hi []byte
 }
 
-// byStep returns the ranges of this node's partitions that are migrating, in the order of their steps.
-func (s *Store) byStep() (parts []repairPart) {
+// migratingRanges returns the repair queue ranges of this node's migrating partitions, ordered by migration
+// step.
+func (s *Store) migratingRanges() (parts []repairKeyRange) {
 	s.topology.EachView(func(first, last layout.Prefix, v migration.View) {
 		if v.Step == 0 || !slices.Contains(v.Targets(), s.env.Self()) {
 			return
 		}
 		lo, hi := repairRange(first, last)
-		parts = append(parts, repairPart{v.Step, lo, hi})
+		parts = append(parts, repairKeyRange{v.Step, lo, hi})
 	})
-	slices.SortStableFunc(parts, func(a, b repairPart) int { return cmp.Compare(a.step, b.step) })
+	slices.SortStableFunc(parts, func(a, b repairKeyRange) int { return cmp.Compare(a.step, b.step) })
 	return parts
 }

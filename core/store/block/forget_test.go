@@ -19,7 +19,7 @@ import (
 // collectingCluster is a cluster of three that collects deleted references after a minute.
 func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 	c := newTestCluster(t, 3, o)
-	c.gc = table.GC{WriteMax: time.Minute, Every: 15 * time.Second}
+	c.gc = table.GC{WriteMax: time.Minute, Interval: 15 * time.Second}
 	for _, n := range c.nodes {
 		n.crash()
 		n.boot()
@@ -31,7 +31,7 @@ func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 func (h *testNode) references() (n int) {
 	h.c.T.Helper()
 	h.must(func(context.Context, *block.Store) error {
-		return inventory.Each(h.rows.Store, func(s inventory.Row) { n++ })
+		return inventory.ForEachRow(h.rows.Store, func(s inventory.Row) { n++ })
 	})
 	return n
 }
@@ -46,10 +46,10 @@ func (h *testNode) refRow(hash block.Hash, owner byte) (row replica.Row) {
 	return row
 }
 
-// TestReferencesGo: deleted references are collected on all replicas, and others stay. Then come a late
-// message of a coordinator with one of them, a copy from a replica, and a release of what is gone. None of
-// them leaves anything behind. A block that is stored again is present.
-func TestReferencesGo(t *testing.T) {
+// TestDeletedReferencesAreCollected: deleted references are collected on all replicas, and live ones are
+// kept. A late coordinator write, a stale row from a replica and a repeated release then leave no trace. A
+// block that is stored again is present.
+func TestDeletedReferencesAreCollected(t *testing.T) {
 	c := collectingCluster(t, sched.Options{Seed: 71, Shuffle: true})
 	a, b := c.nodes[0], c.nodes[1]
 	data, other := some(2, 4000)[0], some(2, 4000)[1]
@@ -80,8 +80,8 @@ func TestReferencesGo(t *testing.T) {
 		t.Errorf("a late block: %v", err)
 	}
 	err = b.do(func(ctx context.Context, _ *block.Store) error {
-		return b.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
-			_, err := rows(h[:]).Offer(replica.Unsynced, []replica.Row{late})
+		return b.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			_, err := rows(h[:]).MergeFrom(replica.Unsynced, []replica.Row{late})
 			return err
 		})
 	})
@@ -96,9 +96,9 @@ func TestReferencesGo(t *testing.T) {
 	c.wantAll(data, other)
 }
 
-// A store was rolled back to when a reference was live that all others have collected since. After its
-// bootstrap it has neither the reference nor the block.
-func TestStoryForgottenReferenceOfOldStore(t *testing.T) {
+// A store is rolled back to a time when a since collected reference was live. After bootstrapping, it has
+// neither the reference nor the block.
+func TestStoryRolledBackStoreDropsReference(t *testing.T) {
 	caught(t, "block: a collected reference keeps its block", func(t *testing.T, o sched.Options) (bad int) {
 		c := collectingCluster(t, o)
 		a, old := c.nodes[0], c.nodes[2]
@@ -126,7 +126,7 @@ func TestStoryForgottenReferenceOfOldStore(t *testing.T) {
 		for _, n := range c.nodes[:2] {
 			old.must(func(ctx context.Context, _ *block.Store) error {
 				_, err := old.rows.TakeOver(ctx, n.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
-					migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+					migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 				return err
 			})
 		}

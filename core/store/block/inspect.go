@@ -8,15 +8,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Inspect reads this node's copy of a block from its disk, and compares it with its hash. It returns nil if
-// the copy is whole, and a live reference keeps it. A damaged or vanished file is queued for repair.
+// Inspect reads this node's copy of a block from disk and verifies it against its hash. It returns nil if the
+// copy is intact and has a live reference. A corrupt or missing file is queued for repair.
 //
-// Errors: ErrNotFound; ErrCorrupt, also for a file that cannot be read; those of ctx and the store.
+// Errors: ErrNotFound; ErrCorrupt, also for an unreadable file; errors of the context and the metadata store.
 func (s *Store) Inspect(ctx context.Context, h Hash) error {
-	return s.withHash(ctx, h, func() error {
+	return s.withHashLock(ctx, h, func() error {
 		kept := false
-		err := s.tables.Local(h[:], func(r *replica.Reader) error {
-			live, err := s.rows.live(r)
+		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+			live, err := s.rows.hasLiveRef(r)
 			kept = live && r.Records().Get(presentKey(h)) != nil
 			return err
 		})
@@ -27,7 +27,7 @@ func (s *Store) Inspect(ctx context.Context, h Hash) error {
 		if err != nil {
 			return err
 		}
-		_, whole, err := s.verified(ctx, s.disk, h, buf)
+		_, whole, err := s.readVerified(ctx, s.disk, h, buf)
 		buf.Release()
 		if whole || err != nil && !errors.Is(err, ErrNotFound) {
 			return err

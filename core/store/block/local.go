@@ -15,22 +15,24 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// keyPresent is the prefix of the records of present blocks. The value is the stored size.
+// keyPresent is the key prefix of presence records, which list the blocks stored on this node. The value is
+// the stored size.
 var keyPresent = []byte("\x02block/present/")
 
 func presentKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
 
-// ErrNeedBody means that a replica was sent only a reference and does not hold the block.
+// ErrNeedBody means that a replica received a reference without the block's content, and does not have the
+// block.
 var ErrNeedBody = rpc.RegisterError("block.need_body", errors.New("the block is not here"))
 
-// hashLock serialises all work on one hash.
+// hashLock serializes all local operations on one hash.
 type hashLock struct {
 	mutex *rt.Mutex
 	users int
 }
 
-// withHash runs f while it holds the mutex of h on this node.
-func (s *Store) withHash(ctx context.Context, h Hash, f func() error) error {
+// withHashLock runs f while holding this node's lock for hash h.
+func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error {
 	s.lock.Lock()
 	l := s.hashes[h]
 	if l == nil {
@@ -57,88 +59,90 @@ func sizeRecord(size int) []byte { return binary.BigEndian.AppendUint64(nil, uin
 
 func sizeOf(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }
 
-func (s *Store) present(h Hash) (ok bool, err error) {
+func (s *Store) isPresent(h Hash) (ok bool, err error) {
 	key := presentKey(h)
 	err = s.kv.View(func(r kv.Reader) error { ok = r.Get(key) != nil; return nil })
 	return ok, err
 }
 
-// keep stores a block, already verified, and its reference, both durable. It checks the plan against the
-// fence before it writes the file, and again in the transaction of the reference.
+// storeLocal durably stores an already verified block and its reference on this node. It checks the plan
+// against the layout fence before writing the file, and again in the transaction that stores the reference.
 //
-// keep calls release once, as soon as it no longer needs stored. That is before the transaction, which cannot
-// be cancelled and would hold the caller's buffer for as long as the commit takes.
-func (s *Store) keep(ctx context.Context, h Hash, stored []byte, release func(), ref replica.Row,
+// It calls release exactly once, as soon as stored is no longer needed. This happens before the transaction,
+// which cannot be cancelled and would otherwise pin the caller's buffer until it commits.
+func (s *Store) storeLocal(ctx context.Context, h Hash, stored []byte, release func(), ref replica.Row,
 	p migration.Plan) error {
 	var once sync.Once
 	defer once.Do(release)
-	err := s.withHash(ctx, h, func() error {
+	err := s.withHashLock(ctx, h, func() error {
 		err := s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p); return err })
 		if err != nil {
 			return err
 		}
-		have, err := s.intact(ctx, h)
+		have, err := s.isIntact(ctx, h)
 		if err != nil {
 			return err
 		}
 		if have {
 			s.env.Sometimes("second copy of a block skipped", true)
 			once.Do(release)
-			return s.record(ctx, h, -1, ref, p)
+			return s.commitReference(ctx, h, -1, ref, p)
 		}
-		if err := s.room(); err != nil {
+		if err := s.checkSpace(); err != nil {
 			return err
 		}
 		if err := s.disk.Write(ctx, h, stored); err != nil {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}
 		once.Do(release)
-		err = s.record(ctx, h, len(stored), ref, p)
+		err = s.commitReference(ctx, h, len(stored), ref, p)
 		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) {
-			// nothing was recorded, so the file must go too
-			err = errors.Join(err, s.discard(ctx, h))
+			// the transaction was refused, so remove the file as well
+			err = errors.Join(err, s.removeUnrecorded(ctx, h))
 		}
 		return err
 	})
 	if err != nil {
-		s.arrived(h, err)
+		s.notifyWaiters(h, err)
 	}
 	return err
 }
 
-// discard removes the file of a block that is not recorded as present. Under the hash's mutex.
-func (s *Store) discard(ctx context.Context, h Hash) error {
-	if here, err := s.present(h); err != nil || here {
+// removeUnrecorded removes a block's file unless the block is recorded as present. The caller must hold the
+// hash lock.
+func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
+	if here, err := s.isPresent(h); err != nil || here {
 		return err
 	}
 	return s.disk.Remove(ctx, h)
 }
 
-// refer stores a reference, durably, if the block is present and whole; else it fails with ErrNeedBody.
-func (s *Store) refer(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
-	return s.withHash(ctx, h, func() error {
-		have, err := s.intact(ctx, h)
+// referLocal durably stores a reference on this node if the block is present and intact. Otherwise it returns
+// ErrNeedBody.
+func (s *Store) referLocal(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
+	return s.withHashLock(ctx, h, func() error {
+		have, err := s.isIntact(ctx, h)
 		if err != nil {
 			return err
 		}
 		if !have {
 			return fmt.Errorf("block %v: %w", h, ErrNeedBody)
 		}
-		return s.record(ctx, h, -1, ref, p)
+		return s.commitReference(ctx, h, -1, ref, p)
 	})
 }
 
-// record commits the block's presence, unless size < 0, and then the reference, in one transaction. Presence
-// comes first, so that the merge of the reference does not queue a repair.
-func (s *Store) record(ctx context.Context, h Hash, size int, ref replica.Row, p migration.Plan) error {
+// commitReference commits the block's presence record, unless size is negative, and the reference in one
+// transaction. Presence is written first so that merging the reference does not queue a repair.
+func (s *Store) commitReference(ctx context.Context, h Hash, size int, ref replica.Row, p migration.Plan) error {
 	was := false
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		if _, err := migration.AdmitWrite(s.env, tx.Records(), p); err != nil {
 			return err
 		}
 		if size >= 0 {
-			var why reason
+			var why repairCause
 			was, why = unqueueRepair(tx.Records(), h)
 			if err := s.recordPresent(tx, h, size, why); err != nil {
 				return err
@@ -147,9 +151,9 @@ func (s *Store) record(ctx context.Context, h Hash, size int, ref replica.Row, p
 		return s.tables.MergeUnvoted(tx, []replica.Row{ref})
 	})
 	if err == nil {
-		s.arrived(h, nil)
+		s.notifyWaiters(h, nil)
 		if was {
-			s.resync.dequeued()
+			s.resync.countDequeued()
 		}
 	}
 	refusal := (*replica.Refusal)(nil)
@@ -159,9 +163,9 @@ func (s *Store) record(ctx context.Context, h Hash, size int, ref replica.Row, p
 	return err
 }
 
-// intact reports whether the block is recorded as present and its bytes match its hash.
-func (s *Store) intact(ctx context.Context, h Hash) (bool, error) {
-	here, err := s.present(h)
+// isIntact reports whether the block is recorded as present and its file matches its hash.
+func (s *Store) isIntact(ctx context.Context, h Hash) (bool, error) {
+	here, err := s.isPresent(h)
 	if err != nil || !here {
 		return false, err
 	}
@@ -172,7 +176,7 @@ func (s *Store) intact(ctx context.Context, h Hash) (bool, error) {
 	defer buf.Release()
 	stored, err := s.disk.Read(ctx, h, buf.Data[:0])
 	if err == nil {
-		err = s.codecs.verify(ctx, stored, h)
+		err = s.codecs.verifyStored(ctx, stored, h)
 	}
 	switch {
 	case err == nil:

@@ -15,32 +15,32 @@ import (
 )
 
 const (
-	// LostMax is how many blocks Lost returns, and MarkLost accepts, at once.
-	LostMax = haveMax
-	// lostRefsMax is how many references a LostBlock has.
+	// LostMax is the maximum number of blocks per call of ListLost or MarkLost.
+	LostMax = haveBatchMax
+	// lostRefsMax is the maximum number of references reported per LostBlock.
 	lostRefsMax = 64
-	// seekTimeout bounds the time in which a member searches its disks.
-	seekTimeout = time.Minute
+	// searchTimeout is the time a cluster member has to search its disks for blocks.
+	searchTimeout = time.Minute
 )
 
-// ErrLost means that a block was marked lost: no member of the cluster had it.
+// ErrLost means that an operator marked the block as lost because no cluster member had a copy.
 var ErrLost = rpc.RegisterError("block.lost", errors.New("the block is marked lost: no node has it"))
 
-// errHere means that a block cannot be marked lost, because it is present.
-var errHere = rpc.RegisterError("block.here", errors.New("the block is not lost: it is here"))
+// errBlockPresent means that a block cannot be marked lost because a replica has it.
+var errBlockPresent = rpc.RegisterError("block.here", errors.New("the block is not lost: it is here"))
 
-// LostBlock is a block with live references on this node, and without a copy on any reachable replica.
+// LostBlock is a block that has live references on this node but no copy on any reachable replica.
 type LostBlock struct {
 	Hash Hash
-	// MarkedLost says that the block is not counted as missing any more.
+	// MarkedLost is set if MarkLost has marked the block, so that it no longer counts as missing.
 	MarkedLost bool
-	// Refs are its live references here, at most lostRefsMax.
+	// Refs are the block's live references on this node, at most 64.
 	Refs []Ref
 }
 
-// Unavailable counts the blocks that have live references on this node, have no copy on any reachable
-// replica, and are not marked lost.
-func (s *Store) Unavailable() (int64, error) {
+// CountUnavailable returns the number of blocks that have live references on this node, have no copy on any
+// reachable replica, and are not marked lost.
+func (s *Store) CountUnavailable() (int64, error) {
 	gone, err := s.countRank(rankConfirmedMissing)
 	if err != nil {
 		return 0, err
@@ -49,13 +49,13 @@ func (s *Store) Unavailable() (int64, error) {
 	return gone + silent, err
 }
 
-// Lost lists up to LostMax blocks that have live references on this node and no copy on any reachable
-// replica. They are in the order of their hashes, after a hash, and include those marked lost.
-func (s *Store) Lost(after Hash) ([]LostBlock, error) {
+// ListLost returns up to LostMax blocks that have live references on this node and no copy on any reachable
+// replica, including blocks already marked lost. The list is in hash order and starts after the given hash.
+func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 	var list []LostBlock
-	for _, r := range []rank{rankConfirmedMissing, rankMarkedLost, rankUnavailable} {
+	for _, r := range []repairRank{rankConfirmedMissing, rankMarkedLost, rankUnavailable} {
 		lo := append(rankKey(r, after), 0)
-		page, err := s.rankedIn(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), LostMax)
+		page, err := s.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), LostMax)
 		if err != nil {
 			return nil, err
 		}
@@ -67,10 +67,10 @@ func (s *Store) Lost(after Hash) ([]LostBlock, error) {
 	list = list[:min(len(list), LostMax)]
 	for i := range list {
 		b := &list[i]
-		err := s.tables.Local(b.Hash[:], func(r *replica.Reader) error {
+		err := s.tables.ViewLocal(b.Hash[:], func(r *replica.Reader) error {
 			return s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
-				if v.live() {
-					b.Refs = append(b.Refs, v.ref(owner))
+				if v.isLive() {
+					b.Refs = append(b.Refs, v.toRef(owner))
 				}
 				return len(b.Refs) < lostRefsMax
 			})
@@ -82,28 +82,28 @@ func (s *Store) Lost(after Hash) ([]LostBlock, error) {
 	return list, nil
 }
 
-// MarkLost marks blocks lost that no member of the cluster holds. A node that takes over references to them
-// does not count them as missing any more. Nothing is deleted: objects that refer to them stay, and reading
-// them fails with ErrLost. A copy that turns up later is fetched like any other. For each block, the result
-// is nil or why it was not marked.
+// MarkLost marks blocks that no cluster member holds as lost. They then no longer count as missing, even on a
+// node that later takes over their references. No data is deleted: objects that reference the blocks remain,
+// and reading them fails with ErrLost. A copy that reappears later is resynced as usual. The result has one
+// entry per block: nil, or the reason why the block was not marked.
 //
-// A block is marked only if every member, except those marked lost themselves, has searched all its disks and
-// has no whole file of it. A silent member, or one with a disk out of use, may have the last copy.
+// A block is marked only if every member that is not itself marked lost has searched all its disks and found
+// no intact copy, because an unresponsive member or an offline disk may hold the last one.
 //
-// Errors: which members have not answered, or that the marks reached no write quorum. Then any of the blocks
-// may have been marked or not, and the call can be repeated.
+// Errors: members did not respond, or the marks did not reach a write quorum. Any subset of the blocks may
+// then be marked, and the call can be repeated.
 func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 	if len(hashes) > LostMax {
 		return nil, fmt.Errorf("%d blocks, at most %d at once: %w", len(hashes), LostMax, rpc.ErrMalformed)
 	}
-	why, err := s.seekAtAll(ctx, hashes)
+	rejections, err := s.searchAllMembers(ctx, hashes)
 	if err != nil {
 		return nil, err
 	}
-	var at []Hash // by row
+	var rowHashes []Hash // the block of each element of rows
 	var rows []replica.Row
 	for i, h := range hashes {
-		if why[i] != nil {
+		if rejections[i] != nil {
 			continue
 		}
 		lost, err := s.lostRows(h)
@@ -111,28 +111,28 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 			return nil, err
 		}
 		if len(lost) == 0 {
-			why[i] = errors.New("this node has no reference to it")
+			rejections[i] = errors.New("this node has no reference to it")
 		}
 		for _, row := range lost {
-			at, rows = append(at, h), append(rows, row)
+			rowHashes, rows = append(rowHashes, h), append(rows, row)
 		}
 	}
-	for len(at) > 0 {
-		n := min(len(at), releaseMax)
-		if err := s.sendLostMarks(ctx, at[:n], rows[:n]); err != nil {
+	for len(rowHashes) > 0 {
+		n := min(len(rowHashes), releaseBatchMax)
+		if err := s.sendLostMarks(ctx, rowHashes[:n], rows[:n]); err != nil {
 			return nil, err
 		}
-		at, rows = at[n:], rows[n:]
+		rowHashes, rows = rowHashes[n:], rows[n:]
 	}
-	return why, nil
+	return rejections, nil
 }
 
-// lostRows are this node's live references to a block, marked lost.
+// lostRows returns this node's live references to a block, with the lost mark set.
 func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
-	err = s.tables.Local(h[:], func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 		var failed error
 		err := s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
-			if !v.live() {
+			if !v.isLive() {
 				return true
 			}
 			v.Lost |= 1
@@ -145,16 +145,17 @@ func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
 	return rows, err
 }
 
-// seekAtAll asks every member which of the blocks it holds. For each block it returns who has it, or nil.
-func (s *Store) seekAtAll(ctx context.Context, hashes []Hash) ([]error, error) {
-	members := s.topology.Holders()
+// searchAllMembers asks every cluster member to search its disks for the blocks. For each block it returns an
+// error naming a member that has a copy, or nil.
+func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, error) {
+	members := s.topology.DataHolders()
 	req := &haveRequest{}
 	for _, h := range hashes {
 		req.Hashes = append(req.Hashes, h[:])
 	}
 	have, failed := make([]*haveResponse, len(members)), make([]error, len(members))
 	err := rt.Each(ctx, s.env, "seek", len(members), len(members), func(ctx context.Context, i int) error {
-		ctx, cancel := s.env.WithTimeout(ctx, seekTimeout)
+		ctx, cancel := s.env.WithTimeout(ctx, searchTimeout)
 		defer cancel()
 		resp, err := methodSeek.Call(ctx, s.endpoint, members[i], req)
 		if err == nil && len(resp.Have) != len(hashes) {
@@ -169,35 +170,35 @@ func (s *Store) seekAtAll(ctx context.Context, hashes []Hash) ([]error, error) {
 	if err := errors.Join(append(failed, err)...); err != nil {
 		return nil, err
 	}
-	why := make([]error, len(hashes))
+	rejections := make([]error, len(hashes))
 	for i, resp := range have {
 		for n, has := range resp.Have {
 			if has != 0 {
-				why[n] = fmt.Errorf("%s has it", s.topology.Describe(members[i]))
+				rejections[n] = fmt.Errorf("%s has it", s.topology.Describe(members[i]))
 			}
 		}
 	}
-	return why, nil
+	return rejections, nil
 }
 
-// methodSeek goes from the node that declares blocks lost to every node: it tells which of the blocks are
-// on its disks, whatever its records say.
+// methodSeek is sent to every member before blocks are marked lost, to ask which of them are on its disks,
+// regardless of its presence records.
 var methodSeek = rpc.NewMethod[haveRequest, haveResponse]("block.seek", rpc.Meta)
 
-// handleSeek searches the disks of this node for blocks, whatever its records say. It fails while a disk is
-// not in use.
+// handleSeek searches this node's disks for blocks, ignoring presence records. It fails if any disk is
+// offline.
 func (s *Store) handleSeek(ctx context.Context, _ rt.NodeID, req *haveRequest) (*haveResponse, error) {
-	hashes, err := hashesOf(req.Hashes, haveMax)
+	hashes, err := parseHashes(req.Hashes, haveBatchMax)
 	if err != nil {
 		return nil, err
 	}
-	if absent := Absent(s.Parts()); len(absent) > 0 {
+	if absent := OfflineDisks(s.Parts()); len(absent) > 0 {
 		return nil, errors.Join(absent...)
 	}
 	resp := &haveResponse{Have: make([]byte, len(hashes))}
 	for i, h := range hashes {
-		err := s.withHash(ctx, h, func() error {
-			whole, err := s.seek(ctx, h)
+		err := s.withHashLock(ctx, h, func() error {
+			whole, err := s.searchDisks(ctx, h)
 			if whole {
 				resp.Have[i] = 1
 			}
@@ -210,11 +211,11 @@ func (s *Store) handleSeek(ctx context.Context, _ rt.NodeID, req *haveRequest) (
 	return resp, nil
 }
 
-// seek reports whether a whole file of a block is here. It has scrub check a block that is not. Under the
-// hash's mutex.
+// searchDisks reports whether a local disk has an intact file for the block, and asks the scrub to check a
+// corrupt one. The caller must hold the hash lock.
 //
-// Errors: those of the disk, which may still return the block later.
-func (s *Store) seek(ctx context.Context, h Hash) (whole bool, err error) {
+// Errors: disk errors, since the disk may still return the block later.
+func (s *Store) searchDisks(ctx context.Context, h Hash) (whole bool, err error) {
 	buf, err := s.checking.acquire(ctx)
 	if err != nil {
 		return false, err
@@ -222,7 +223,7 @@ func (s *Store) seek(ctx context.Context, h Hash) (whole bool, err error) {
 	defer buf.Release()
 	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
 	if err == nil {
-		err = s.codecs.verify(ctx, stored, h)
+		err = s.codecs.verifyStored(ctx, stored, h)
 	}
 	if err == nil || ctx.Err() != nil {
 		return err == nil, err
@@ -234,24 +235,24 @@ func (s *Store) seek(ctx context.Context, h Hash) (whole bool, err error) {
 	return false, err
 }
 
-// markLostRequest carries references that mark their blocks lost.
+// markLostRequest carries reference rows that have the lost mark set.
 type markLostRequest struct {
 	Hashes [][]byte       `cbor:"1,keyasint"`
-	Rows   []replica.Row  `cbor:"2,keyasint"` // one for each
+	Rows   []replica.Row  `cbor:"2,keyasint"` // one row per hash
 	Plan   migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
 type markLostResponse struct{}
 
-// methodMarkLost goes from the node that declares blocks lost to a replica of a block: it marks references
-// whose blocks no member has.
+// methodMarkLost is sent to the replicas of blocks that no member holds, to set the lost mark on their
+// references.
 var methodMarkLost = rpc.NewMethod[markLostRequest, markLostResponse]("block.give_up", rpc.Meta)
 
-// sendLostMarks sends marks to the replicas of their blocks.
+// sendLostMarks writes the marked reference rows to a write quorum of their blocks' replicas.
 func (s *Store) sendLostMarks(ctx context.Context, at []Hash, rows []replica.Row) error {
-	return s.mark(ctx, at, func(ctx context.Context, to share) error {
+	return s.updateReferences(ctx, at, func(ctx context.Context, to replicaBatch) error {
 		req := &markLostRequest{Plan: to.plan}
-		for _, i := range to.at {
+		for _, i := range to.indexes {
 			req.Hashes, req.Rows = append(req.Hashes, at[i][:]), append(req.Rows, rows[i])
 		}
 		_, err := methodMarkLost.Call(ctx, s.endpoint, to.node, req)
@@ -261,16 +262,16 @@ func (s *Store) sendLostMarks(ctx context.Context, at []Hash, rows []replica.Row
 
 func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRequest) (*markLostResponse,
 	error) {
-	hashes, err := hashesOf(req.Hashes, releaseMax)
+	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
 	if err != nil {
 		return nil, err
 	}
 	if len(req.Rows) != len(hashes) {
 		return nil, fmt.Errorf("%d rows for %d blocks: %w", len(req.Rows), len(hashes), rpc.ErrMalformed)
 	}
-	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
+	return nil, s.changeFenced(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
 		if tx.Records().Get(presentKey(hashes[i])) != nil {
-			return fmt.Errorf("block %v: %w", hashes[i], errHere)
+			return fmt.Errorf("block %v: %w", hashes[i], errBlockPresent)
 		}
 		if err := tx.ApplyRows(req.Rows[i : i+1]); err != nil {
 			return err
@@ -279,19 +280,19 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 	})
 }
 
-// stored reads the stored form of a block from the disk.
+// readStored reads a block's stored form from the local disk.
 //
-// Errors: those of the disk; ErrLost instead of ErrNotFound for a block marked lost.
-func (s *Store) stored(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
+// Errors: as Disk.Read, but ErrLost instead of ErrNotFound for a block marked lost.
+func (s *Store) readStored(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
 	stored, err := s.disk.Read(ctx, h, dst)
-	if errors.Is(err, ErrNotFound) && s.markedLost(h) {
+	if errors.Is(err, ErrNotFound) && s.isMarkedLost(h) {
 		err = fmt.Errorf("block %v: %w", h, ErrLost)
 	}
 	return stored, err
 }
 
-// markedLost reports whether a block is marked lost, as far as this node knows.
-func (s *Store) markedLost(h Hash) (lost bool) {
+// isMarkedLost reports whether this node's repair queue has the block marked as lost.
+func (s *Store) isMarkedLost(h Hash) (lost bool) {
 	err := s.kv.View(func(r kv.Reader) error {
 		why, needed := repairReason(r, h)
 		lost = needed && why == reasonMarkedLost

@@ -22,7 +22,7 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 	for _, n := range c.nodes[:3] {
 		ids = append(ids, n.ID)
 	}
-	c.View = migration.View{Layout: 1, Live: []layout.Set{layout.Majority(1, ids)}}
+	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, ids)}}
 	if err := c.nodes[0].put(data, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 func (h *testNode) lost() (list []block.LostBlock) {
 	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
-		list, err = s.Lost(block.Hash{})
+		list, err = s.ListLost(block.Hash{})
 		return err
 	})
 	return list
@@ -85,9 +85,9 @@ func (h *testNode) read(hash block.Hash) error {
 	})
 }
 
-// A block without copies is not counted as missing once it was marked lost: on no node, not even on one that
-// takes the references over later, nor after a restart. Reading it says so. Nothing is deleted, and an upload
-// of the same content restores it everywhere.
+// A block marked lost no longer counts as missing on any node, including one that takes over its references
+// later or restarts. Reading it returns ErrLost. No data is deleted, and uploading the same content restores
+// the block everywhere.
 func TestMarkLost(t *testing.T) {
 	c, data := clusterWithLostBlock(t, sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 30})
 	h, a, late := block.HashOf(data), c.nodes[0], c.nodes[3]
@@ -125,7 +125,7 @@ func TestMarkLost(t *testing.T) {
 	}
 }
 
-// A member that does not answer may have the block, and so may a disk that is not in use.
+// MarkLost fails if a member does not respond or a disk is offline, since either may hold the block.
 func TestMarkLostNeedsEveryAnswer(t *testing.T) {
 	c, data := clusterWithLostBlock(t, sched.Options{Seed: 2})
 	h, a, other := block.HashOf(data), c.nodes[0], c.nodes[4]
@@ -151,7 +151,7 @@ func TestMarkLostNeedsEveryAnswer(t *testing.T) {
 	}
 }
 
-// A former replica, which no layout names any more, still has the file: the block is not lost.
+// A block is not lost if a former replica, which is in no current layout, still has its file.
 func TestStoryFormerOwnerHasTheBlock(t *testing.T) {
 	caught(t, "block: marked lost without asking all", func(t *testing.T, o sched.Options) (bad int) {
 		c, data := clusterWithLostBlock(t, o)
@@ -166,8 +166,8 @@ func TestStoryFormerOwnerHasTheBlock(t *testing.T) {
 	})
 }
 
-// The file of a block that was marked lost turns up. Its node clears the mark, and a node that takes the
-// references over waits for the block again.
+// When the file of a block marked lost reappears, its node clears the mark, and a node that takes over the
+// references waits for the block again.
 func TestStoryMarkedLostAndFound(t *testing.T) {
 	const mutant = "block: a lost mark stays"
 	caught(t, mutant, func(t *testing.T, o sched.Options) (bad int) {

@@ -2,33 +2,34 @@ package block
 
 import "fmt"
 
-// Part is one disk of a MultiDisk.
+// Part describes one member disk of a MultiDisk.
 type Part struct {
-	ID   string // names the disk for ever; empty only for an unknown disk
-	Name string // its path, for messages
+	ID   string // permanent identifier; empty only for an unknown disk
+	Name string // path of the disk, for messages
 	Disk Disk   // nil if it could not be opened
-	// Failed is why the disk is not in use; nil for a disk in use.
+	// Failed is the reason why the disk is offline, or nil if the disk is in use.
 	Failed error
-	// Weight is its share of the blocks, in bytes. 0: its blocks are moved to the other disks.
+	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
+	// the other disks.
 	Weight int64
 }
 
-// MultiDisk is a Disk made of several. Read finds a block on any disk in use. Write stores it on its home,
-// and removes it from the others.
+// MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
+// a block on its home disk and removes it from the others.
 type MultiDisk interface {
 	Disk
-	// Parts returns the current disks, in an order that does not change.
+	// Parts returns the current state of the member disks, in a stable order.
 	Parts() []Part
-	// Home is the index in Parts of the disk that a block belongs on; -1 if none is in use.
+	// Home returns the index in Parts of the disk on which a block belongs, or -1 if no disk is in use.
 	Home(Hash) int
-	// Watch calls f, which must not block, whenever a disk fails. There is one watcher.
+	// Watch registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
 	Watch(f func())
 }
 
-// soleDisk is the id of a disk that is alone.
+// soleDisk is the ID and name of a node's disk if it is not a MultiDisk.
 const soleDisk = "the disk"
 
-// Parts are the disks of this node.
+// Parts returns this node's disks.
 func (s *Store) Parts() []Part {
 	if p, ok := s.disk.(MultiDisk); ok {
 		return p.Parts()
@@ -36,20 +37,21 @@ func (s *Store) Parts() []Part {
 	return []Part{{ID: soleDisk, Name: soleDisk, Disk: s.disk, Weight: 1}}
 }
 
-// home is the index in Parts of the disk that a block belongs on.
-func (s *Store) home(h Hash) int {
+// homeDisk returns the index in Parts of the disk on which a block belongs.
+func (s *Store) homeDisk(h Hash) int {
 	if p, ok := s.disk.(MultiDisk); ok {
 		return p.Home(h)
 	}
 	return 0
 }
 
-// Absent returns, for each disk that is not in use, its path and the reason, in the order of parts.
-func Absent(parts []Part) (why []error) {
+// OfflineDisks returns one error for each offline disk in parts, in order, with the disk's path and the
+// cause.
+func OfflineDisks(parts []Part) (errs []error) {
 	for _, p := range parts {
 		if p.Failed != nil {
-			why = append(why, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))
+			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))
 		}
 	}
-	return why
+	return errs
 }

@@ -14,25 +14,26 @@ import (
 	"granary/core/store/table"
 )
 
-// Pending is a block that lacks one copy for its write quorum. Copies are on their way to Holders, and any
-// one of them makes it durable.
+// Pending describes a block that is one copy short of its write quorum. Copies are in flight to Holders, and
+// any one of them makes the block durable.
 type Pending struct {
 	Hash    Hash           `cbor:"1,keyasint"`
 	Owner   Owner          `cbor:"2,keyasint"`
 	Holders []rt.NodeID    `cbor:"3,keyasint"`
-	Plan    migration.Plan `cbor:"4,keyasint,omitzero"` // of the write
+	Plan    migration.Plan `cbor:"4,keyasint,omitzero"` // layout plan under which the block is being written
 }
 
 // MarshalPending encodes pending blocks as the preconditions of table.Speculative.
 func MarshalPending(pending []Pending) ([]byte, error) { return codec.Marshal(pending) }
 
 const (
-	// pendingMax and holdersMax bound the preconditions of one write.
+	// pendingMax and holdersMax limit the pending blocks per speculative write and the holders per pending
+	// block.
 	pendingMax = 64
 	holdersMax = 64
-	// heldMax bounds the calls that wait here for blocks. It is half of the calls that one peer may have in
-	// progress (rpc.Config), so that its other calls are not refused.
-	heldMax = 512
+	// heldCallsMax limits the methodHeld calls waiting on this node. It is half of the concurrent calls
+	// allowed per peer (see rpc.Config), so that they cannot crowd out a peer's other calls.
+	heldCallsMax = 512
 )
 
 type heldRequest struct {
@@ -43,25 +44,27 @@ type heldRequest struct {
 
 type heldResponse struct{}
 
-// methodHeld goes from a replica of an object's row to one of its block: it answers when the block is
-// durable there, so that a speculative write may commit.
+// methodHeld is sent by a replica of an object row to a replica of one of its blocks. It returns once the
+// block is durable there, so that a speculative write can commit.
 var methodHeld = rpc.NewMethod[heldRequest, heldResponse]("block.held", rpc.Meta)
 
-// pendingOf reports whether a block lacks exactly one copy and all replicas that may still store it are far.
-// A near replica answers the coordinator as soon as it could answer anybody else.
+// pendingOf reports whether a block is exactly one copy short of its quorum and all outstanding replicas are
+// distant. Speculation gains no time with a nearby replica, which can respond to the coordinator as quickly
+// as to any other node.
 func (s *Store) pendingOf(h Hash, owner Owner, view migration.View, tally *quorum.Tally) (p Pending,
 	ok bool) {
-	if len(view.Live) != 1 || tally.Got() == 0 || tally.Got() != view.Live[0].Write-1 {
+	if len(view.Live) != 1 || tally.StoredCount() == 0 || tally.StoredCount() != view.Live[0].Write-1 {
 		return p, false
 	}
 	left := slices.DeleteFunc(slices.Clone(view.Targets()), tally.Answered)
-	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.far(n) })
+	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.isFar(n) })
 	return Pending{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }
 
-// awaitPending waits until the blocks that a row refers to are durable. It asks the replicas of this zone.
+// awaitPending waits until the pending blocks of a speculative write are durable, by asking their replicas in
+// this node's zone.
 //
-// Errors: table.ErrPrecondition if this zone has no replica of a block.
+// Errors: table.ErrPrecondition if a block has no outstanding replica in this zone.
 func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	var pending []Pending
 	if err := codec.Unmarshal(needs, &pending); err != nil {
@@ -85,7 +88,7 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 			_, err := methodHeld.Call(ctx, s.endpoint, near[i],
 				&heldRequest{Hash: p.Hash, Owner: p.Owner, Plan: p.Plan})
 			if err != nil {
-				group.Cancel() // the others do not matter any more
+				group.Cancel() // one failure decides the outcome
 			}
 			return err
 		})
@@ -93,62 +96,63 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	return group.Wait()
 }
 
-// handleHeld answers when a block and its owner's reference are durable here under the coordinator's plan. A
-// copy that was stored under a newer layout, behind its fence, does not count towards the plan's quorum.
+// handleHeld waits until a block and its owner's reference are durable on this node under the coordinator's
+// plan. A copy stored behind the fence of a newer layout does not count toward that plan's quorum.
 //
-// Errors: table.ErrPrecondition, ErrReferenceDeleted, migration.ErrOldLayout, or the error of the attempt to
-// store the block.
+// Errors: table.ErrPrecondition, ErrReferenceDeleted, migration.ErrOldLayout, or the error from storing the
+// block.
 func (s *Store) handleHeld(ctx context.Context, _ rt.NodeID, req *heldRequest) (*heldResponse, error) {
 	if !s.heldCalls.TryAcquire(1) {
 		return nil, table.ErrPrecondition
 	}
 	defer s.heldCalls.Release(1)
 	for {
-		arrival := s.arrival(req.Hash)
-		held, err := s.holds(req.Hash, req.Owner, req.Plan)
+		arrival := s.addWaiter(req.Hash)
+		held, err := s.isDurable(req.Hash, req.Owner, req.Plan)
 		if err == nil && !held {
 			_, err = arrival.Get(ctx)
 		}
-		s.endArrival(req.Hash)
+		s.removeWaiter(req.Hash)
 		if err != nil || held {
 			return nil, err
 		}
 	}
 }
 
-// arrivals are the calls that wait for a block to be stored here.
-type arrivals struct {
-	next  *rt.Future[struct{}] // set by the next attempt to store the block
+// blockWaiters tracks the calls that are waiting for one block to be stored on this node.
+type blockWaiters struct {
+	next  *rt.Future[struct{}] // set when the next attempt to store the block ends
 	users int
 }
 
-// arrival returns a future that is set when the next attempt to store the block ends. The caller ends its
-// interest with endArrival.
-func (s *Store) arrival(h Hash) *rt.Future[struct{}] {
+// addWaiter returns a future that is set when the next attempt to store the block ends. The caller must then
+// call removeWaiter.
+func (s *Store) addWaiter(h Hash) *rt.Future[struct{}] {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	a := s.arrivals[h]
+	a := s.waiters[h]
 	if a == nil {
-		a = &arrivals{next: rt.NewFuture[struct{}](s.env)}
-		s.arrivals[h] = a
+		a = &blockWaiters{next: rt.NewFuture[struct{}](s.env)}
+		s.waiters[h] = a
 	}
 	a.users++
 	return a.next
 }
 
-func (s *Store) endArrival(h Hash) {
+func (s *Store) removeWaiter(h Hash) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	a := s.arrivals[h]
+	a := s.waiters[h]
 	if a.users--; a.users == 0 {
-		delete(s.arrivals, h)
+		delete(s.waiters, h)
 	}
 }
 
-// arrived tells the waiting calls that a reference to the block is durable here, or why the attempt failed.
-func (s *Store) arrived(h Hash, err error) {
+// notifyWaiters wakes the calls waiting for block h. err is nil if a reference to the block is now durable on
+// this node, and otherwise the cause of the failure.
+func (s *Store) notifyWaiters(h Hash, err error) {
 	s.lock.Lock()
-	a := s.arrivals[h]
+	a := s.waiters[h]
 	var next *rt.Future[struct{}]
 	if a != nil {
 		next, a.next = a.next, rt.NewFuture[struct{}](s.env)
@@ -159,16 +163,16 @@ func (s *Store) arrived(h Hash, err error) {
 	}
 }
 
-// holds reports whether a block and its owner's reference are durable here.
+// isDurable reports whether a block and its owner's reference are durable on this node.
 //
-// Errors: ErrReferenceDeleted; migration.ErrOldLayout if the plan is too old.
-func (s *Store) holds(h Hash, owner Owner, p migration.Plan) (held bool, err error) {
+// Errors: ErrReferenceDeleted; migration.ErrOldLayout if the plan is outdated.
+func (s *Store) isDurable(h Hash, owner Owner, p migration.Plan) (held bool, err error) {
 	err = s.kv.View(func(r kv.Reader) error {
 		if _, err := migration.AdmitWrite(s.env, r, p); err != nil {
 			return err
 		}
 		ref, ok, err := s.rows.refs.GetAt(r, h[:], owner[:])
-		if err == nil && ok && !ref.live() {
+		if err == nil && ok && !ref.isLive() {
 			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
 		}
 		held = ok && r.Get(presentKey(h)) != nil

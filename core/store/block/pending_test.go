@@ -33,8 +33,8 @@ func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, 
 	return took, err
 }
 
-// A block that is here counts for the plan it was sent with. It does so while its reference lives, and the
-// store is not fenced off from that plan.
+// A stored block satisfies a speculative write for the plan it was sent with, as long as its reference is
+// live and the store is not fenced off from that plan.
 func TestAwaitPending(t *testing.T) {
 	old, later := migration.Plan{Newest: 1, Anchor: 1}, migration.Guard{Newest: 2, Since: 1, Synced: 2}
 	for _, mutant := range sched.Variants("speculative: copies of any layout count") {
@@ -61,8 +61,8 @@ func TestAwaitPending(t *testing.T) {
 	}
 }
 
-// A call that waits for the blocks of a row fails at once when one cannot come: since the disk is full, or
-// the store was fenced off.
+// A call waiting for a row's blocks fails immediately when a block cannot be stored because the disk is full
+// or the store is fenced off.
 func TestAwaitPendingFails(t *testing.T) {
 	for why, spoil := range map[error]func(h *testNode) error{
 		block.ErrDiskFull: func(h *testNode) error { h.disk.Capacity = 1; return nil },

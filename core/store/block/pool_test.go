@@ -31,11 +31,11 @@ func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sch
 	return s
 }
 
-// TestPoolIsBounded: no more buffers than the limit, waiters get one in turn or are turned away, and at rest
-// few are kept (invariants 1 and 2).
+// TestPoolIsBounded: a pool never exceeds its limit, waiters are served in turn or time out, and an idle pool
+// retains few buffers (invariants 1 and 2).
 func TestPoolIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newPool(env, env.NewPool(), "test", 4)
+		p := newBufferPool(env, env.NewPool(), "test", 4)
 		var held []*Buffer
 		for range 4 {
 			b, err := p.acquire(ctx)
@@ -48,7 +48,7 @@ func TestPoolIsBounded(t *testing.T) {
 			t.Error("a fifth buffer of four")
 		}
 		start := env.Now()
-		if _, err := p.acquire(ctx); !errors.Is(err, rpc.ErrOverloaded) || env.Now()-start < bufferWait {
+		if _, err := p.acquire(ctx); !errors.Is(err, rpc.ErrOverloaded) || env.Now()-start < bufferTimeout {
 			t.Errorf("after %v: %v", env.Now()-start, err)
 		}
 		short, cancel := env.WithTimeout(ctx, time.Second)
@@ -81,10 +81,10 @@ func TestPoolIsBounded(t *testing.T) {
 	})
 }
 
-// TestReleaseTooOften: a broken count stops the node.
-func TestReleaseTooOften(t *testing.T) {
+// TestDoubleReleasePanics: a negative reference count stops the node.
+func TestDoubleReleasePanics(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		b, err := newPool(env, env.NewPool(), "test", 1).acquire(ctx)
+		b, err := newBufferPool(env, env.NewPool(), "test", 1).acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,11 +100,12 @@ func TestReleaseTooOften(t *testing.T) {
 	})
 }
 
-// TestLaggards: calls that go on after an acknowledgement keep their memory without a limit when no other
-// request waits. Else they keep it for lagMin only, and not at all if they are stuck (invariant 3).
-func TestLaggards(t *testing.T) {
+// TestStragglersYieldBuffers: writes that continue after the quorum keep their buffers indefinitely while no
+// request is waiting. Otherwise they keep them for stragglerGrace, or not at all if their replicas are
+// unresponsive (invariant 3).
+func TestStragglersYieldBuffers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newPool(env, env.NewPool(), "test", 2)
+		p := newBufferPool(env, env.NewPool(), "test", 2)
 		stopped, stuck := 0, false
 		lag := func() {
 			b, err := p.acquire(ctx)
@@ -112,7 +113,7 @@ func TestLaggards(t *testing.T) {
 				t.Fatal(err)
 			}
 			b.Retain() // of a call that goes on
-			b.lag(func() { stopped++; b.Release() }, func() bool { return stuck })
+			b.markStraggler(func() { stopped++; b.Release() }, func() bool { return stuck })
 			b.Release()
 		}
 		lag()
@@ -123,7 +124,7 @@ func TestLaggards(t *testing.T) {
 		waits := func(what string, least time.Duration) {
 			start := env.Now()
 			b, err := p.acquire(ctx)
-			if took := env.Now() - start; err != nil || took < least || took > least+lagCheck {
+			if took := env.Now() - start; err != nil || took < least || took > least+stragglerCheckInterval {
 				t.Fatalf("%s: after %v: %v, want %v", what, took, err, least)
 			}
 			b.Release()
@@ -131,13 +132,13 @@ func TestLaggards(t *testing.T) {
 		waits("old calls", 0)
 		lag()
 		lag()
-		waits("new calls", lagMin)
+		waits("new calls", stragglerGrace)
 		lag()
 		lag()
 		stuck = true
 		waits("stuck calls", 0)
-		if len(p.lagging) != 0 || p.limit.InUse() != 0 {
-			t.Errorf("%d lag, %d used", len(p.lagging), p.limit.InUse())
+		if len(p.stragglers) != 0 || p.limit.InUse() != 0 {
+			t.Errorf("%d lag, %d used", len(p.stragglers), p.limit.InUse())
 		}
 	})
 }
@@ -148,19 +149,19 @@ func TestRefLaws(t *testing.T) {
 			return refRow{}
 		}
 		return refRow{Bucket: [16]byte{1}, Key: []byte("k"), Upload: []byte{2},
-			Made:    hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "made")),
+			Created: hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "made")),
 			Deleted: hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "deleted"))}
 	}))
 }
 
-// TestForms: content survives its stored form, whatever the form; damage of any bit is noticed, and what it
-// decompresses to never exceeds SizeMax.
-func TestForms(t *testing.T) {
+// TestStoredFormRoundTrip: content survives every encoding, any flipped bit is detected, and decompressed
+// output never exceeds SizeMax.
+func TestStoredFormRoundTrip(t *testing.T) {
 	random := make([]byte, SizeMax)
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			p, f := newPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
+			p, f := newBufferPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
 			for name, data := range map[string][]byte{
 				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
 				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
@@ -176,7 +177,7 @@ func TestForms(t *testing.T) {
 	}
 }
 
-func checkForm(ctx context.Context, t *testing.T, p *pool, f *codecs, name string, data []byte) {
+func checkForm(ctx context.Context, t *testing.T, p *bufferPool, f *codecs, name string, data []byte) {
 	t.Helper()
 	buf, err := p.acquire(ctx)
 	if err != nil {
@@ -185,18 +186,18 @@ func checkForm(ctx context.Context, t *testing.T, p *pool, f *codecs, name strin
 	defer buf.Release()
 	h := HashOf(data)
 	buf.Data = append(buf.Data, data...)
-	stored, err := f.form(ctx, buf)
-	if err != nil || len(stored) > len(data)+trailer {
+	stored, err := f.encodeStored(ctx, buf)
+	if err != nil || len(stored) > len(data)+trailerLen {
 		t.Fatalf("%s: %d bytes stored, %v", name, len(stored), err)
 	}
 	if f.compress && name == "zeros" && len(stored) > 1000 {
 		t.Errorf("%s: %d bytes stored", name, len(stored))
 	}
 	stored = bytes.Clone(stored)
-	if err := f.verify(ctx, stored, h); err != nil {
+	if err := f.verifyStored(ctx, stored, h); err != nil {
 		t.Errorf("%s: %v", name, err)
 	}
-	got, err := f.content(ctx, append(buf.mem[:0], stored...), h, buf.mem)
+	got, err := f.decodeStored(ctx, append(buf.mem[:0], stored...), h, buf.mem)
 	if err != nil || !bytes.Equal(got, data) {
 		t.Errorf("%s: %d bytes came back, %v", name, len(got), err)
 	}
@@ -206,19 +207,20 @@ func checkForm(ctx context.Context, t *testing.T, p *pool, f *codecs, name strin
 		}
 		bad := bytes.Clone(stored)
 		bad[bit/8] ^= 1 << (bit % 8)
-		if err := f.verify(ctx, bad, h); !errors.Is(err, ErrCorrupt) {
+		if err := f.verifyStored(ctx, bad, h); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: bit %d turned over: %v", name, bit, err)
 		}
 	}
 	for _, bad := range [][]byte{nil, stored[:len(stored)-1], make([]byte, SizeMax+2)} {
-		if err := f.verify(ctx, bad, h); !errors.Is(err, ErrCorrupt) {
+		if err := f.verifyStored(ctx, bad, h); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %d bytes instead: %v", name, len(bad), err)
 		}
 	}
 }
 
-// TestBomb: a stored block that decompresses to more than a block is damage, found in bounded memory.
-func TestBomb(t *testing.T) {
+// TestDecompressionBomb: a stored block that decompresses to more than SizeMax is reported as corrupt, using
+// bounded memory.
+func TestDecompressionBomb(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		f := newCodecs(env, true)
 		e := newEncoder()
@@ -227,7 +229,7 @@ func TestBomb(t *testing.T) {
 		for _, bad := range [][]byte{bomb, bytes.Repeat(frame, 500)} {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			err := f.verify(ctx, append(bad, formZstd), HashOf(nil))
+			err := f.verifyStored(ctx, append(bad, formZstd), HashOf(nil))
 			runtime.ReadMemStats(&after)
 			if grown := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, ErrCorrupt) || grown > 16<<20 {
 				t.Errorf("%d bytes: %v, %d bytes allocated", len(bad), err, grown)
@@ -236,7 +238,7 @@ func TestBomb(t *testing.T) {
 	})
 }
 
-// TestReadAll: what a replica sends is bounded by the buffer, to the byte.
+// TestReadAll: a replica's response is limited to exactly the buffer's capacity.
 func TestReadAll(t *testing.T) {
 	for n := range 12 {
 		got, err := readAll(make([]byte, 0, 8), bytes.NewReader(make([]byte, n)))
@@ -251,7 +253,7 @@ func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
 			inSim(b, func(ctx context.Context, env *sched.Env) {
-				p, f := newPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
+				p, f := newBufferPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
 				b.SetBytes(SizeMax)
 				b.ReportAllocs()
 				for range b.N {
@@ -261,9 +263,9 @@ func BenchmarkForm(b *testing.B) {
 					}
 					buf.Data = buf.Data[:SizeMax]
 					h := HashOf(buf.Data)
-					stored, err := f.form(ctx, buf)
+					stored, err := f.encodeStored(ctx, buf)
 					if err == nil {
-						err = f.verify(ctx, stored, h)
+						err = f.verifyStored(ctx, stored, h)
 					}
 					if err != nil {
 						b.Fatal(err)

@@ -12,15 +12,15 @@ import (
 	"granary/core/lib/kv"
 )
 
-// The node's own records of blocks, beside presence: the repair queue and the delete queue.
+// Key prefixes of the node-local repair and delete queues, and of files without a presence record:
 //
-//	\x02block/wanted/   | hash prefix, 2 bytes | hash   -> rank and reason, 1 byte each
-//	\x02block/rank/     | rank, 1 byte | hash           -> nothing
-//	\x02block/unwanted/ | wall time in ms, 8 bytes | hash -> nothing
-//	\x02block/unknown/  | hash                     -> wall time in ms, 8 bytes, when its file was first seen
+//	\x02block/wanted/   | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each
+//	\x02block/rank/     | rank, 1 byte | hash             -> empty
+//	\x02block/unwanted/ | wall time in ms, 8 bytes | hash -> empty
+//	\x02block/unknown/  | hash                            -> wall time in ms when first seen, 8 bytes
 //
-// A block is in the repair queue if it has a live reference here and is not present. It is fetched in the
-// order of ranks.
+// A block is in the repair queue if it has a live reference on this node but is not present. Resync fetches
+// blocks in rank order.
 var (
 	keyRepair  = []byte("\x02block/wanted/")
 	keyRank    = []byte("\x02block/rank/")
@@ -28,27 +28,28 @@ var (
 	keyUnknown = []byte("\x02block/unknown/")
 )
 
-// reason says why a block is in the repair queue.
-type reason uint8
+// repairCause records why a block is in the repair queue.
+type repairCause uint8
 
 const (
-	reasonNew  reason = iota // it was never present
-	reasonLost               // scrub found it damaged or missing
-	// reasonMarkedLost: the block is not counted as missing, but replicas are still asked for it.
+	reasonNew  repairCause = iota // the block has never been stored on this node
+	reasonLost                    // the local copy was found corrupt or missing
+	// reasonMarkedLost means that the block no longer counts as missing, although resync still asks replicas
+	// for it.
 	reasonMarkedLost
 )
 
-// rank is the place of a block in the order of repair. Between the named values it is the number of other
-// replicas that hold the block.
-type rank uint8
+// repairRank is a block's priority in the repair queue; lower ranks are repaired first. A value between
+// rankUnknown and rankMany is the number of other replicas that hold the block.
+type repairRank uint8
 
 const (
-	rankUnknown          rank = 0    // not asked yet
-	rankMany             rank = 0xfb // that many copies, or more
-	rankNoRoom           rank = 0xfc // a replica holds it, but this node is at its capacity
-	rankConfirmedMissing rank = 0xfd // every other replica has answered that it does not hold it
-	rankMarkedLost       rank = 0xfe // no reachable replica holds it, and it is marked lost
-	rankUnavailable      rank = 0xff // no reachable replica holds it, and some did not answer
+	rankUnknown          repairRank = 0    // the replicas have not been surveyed yet
+	rankMany             repairRank = 0xfb // this many copies or more
+	rankNoSpace          repairRank = 0xfc // a replica holds the block, but this node is full
+	rankConfirmedMissing repairRank = 0xfd // every other replica has confirmed that it lacks the block
+	rankMarkedLost       repairRank = 0xfe // no reachable replica holds the block, and it is marked lost
+	rankUnavailable      repairRank = 0xff // no reachable replica holds the block, and some replicas did not respond
 )
 
 func repairKey(h Hash) []byte {
@@ -56,7 +57,7 @@ func repairKey(h Hash) []byte {
 	return append(k, h[:]...)
 }
 
-func rankKey(r rank, h Hash) []byte {
+func rankKey(r repairRank, h Hash) []byte {
 	return append(append(append([]byte(nil), keyRank...), byte(r)), h[:]...)
 }
 
@@ -65,8 +66,8 @@ func deleteKey(due int64, h Hash) []byte {
 	return append(k, h[:]...)
 }
 
-// queueRepair puts a block into the repair queue, and reports whether it was not in it.
-func queueRepair(w kv.Writer, h Hash, why reason) bool {
+// queueRepair adds a block to the repair queue, and reports whether it was newly added.
+func queueRepair(w kv.Writer, h Hash, why repairCause) bool {
 	key := repairKey(h)
 	if w.Get(key) != nil {
 		return false
@@ -76,33 +77,34 @@ func queueRepair(w kv.Writer, h Hash, why reason) bool {
 	return true
 }
 
-// unqueueRepair removes a block from the repair queue. It reports whether the block was in it, and why.
-func unqueueRepair(w kv.Writer, h Hash) (was bool, why reason) {
+// unqueueRepair removes a block from the repair queue. It reports whether the block was queued, and for which
+// cause.
+func unqueueRepair(w kv.Writer, h Hash) (was bool, why repairCause) {
 	key := repairKey(h)
 	old := w.Get(key)
 	if old == nil {
 		return false, 0
 	}
-	why = reason(old[1])
-	w.Delete(rankKey(rank(old[0]), h))
+	why = repairCause(old[1])
+	w.Delete(rankKey(repairRank(old[0]), h))
 	w.Delete(key)
 	return true, why
 }
 
-// repairReason is why a block is in the repair queue. ok is false if it is not.
-func repairReason(r kv.Reader, h Hash) (why reason, ok bool) {
+// repairReason returns why a block is in the repair queue; ok is false if it is not queued.
+func repairReason(r kv.Reader, h Hash) (why repairCause, ok bool) {
 	old := r.Get(repairKey(h))
 	if old == nil {
 		return 0, false
 	}
-	return reason(old[1]), true
+	return repairCause(old[1]), true
 }
 
-// rerank changes the rank of a block that is still in the repair queue. A block marked lost gets
-// rankMarkedLost instead of rankConfirmedMissing and rankUnavailable.
-func rerank(w kv.Writer, h Hash, to rank) {
+// setRepairRank changes the rank of a block if it is still in the repair queue. A block marked lost gets
+// rankMarkedLost instead of rankConfirmedMissing or rankUnavailable.
+func setRepairRank(w kv.Writer, h Hash, to repairRank) {
 	if old := w.Get(repairKey(h)); old != nil {
-		requeue(w, h, rank(old[0]), to, reason(old[1]))
+		rewriteRepairEntry(w, h, repairRank(old[0]), to, repairCause(old[1]))
 	}
 }
 
@@ -110,15 +112,15 @@ func rerank(w kv.Writer, h Hash, to rank) {
 func setMarkedLost(w kv.Writer, h Hash, markedLost bool) {
 	old := w.Get(repairKey(h))
 	switch {
-	case old == nil || (reason(old[1]) == reasonMarkedLost) == markedLost:
+	case old == nil || (repairCause(old[1]) == reasonMarkedLost) == markedLost:
 	case markedLost:
-		requeue(w, h, rank(old[0]), rank(old[0]), reasonMarkedLost)
+		rewriteRepairEntry(w, h, repairRank(old[0]), repairRank(old[0]), reasonMarkedLost)
 	default:
-		requeue(w, h, rank(old[0]), rankUnknown, reasonNew)
+		rewriteRepairEntry(w, h, repairRank(old[0]), rankUnknown, reasonNew)
 	}
 }
 
-func requeue(w kv.Writer, h Hash, was, to rank, why reason) {
+func rewriteRepairEntry(w kv.Writer, h Hash, was, to repairRank, why repairCause) {
 	if (to == rankUnavailable || to == rankConfirmedMissing) && why == reasonMarkedLost {
 		to = rankMarkedLost
 	}
@@ -127,7 +129,7 @@ func requeue(w kv.Writer, h Hash, was, to rank, why reason) {
 	w.Put(rankKey(to, h), []byte{})
 }
 
-// checkQueues verifies a record of the queues. known is false if it is another record.
+// checkQueues validates a queue record or the scrub state. known is false for any other record.
 func checkQueues(key, value []byte) (known bool, err error) {
 	if bytes.Equal(key, keyScrub) {
 		_, err := codec.Load[scrubState](value, kindScrub)
@@ -135,10 +137,10 @@ func checkQueues(key, value []byte) (known bool, err error) {
 	}
 	for _, q := range []struct {
 		prefix      []byte
-		key, values int // the lengths of what follows the prefix, and of the value
+		key, values int // expected lengths of the key between prefix and hash, and of the value
 	}{{keyRepair, 2, 2}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8}} {
-		rest, its := bytes.CutPrefix(key, q.prefix)
-		if !its {
+		rest, matches := bytes.CutPrefix(key, q.prefix)
+		if !matches {
 			continue
 		}
 		if len(rest) != q.key+len(Hash{}) || len(value) != q.values {
@@ -150,13 +152,13 @@ func checkQueues(key, value []byte) (known bool, err error) {
 	return false, nil
 }
 
-// ranked returns up to limit blocks of the repair queue with ranks in [from, to], in order of rank.
-func (s *Store) ranked(from, to rank, limit int) ([]Hash, error) {
-	return s.rankedIn(rankKey(from, Hash{}), kv.PrefixEnd(rankKey(to, Hash{})[:len(keyRank)+1]), limit)
+// listByRank returns up to limit queued blocks with ranks in [from, to], in rank order.
+func (s *Store) listByRank(from, to repairRank, limit int) ([]Hash, error) {
+	return s.listRankRange(rankKey(from, Hash{}), kv.PrefixEnd(rankKey(to, Hash{})[:len(keyRank)+1]), limit)
 }
 
-// rankedIn returns up to limit blocks in the key range [lo, hi) of the ranks.
-func (s *Store) rankedIn(lo, hi []byte, limit int) (page []Hash, err error) {
+// listRankRange returns up to limit blocks from the key range [lo, hi) of the rank index.
+func (s *Store) listRankRange(lo, hi []byte, limit int) (page []Hash, err error) {
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(k, _ []byte) bool {
 			page = append(page, Hash(k[len(k)-len(Hash{}):]))
@@ -167,37 +169,38 @@ func (s *Store) rankedIn(lo, hi []byte, limit int) (page []Hash, err error) {
 	return page, err
 }
 
-// countMax is how many records one transaction counts.
+// countMax is the number of records counted per read transaction.
 const countMax = 10_000
 
-// Missing counts blocks that have live references on this node and are not present, with hash prefixes from
-// first to last. Blocks marked lost that no reachable replica holds are not counted.
+// Missing returns the number of blocks with hash prefixes from first to last that have live references on
+// this node but are not present. It excludes blocks that are marked lost and held by no reachable replica.
 //
-// Errors: those of the store. Cost: one scan of the repair queue, in short transactions.
+// Errors: any error from the metadata store. Cost: one scan of the repair queue, in short transactions.
 func (s *Store) Missing(first, last layout.Prefix) (n int64, err error) {
-	return s.count(first, last, rankMarkedLost)
+	return s.countQueued(first, last, rankMarkedLost)
 }
 
-// Awaited is Missing without the blocks that every other replica has answered not to hold. No copy of those
-// will come; most are left by uploads that ended before a second replica had the block.
-func (s *Store) Awaited(first, last layout.Prefix) (n int64, err error) {
-	return s.count(first, last, rankConfirmedMissing, rankMarkedLost)
+// Recoverable is like Missing, but excludes blocks that every other replica has confirmed it lacks. No copy
+// of such a block will arrive; most are left by uploads that ended before a second replica had the block.
+func (s *Store) Recoverable(first, last layout.Prefix) (n int64, err error) {
+	return s.countQueued(first, last, rankConfirmedMissing, rankMarkedLost)
 }
 
-// count counts the queued blocks of a range of prefixes, except those with some ranks.
-func (s *Store) count(first, last layout.Prefix, but ...rank) (n int64, err error) {
+// countQueued counts the blocks in the repair queue with hash prefixes from first to last, skipping the ranks
+// in except.
+func (s *Store) countQueued(first, last layout.Prefix, except ...repairRank) (n int64, err error) {
 	lo, hi := repairRange(first, last)
-	return s.countKeys(lo, hi, func(record []byte) bool { return !slices.Contains(but, rank(record[0])) })
+	return s.countKeys(lo, hi, func(record []byte) bool { return !slices.Contains(except, repairRank(record[0])) })
 }
 
 // countRank counts the queued blocks of a rank.
-func (s *Store) countRank(r rank) (int64, error) {
+func (s *Store) countRank(r repairRank) (int64, error) {
 	lo := rankKey(r, Hash{})[:len(keyRank)+1]
 	return s.countKeys(lo, kv.PrefixEnd(lo), nil)
 }
 
-// countKeys counts the records in [lo, hi) for which counts is true, or all if counts is nil, in short
-// transactions.
+// countKeys counts the records in [lo, hi) whose value satisfies counts, or all of them if counts is nil. It
+// uses short transactions.
 func (s *Store) countKeys(lo, hi []byte, counts func(record []byte) bool) (n int64, err error) {
 	for {
 		seen := 0
@@ -224,10 +227,11 @@ type deleteEntry struct {
 	hash Hash
 }
 
-// deleteQueue returns up to limit entries of the delete queue that are due, and the time to the next one.
-func (s *Store) deleteQueue(limit int) (page []deleteEntry, next time.Duration, err error) {
+// dueDeletions returns up to limit entries of the delete queue that are due, and the time until the next
+// entry is due.
+func (s *Store) dueDeletions(limit int) (page []deleteEntry, next time.Duration, err error) {
 	now := s.wallMillis(0)
-	next = s.removeDelay // a wall clock that was set back delays removals, but not for ever
+	next = s.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
 			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))

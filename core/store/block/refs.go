@@ -13,62 +13,67 @@ import (
 
 var kindRef = codec.Register(0x40, 1, "block reference")
 
-// Owner identifies who refers to a block: a version of an object, or one attempt to upload a part.
+// Owner identifies the holder of a block reference: an object version or one attempt to upload a part.
 type Owner [16]byte
 
-// Ref is a reference: it says why a block is kept, and where to look up whether its owner still exists.
+// Ref is a reference that keeps a block alive. It names the owner, and the bucket and key under which the
+// owner's existence can be checked.
 type Ref struct {
 	Owner  Owner
 	Bucket [16]byte
 	Key    string
-	// Upload is the upload whose state decides whether the owner exists, if that is not the owner itself.
+	// Upload is the multipart upload that the owner belongs to, if any. Its state determines whether the
+	// owner still exists.
 	Upload [16]byte
-	Part   int // number of the part that the owner uploads, 0 for none
-	// Made is the time of the reference. Put and Refer fill it in.
-	Made hlc.Stamp
+	Part   int // part number within Upload, or 0 for none
+	// Created is the reference's timestamp. Put and Refer set it.
+	Created hlc.Stamp
 }
 
-// refRow is stored under (block hash, owner).
+// refRow is the stored form of a reference. Its partition key is the block hash and its sort key is the
+// owner.
 type refRow struct {
-	Bucket [16]byte  `cbor:"1,keyasint"`
-	Key    []byte    `cbor:"2,keyasint"`
-	Upload []byte    `cbor:"3,keyasint,omitempty"`
-	Part   int       `cbor:"5,keyasint,omitempty"`
-	Made   hlc.Stamp `cbor:"6,keyasint,omitempty"`
-	// Deleted is when the reference was last marked deleted, which is final. 0: never.
+	Bucket  [16]byte  `cbor:"1,keyasint"`
+	Key     []byte    `cbor:"2,keyasint"`
+	Upload  []byte    `cbor:"3,keyasint,omitempty"`
+	Part    int       `cbor:"5,keyasint,omitempty"`
+	Created hlc.Stamp `cbor:"6,keyasint,omitempty"`
+	// Deleted is the latest time at which the reference was marked deleted, or 0 if it is live. Deletion is
+	// permanent.
 	Deleted hlc.Stamp `cbor:"4,keyasint,omitempty"`
-	// Lost is odd while the block is marked lost, and even again after a copy turned up.
+	// Lost is a counter that is odd while the block is marked lost, and becomes even again when a copy
+	// reappears.
 	Lost uint32 `cbor:"7,keyasint,omitempty"`
 }
 
-// live reports whether the reference keeps its block.
-func (r refRow) live() bool { return r.Deleted == 0 }
+// isLive reports whether the reference has not been deleted, and therefore keeps its block.
+func (r refRow) isLive() bool { return r.Deleted == 0 }
 
-func (r refRow) newest() hlc.Stamp { return max(r.Made, r.Deleted) }
+func (r refRow) newestStamp() hlc.Stamp { return max(r.Created, r.Deleted) }
 
-// lost reports whether this reference marks its block lost.
-func (r refRow) lost() bool { return r.Lost%2 == 1 }
+// isMarkedLost reports whether the reference carries the lost mark.
+func (r refRow) isMarkedLost() bool { return r.Lost%2 == 1 }
 
-// Join implements crdt.Lattice. Only the deletion and the lost mark of a reference ever change.
+// Join implements crdt.Lattice. Only a reference's deletion time and lost mark ever change.
 func (r refRow) Join(o refRow) refRow {
 	if string(o.Key) > string(r.Key) {
 		r, o = o, r
 	}
-	r.Made, r.Deleted, r.Lost = max(r.Made, o.Made), max(r.Deleted, o.Deleted), max(r.Lost, o.Lost)
+	r.Created, r.Deleted, r.Lost = max(r.Created, o.Created), max(r.Deleted, o.Deleted), max(r.Lost, o.Lost)
 	return r
 }
 
-// RefDeleted is the code of the refusal to store a block whose reference was deleted before.
+// RefDeleted is the code with which a replica refuses a block whose reference has already been deleted.
 const RefDeleted = "reference-deleted"
 
-// ErrReferenceDeleted means that a block's reference was deleted before, because its upload was aborted.
+// ErrReferenceDeleted means that a block's reference had already been deleted because its upload was aborted.
 var ErrReferenceDeleted = rpc.RegisterError("block.given_up",
 	errors.New("the upload of this block was aborted"))
 
-// Rows are the registered tables of this package.
+// Rows holds the reference table of this package, as registered by RegisterTables.
 type Rows struct {
 	refs *replica.Table[refRow]
-	// store follows the references here. Set by New, before any row is merged.
+	// store owns the queues that the table hooks update. New sets it before any row is merged.
 	store *Store
 }
 
@@ -77,15 +82,15 @@ func RegisterTables(r *replica.Registry) *Rows {
 	rows := &Rows{}
 	rows.refs = replica.Register(r, replica.Def[refRow]{ID: replica.BlockRef, Name: "block reference",
 		Kind: kindRef, Version: 1, PKLen: len(Hash{}), Join: refRow.Join,
-		ListHooks: replica.ListHooks[refRow]{Live: refRow.live},
+		ListHooks: replica.ListHooks[refRow]{Live: refRow.isLive},
 		GCHooks: replica.GCHooks[refRow]{
-			Newest:    refRow.newest,
-			Tombstone: func(r refRow) bool { return !r.live() },
+			Newest:    refRow.newestStamp,
+			Tombstone: func(r refRow) bool { return !r.isLive() },
 			OnCollect: rows.onCollect,
 		},
 		TxHooks: replica.TxHooks[refRow]{
 			Validate: func(_ *replica.Tx, _ replica.Address, old *refRow, in refRow) error {
-				if old != nil && !old.live() && in.live() {
+				if old != nil && !old.isLive() && in.isLive() {
 					return &replica.Refusal{Code: RefDeleted,
 						Msg: "the upload that this block belongs to was aborted"}
 				}
@@ -97,38 +102,40 @@ func RegisterTables(r *replica.Registry) *Rows {
 	return rows
 }
 
-// onMove updates the queues for a reference that moved to other nodes.
+// onMove updates the repair and delete queues when a layout migration moves a reference to other nodes.
 func (r *Rows) onMove(tx *replica.Tx, at replica.Address, _ refRow) error {
 	if r.store == nil {
 		return nil
 	}
-	return r.referenceGone(tx, at)
+	return r.onReferenceRemoved(tx, at)
 }
 
-// onCollect updates the queues for a reference that was collected on other nodes.
+// onCollect updates the repair and delete queues when a reference is removed because other replicas have
+// collected it.
 func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was refRow) error {
-	if r.store == nil || !was.live() {
+	if r.store == nil || !was.isLive() {
 		return nil
 	}
-	return r.referenceGone(tx, at)
+	return r.onReferenceRemoved(tx, at)
 }
 
-// onRepair updates the queues for a reference that was repaired. Its old value is not known.
+// onRepair updates the repair and delete queues after a corrupt reference row is repaired. The row's previous
+// value is unknown.
 func (r *Rows) onRepair(tx *replica.Tx, at replica.Address, is *refRow) error {
 	switch {
 	case r.store == nil:
 		return nil
 	case is == nil:
-		return r.referenceGone(tx, at)
+		return r.onReferenceRemoved(tx, at)
 	}
 	return r.onMerge(tx, at, nil, *is, *is)
 }
 
-// referenceGone updates the queues for a reference that was deleted or removed. Without a live reference, the
-// block leaves the repair queue, and enters the delete queue if it is present.
-func (r *Rows) referenceGone(tx *replica.Tx, at replica.Address) error {
+// onReferenceRemoved updates the queues after a reference is deleted or removed. If no live reference
+// remains, the block leaves the repair queue and, if present, enters the delete queue.
+func (r *Rows) onReferenceRemoved(tx *replica.Tx, at replica.Address) error {
 	h, w := Hash(at.PK), tx.Records()
-	live, err := r.anyRef(&tx.Reader, at.Sort, refRow.live)
+	live, err := r.anyRef(&tx.Reader, at.Sort, refRow.isLive)
 	if err != nil {
 		return err
 	}
@@ -136,67 +143,68 @@ func (r *Rows) referenceGone(tx *replica.Tx, at replica.Address) error {
 		return r.updateMarkedLost(tx, at)
 	}
 	if was, _ := unqueueRepair(w, h); was {
-		tx.After(r.store.resync.dequeued)
+		tx.AfterCommit(r.store.resync.countDequeued)
 	}
 	if w.Get(presentKey(h)) != nil {
-		w.Put(deleteKey(r.store.wallMillis(r.store.delay()), h), []byte{})
-		tx.After(r.store.removal.enqueued)
+		w.Put(deleteKey(r.store.wallMillis(r.store.currentRemoveDelay()), h), []byte{})
+		tx.AfterCommit(r.store.removal.countEnqueued)
 	}
 	return nil
 }
 
-// onMerge updates the queues in the transaction that merges a reference, whatever its origin. The first live
-// reference to an absent block queues its repair; the end of the last one queues its removal.
+// onMerge updates the queues in the transaction that merges a reference, regardless of its origin. The first
+// live reference to an absent block queues its repair, and the deletion of the last live reference queues its
+// removal.
 func (r *Rows) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
 	h, w := Hash(at.PK), tx.Records()
 	switch {
 	case r.store == nil:
-	case !joined.live() && (old == nil || old.live()):
-		return r.referenceGone(tx, at)
-	case !joined.live() || old != nil && old.lost() == joined.lost():
+	case !joined.isLive() && (old == nil || old.isLive()):
+		return r.onReferenceRemoved(tx, at)
+	case !joined.isLive() || old != nil && old.isMarkedLost() == joined.isMarkedLost():
 	case w.Get(presentKey(h)) != nil:
-		if joined.lost() {
+		if joined.isMarkedLost() {
 			return r.refs.Merge(tx, at.Sort, joined.clearLost())
 		}
 	default:
 		if old == nil && queueRepair(w, h, reasonNew) {
-			tx.After(r.store.resync.enqueued)
+			tx.AfterCommit(r.store.resync.countEnqueued)
 		}
 		return r.updateMarkedLost(tx, at)
 	}
 	return nil
 }
 
-// clearLost is the reference with its lost mark cleared, for a block that is here.
+// clearLost returns the reference with its lost mark cleared. The mark must be set.
 func (r refRow) clearLost() refRow {
 	r.Lost++
 	return r
 }
 
-// updateMarkedLost updates the block's entry in the repair queue: it is marked lost if all its live
-// references are.
+// updateMarkedLost updates a block's repair queue entry, which is marked lost exactly if all of the block's
+// live references are.
 func (r *Rows) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 	h := Hash(at.PK)
 	why, needed := repairReason(tx.Records(), h)
 	if !needed {
 		return nil
 	}
-	wanted, err := r.anyRef(&tx.Reader, at.Sort, func(v refRow) bool { return v.live() && !v.lost() })
+	wanted, err := r.anyRef(&tx.Reader, at.Sort, func(v refRow) bool { return v.isLive() && !v.isMarkedLost() })
 	if err != nil {
 		return err
 	}
 	if lost := !wanted; lost != (why == reasonMarkedLost) {
 		setMarkedLost(tx.Records(), h, lost)
-		tx.After(r.store.resync.job.Wake)
+		tx.AfterCommit(r.store.resync.job.Wake)
 	}
 	return nil
 }
 
-// clearLostRows are the rows that clear the lost marks on the references to a block.
+// clearLostRows returns the rows that clear the lost mark from a block's live references.
 func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err error) {
 	var failed error
 	err = r.refs.ScanAt(at, h[:], func(sort []byte, v refRow) bool {
-		if !v.live() || !v.lost() {
+		if !v.isLive() || !v.isMarkedLost() {
 			return true
 		}
 		row, err := r.refs.Row(bytes.Clone(sort), v.clearLost())
@@ -206,11 +214,14 @@ func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err erro
 	return rows, errors.Join(err, failed)
 }
 
-// live reports whether the block whose rows r reads has a live reference.
-func (r *Rows) live(rows *replica.Reader) (bool, error) { return r.anyRef(rows, nil, refRow.live) }
+// hasLiveRef reports whether the block selected by the reader has a live reference.
+func (r *Rows) hasLiveRef(rows *replica.Reader) (bool, error) {
+	return r.anyRef(rows, nil, refRow.isLive)
+}
 
-// anyRef reports whether a reference to a block matches. The search begins at an owner, and wraps around.
-// References often change in order: a search from the first one would pass all changed ones, each time.
+// anyRef reports whether any reference to a block satisfies matches. The search starts at owner from and
+// wraps around. References often change in order, so starting at the first one would rescan all changed
+// references every time.
 func (r *Rows) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
 	visit := func(_ []byte, v refRow) bool {
 		found = matches(v)
@@ -222,20 +233,21 @@ func (r *Rows) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bo
 	return found, err
 }
 
-// deleted is the row that marks an owner's reference deleted, whether the reference is known or not.
-func (r *Rows) deleted(o Owner, at hlc.Stamp) (replica.Row, error) {
+// tombstoneRow returns the row that marks an owner's reference as deleted, whether or not the reference
+// exists.
+func (r *Rows) tombstoneRow(o Owner, at hlc.Stamp) (replica.Row, error) {
 	return r.refs.Row(o[:], refRow{Deleted: at})
 }
 
-// ref returns the reference that a row stores.
-func (r refRow) ref(owner []byte) Ref {
-	ref := Ref{Owner: Owner(owner), Bucket: r.Bucket, Key: string(r.Key), Part: r.Part, Made: r.Made}
+// toRef converts the row of the given owner to a Ref.
+func (r refRow) toRef(owner []byte) Ref {
+	ref := Ref{Owner: Owner(owner), Bucket: r.Bucket, Key: string(r.Key), Part: r.Part, Created: r.Created}
 	copy(ref.Upload[:], r.Upload)
 	return ref
 }
 
-func (r *Rows) row(ref Ref) (replica.Row, error) {
-	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Made: ref.Made}
+func (r *Rows) encodeRef(ref Ref) (replica.Row, error) {
+	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Created: ref.Created}
 	if ref.Upload != [16]byte{} {
 		row.Upload = ref.Upload[:]
 	}

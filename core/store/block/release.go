@@ -15,52 +15,52 @@ import (
 )
 
 const (
-	// releaseMax is how many references one message marks deleted, in one transaction.
-	releaseMax = 256
-	// markTimeout bounds the wait for one answer.
+	// releaseBatchMax is the maximum number of references changed by one message, in one transaction.
+	releaseBatchMax = 256
+	// markTimeout is the timeout for one replica to apply a batch of reference changes.
 	markTimeout = 10 * time.Second
 )
 
-// releaseRequest marks an owner's references deleted.
+// releaseRequest asks a replica to mark an owner's references to some blocks as deleted.
 type releaseRequest struct {
 	Owner  Owner    `cbor:"1,keyasint"`
 	Hashes [][]byte `cbor:"2,keyasint"`
-	// At is the time of the release.
+	// At is the timestamp of the deletion.
 	At hlc.Stamp `cbor:"4,keyasint"`
-	// Plan is the oldest of the sender's plans for these blocks.
+	// Plan is the oldest of the sender's layout plans for these blocks.
 	Plan migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
 type releaseResponse struct{}
 
-// methodRelease goes from a coordinator to a replica of a block: it marks the references of an owner
-// deleted, for good.
+// methodRelease is sent by a coordinator to the replicas of blocks to permanently delete an owner's
+// references.
 var methodRelease = rpc.NewMethod[releaseRequest, releaseResponse]("block.release", rpc.Meta)
 
-// Release marks an owner's references to blocks deleted, for good. It returns at a write quorum of every live
-// set of each block; the other replicas are called in the background. Unknown references are marked too, so
-// that a late write of them is refused. It may be repeated, in whole or in part. The caller has made sure
-// that the owner is deleted.
+// Release permanently marks an owner's references to the given blocks as deleted. The caller must have
+// established that the owner no longer exists. Release returns once a write quorum of every live replica set
+// of each block has the marks, and updates the remaining replicas in the background. References that a
+// replica has not seen are marked too, so that a late write is refused. Release is idempotent.
 //
-// Errors: *quorum.Error for the first block without a quorum; other blocks may have been released. Cost: one
-// round for every 256 hashes.
+// Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
+// Cost: 1 round trip per 256 hashes.
 func (s *Store) Release(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, releaseMax) {
-		if err := s.release(ctx, owner, page); err != nil {
+	for page := range slices.Chunk(hashes, releaseBatchMax) {
+		if err := s.releaseBatch(ctx, owner, page); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Store) release(ctx context.Context, owner Owner, page []Hash) error {
+func (s *Store) releaseBatch(ctx context.Context, owner Owner, page []Hash) error {
 	now, err := s.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
-	return s.mark(ctx, page, func(ctx context.Context, to share) error {
+	return s.updateReferences(ctx, page, func(ctx context.Context, to replicaBatch) error {
 		req := &releaseRequest{Owner: owner, Plan: to.plan, At: now}
-		for _, at := range to.at {
+		for _, at := range to.indexes {
 			req.Hashes = append(req.Hashes, page[at][:])
 		}
 		_, err := methodRelease.Call(ctx, s.endpoint, to.node, req)
@@ -68,21 +68,22 @@ func (s *Store) release(ctx context.Context, owner Owner, page []Hash) error {
 	})
 }
 
-// mark changes the references of a page of blocks on their replicas, and returns at a write quorum of every
-// live set of each block. If a replica refuses an old plan, mark learns the newer layout and repeats the
-// call.
-func (s *Store) mark(ctx context.Context, page []Hash, call func(context.Context, share) error) error {
+// updateReferences sends a reference change to the replicas of a batch of blocks, and returns once each block
+// has a write quorum in every live replica set. If a replica refuses an outdated plan, it learns the newer
+// layout and retries.
+func (s *Store) updateReferences(ctx context.Context, page []Hash, call func(context.Context,
+	replicaBatch) error) error {
 	for {
-		asked, views, err := s.byReplica(page)
+		batches, views, err := s.groupByReplica(page)
 		if err != nil {
 			return err
 		}
 		replanned := func() bool {
-			_, now, err := s.byReplica(page)
+			_, now, err := s.groupByReplica(page)
 			return err == nil && !slices.EqualFunc(now, views, samePlan)
 		}
-		fails, err := s.markAt(ctx, page, asked, views, call)
-		if err == nil || !quorum.Learn(ctx, s.topology, fails, replanned) {
+		fails, err := s.updateReferencesOnce(ctx, page, batches, views, call)
+		if err == nil || !quorum.RefreshLayout(ctx, s.topology, fails, replanned) {
 			return err
 		}
 		s.env.Sometimes("references marked again with a newer layout", true)
@@ -91,17 +92,17 @@ func (s *Store) mark(ctx context.Context, page []Hash, call func(context.Context
 
 func samePlan(a, b migration.View) bool { return a.Plan() == b.Plan() }
 
-// markAt makes one round over the replicas of a page. If a block misses its quorum, it returns the failures
-// of the first such block.
-func (s *Store) markAt(ctx context.Context, page []Hash, asked []share, views []migration.View,
-	call func(context.Context, share) error) ([]quorum.Failure, error) {
-	nodes := make([]rt.NodeID, len(asked))
-	for i, a := range asked {
+// updateReferencesOnce makes one attempt at updateReferences. It returns the failures of the first block that
+// misses its quorum.
+func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches []replicaBatch, views []migration.View,
+	call func(context.Context, replicaBatch) error) ([]quorum.Failure, error) {
+	nodes := make([]rt.NodeID, len(batches))
+	for i, a := range batches {
 		nodes[i] = a.node
 	}
 	round := quorum.Start(s.quorum, nodes, 0, markTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
-			return struct{}{}, call(ctx, asked[slices.Index(nodes, to)])
+			return struct{}{}, call(ctx, batches[slices.Index(nodes, to)])
 		})
 	tallies := make([]*quorum.Tally, len(page))
 	for i, view := range views {
@@ -124,26 +125,27 @@ func (s *Store) markAt(ctx context.Context, page []Hash, asked []share, views []
 
 func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequest) (*releaseResponse,
 	error) {
-	hashes, err := hashesOf(req.Hashes, releaseMax)
+	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
 	if err != nil {
 		return nil, err
 	}
 	if req.Owner == (Owner{}) || req.At == 0 {
 		return nil, fmt.Errorf("release of no owner, or at no time: %w", rpc.ErrMalformed)
 	}
-	row, err := s.rows.deleted(req.Owner, req.At)
+	row, err := s.rows.tombstoneRow(req.Owner, req.At)
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.changeMarked(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
+	return nil, s.changeFenced(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
 		return s.tables.MergeUnvoted(tx, []replica.Row{row})
 	})
 }
 
-// changeMarked changes the rows of blocks in one transaction, which first checks the plan against the fence.
-func (s *Store) changeMarked(ctx context.Context, hashes []Hash, p migration.Plan,
+// changeFenced calls change for each block in a single transaction, after checking the plan against the
+// layout fence.
+func (s *Store) changeFenced(ctx context.Context, hashes []Hash, p migration.Plan,
 	change func(tx *replica.Tx, i int) error) error {
-	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range hashes {
 			tx := rows(h[:])
 			if i == 0 {

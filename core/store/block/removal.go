@@ -10,42 +10,44 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// RemovalJob is the name of the job that removes unreferenced blocks.
+// RemovalJob is the name of the background job that removes unreferenced blocks.
 const RemovalJob = "removal"
 
 const (
-	// removeDelay is Config.RemoveDelay unless another is given.
-	removeDelay = 10 * time.Minute
-	// removalTasks is how many blocks are removed at once. removalBatch is how many are removed before their
-	// queue entries are deleted.
+	// defaultRemoveDelay is the default for Config.RemoveDelay.
+	defaultRemoveDelay = 10 * time.Minute
+	// removalTasks is the number of blocks removed concurrently. removalBatch is the number of blocks removed
+	// before their queue entries are deleted.
 	removalTasks = 16
 	removalBatch = 256
 )
 
-// removal removes blocks whose last live reference has gone.
-type removal struct {
-	*backlog
+// removalJob removes blocks whose last live reference has been deleted.
+type removalJob struct {
+	*queueBacklog
 	s *Store
 }
 
-func newRemoval(s *Store, jobs *job.Registry) *removal {
-	return &removal{backlog: newBacklog(s.env, jobs.New(RemovalJob, "blocks")), s: s}
+func newRemovalJob(s *Store, jobs *job.Registry) *removalJob {
+	return &removalJob{queueBacklog: newBacklog(s.env, jobs.New(RemovalJob, "blocks")), s: s}
 }
 
-// delay is how long a block stays after its last live reference.
-func (s *Store) delay() time.Duration {
-	if s.tables.Hurrying() {
-		return min(s.removeDelay, replica.HurryMax)
+// currentRemoveDelay returns how long a block is kept after its last live reference is deleted. The delay is
+// shortened while garbage collection is expedited.
+func (s *Store) currentRemoveDelay() time.Duration {
+	if s.tables.GCExpedited() {
+		return min(s.removeDelay, replica.ExpeditedRequestMax)
 	}
 	return s.removeDelay
 }
 
-// wallMillis is the wall time after a delay, in milliseconds since 1970.
-func (s *Store) wallMillis(from time.Duration) int64 { return s.env.Wall().Add(from).UnixMilli() }
+// wallMillis returns the wall time plus offset, in milliseconds since the Unix epoch.
+func (s *Store) wallMillis(offset time.Duration) int64 { return s.env.Wall().Add(offset).UnixMilli() }
 
-// step removes some of the blocks that are due. If none is, it returns the time to the next removal.
-func (q *removal) step(ctx context.Context) (rest time.Duration, err error) {
-	page, next, err := q.s.deleteQueue(removalBatch)
+// removeDue removes one batch of blocks that are due. If none is due, it returns the time until the next
+// removal.
+func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err error) {
+	page, next, err := q.s.dueDeletions(removalBatch)
 	if err != nil {
 		return 0, err
 	}
@@ -53,7 +55,7 @@ func (q *removal) step(ctx context.Context) (rest time.Duration, err error) {
 		return next, nil
 	}
 	err = rt.Each(ctx, q.s.env, RemovalJob, removalTasks, len(page), func(ctx context.Context, i int) error {
-		freed, err := q.s.remove(ctx, page[i].hash)
+		freed, err := q.s.removeBlock(ctx, page[i].hash)
 		if err != nil {
 			return err
 		}
@@ -62,7 +64,7 @@ func (q *removal) step(ctx context.Context) (rest time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	// The entries go last, so that a crash repeats the removals.
+	// Delete the queue entries last, so that the removals are repeated after a crash.
 	err = q.s.kv.Update(ctx, func(w kv.Writer) error {
 		for _, e := range page {
 			w.Delete(e.key)
@@ -70,19 +72,19 @@ func (q *removal) step(ctx context.Context) (rest time.Duration, err error) {
 		return nil
 	})
 	for range page {
-		q.dequeued()
+		q.countDequeued()
 	}
 	return 0, err
 }
 
-// remove removes a block without live references, under the mutex of its hash: first its record, then its
-// file. It returns the bytes freed.
-func (s *Store) remove(ctx context.Context, h Hash) (freed int64, err error) {
-	inside := func() error {
+// removeBlock removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
+// lock and deletes the presence record before the file.
+func (s *Store) removeBlock(ctx context.Context, h Hash) (freed int64, err error) {
+	locked := func() error {
 		live := false
-		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
-			if live, err = s.rows.live(&tx.Reader); err != nil {
+			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
 			if live {
@@ -100,7 +102,7 @@ func (s *Store) remove(ctx context.Context, h Hash) (freed int64, err error) {
 		}
 		return s.disk.Remove(ctx, h)
 	}
-	if err = s.withHash(ctx, h, inside); err != nil {
+	if err = s.withHashLock(ctx, h, locked); err != nil {
 		return 0, err
 	}
 	if freed > 0 {
@@ -115,19 +117,19 @@ func (s *Store) remove(ctx context.Context, h Hash) (freed int64, err error) {
 // queueDelete queues the removal of an unreferenced block.
 func (s *Store) queueDelete(ctx context.Context, h Hash) error {
 	err := s.kv.Update(ctx, func(w kv.Writer) error {
-		w.Put(deleteKey(s.wallMillis(s.delay()), h), []byte{})
+		w.Put(deleteKey(s.wallMillis(s.currentRemoveDelay()), h), []byte{})
 		return nil
 	})
 	if err == nil {
-		s.removal.enqueued()
+		s.removal.countEnqueued()
 	}
 	return err
 }
 
-// Here lists up to max blocks that this node holds, in the order of their hashes, after a hash.
-func (s *Store) Here(after Hash, max int) ([]Hash, error) { return s.presentAfter(after, max) }
+// ListPresent returns up to max blocks stored on this node, in hash order, starting after the given hash.
+func (s *Store) ListPresent(after Hash, max int) ([]Hash, error) { return s.presentAfter(after, max) }
 
-// presentAfter lists up to limit present blocks, in the order of their hashes.
+// presentAfter returns up to limit present blocks in hash order, starting after the given hash.
 func (s *Store) presentAfter(after Hash, limit int) (page []Hash, err error) {
 	lo := append(presentKey(after), 0)
 	err = s.kv.View(func(r kv.Reader) error {

@@ -12,10 +12,10 @@ import (
 	"granary/sim/sched"
 )
 
-// A block is released while a replica is away, where its reference rots. The repair returns the reference
-// deleted, as the others have it. The replica cannot know that it was live before, and must still remove the
-// block.
-func TestStoryRottenReference(t *testing.T) {
+// A block is released while a replica is offline, and that replica's reference row becomes corrupt. Repair
+// restores the row as deleted. The replica cannot tell that the reference was live before, and must still
+// remove the block.
+func TestStoryCorruptReference(t *testing.T) {
 	c := newTestCluster(t, 3, sched.Options{Seed: 12})
 	a, late := c.nodes[0], c.nodes[2]
 	blocks := some(2, 600)

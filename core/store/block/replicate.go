@@ -16,61 +16,62 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// putTimeout bounds the sending of one block to one replica.
+// putTimeout is the timeout for sending one block to one replica.
 const putTimeout = 60 * time.Second
 
-// replication writes a reference, with or without its block, to every replica of the block in all live sets.
-type replication struct {
+// replicatedWrite is the write of a reference, with or without its block, to every replica of the block in
+// all live replica sets.
+type replicatedWrite struct {
 	hash  Hash
 	owner Owner
-	row   replica.Row // the reference
-	// raw is the stored form of the block, in the memory of held. Each call retains held. Both are nil if the
-	// reference is sent alone.
-	raw  []byte
-	held *Buffer
-	// pending: see Put.
+	row   replica.Row // the encoded reference
+	// raw is the block's stored form, backed by buf. Each call to a replica retains buf. Both are nil if only
+	// the reference is sent.
+	raw []byte
+	buf *Buffer
+	// pending is the callback described at Store.Put, or nil.
 	pending func(Pending)
 }
 
-// bytes is the size of each call.
-func (c *replication) bytes() int64 {
-	if c.held == nil {
+// payloadSize returns the number of bytes sent to each replica.
+func (c *replicatedWrite) payloadSize() int64 {
+	if c.buf == nil {
 		return int64(len(c.row.Value))
 	}
 	return int64(len(c.raw))
 }
 
-// replicate calls all replicas and returns when each set has its write quorum.
-func (s *Store) replicate(ctx context.Context, c *replication) error {
+// writeToReplicas sends the write to all replicas and returns once every live replica set has a write quorum.
+func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
 	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.hash[:])) }
-	return quorum.Planned(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.Failure, error) {
-		return s.replicateTo(ctx, c, v)
+	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.Failure, error) {
+		return s.writeToReplicasOnce(ctx, c, v)
 	})
 }
 
-func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.View) ([]quorum.Failure,
+func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, view migration.View) ([]quorum.Failure,
 	error) {
 	targets := s.topology.Nearest(view.Targets())
-	if c.held != nil {
+	if c.buf != nil {
 		for range targets {
-			c.held.Retain()
+			c.buf.Retain()
 		}
 	}
 	ended := make([]atomic.Bool, len(targets))
 	round := quorum.Start(s.quorum, targets, 0, putTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
-			if c.held == nil {
+			if c.buf == nil {
 				return struct{}{}, s.referAt(ctx, c, to, view.Plan())
 			}
 			release := func() {
 				ended[slices.Index(targets, to)].Store(true)
-				c.held.Release()
+				c.buf.Release()
 			}
 			if err := s.delayExtraCopy(ctx, view, targets, to); err != nil {
 				release()
 				return struct{}{}, err
 			}
-			return struct{}{}, s.keepAt(ctx, c, to, view.Plan(), release)
+			return struct{}{}, s.storeAt(ctx, c, to, view.Plan(), release)
 		})
 	tally := quorum.NewTally(view, false)
 	for reply := range round.Gather(ctx, 0, tally) {
@@ -78,9 +79,9 @@ func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.
 		s.notifyPending(c, view, tally)
 	}
 	if tally.Verdict(false) == quorum.Acked {
-		round.Detach(c.bytes())
-		if c.held != nil {
-			c.held.lag(round.Close, func() bool { return s.stuck(targets, ended) })
+		round.Detach(c.payloadSize())
+		if c.buf != nil {
+			c.buf.markStraggler(round.Close, func() bool { return s.allUnresponsive(targets, ended) })
 		}
 		return nil, nil
 	}
@@ -88,12 +89,12 @@ func (s *Store) replicateTo(ctx context.Context, c *replication, view migration.
 	return tally.Failures(), s.quorumError(c.hash, tally, round.Err())
 }
 
-// stuck reports whether all calls that have not ended go to silent nodes.
-func (s *Store) stuck(targets []rt.NodeID, ended []atomic.Bool) bool {
+// allUnresponsive reports whether some calls are outstanding and all of them are to unresponsive nodes.
+func (s *Store) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	open, silent := 0, 0
 	for i, to := range targets {
 		if !ended[i].Load() {
-			if open++; s.silent(to) {
+			if open++; s.isUnresponsive(to) {
 				silent++
 			}
 		}
@@ -101,32 +102,33 @@ func (s *Store) stuck(targets []rt.NodeID, ended []atomic.Bool) bool {
 	return open > 0 && silent == open
 }
 
-// keepAt stores block and reference at one replica. It calls release when it no longer needs c.raw.
-func (s *Store) keepAt(ctx context.Context, c *replication, to rt.NodeID, p migration.Plan,
+// storeAt stores the block and its reference on one replica. It calls release as soon as c.raw is no longer
+// needed.
+func (s *Store) storeAt(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan,
 	release func()) error {
 	if to == s.env.Self() {
-		return s.keep(ctx, c.hash, c.raw, release, c.row, p)
+		return s.storeLocal(ctx, c.hash, c.raw, release, c.row, p)
 	}
 	defer release()
-	return s.send(ctx, to, c.hash, c.raw, c.row, p)
+	return s.sendBlock(ctx, to, c.hash, c.raw, c.row, p)
 }
 
-// send sends a block's stored form to another node: in stripes if the node is far, enough parallel
-// connections are free, and little else is on its way there; else whole.
-func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
+// sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant,
+// enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
+func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
 	p migration.Plan) (err error) {
-	target, size := s.target(to), int64(len(raw))
-	if s.far(to) {
+	target, size := s.targetFor(to), int64(len(raw))
+	if s.isFar(to) {
 		target.window.Overdraw(size)
 	} else if err := target.window.Acquire(ctx, size); err != nil {
 		return err
 	}
 	defer func() {
 		if target.window.Release(size); err == nil {
-			s.answered(target)
+			s.markResponsive(target)
 		}
 	}()
-	if target.window.InUse() <= outboundMax && s.useStripes(to, stripes(len(raw))) {
+	if target.window.InUse() <= outboundMax && s.useStripes(to, stripeCount(len(raw))) {
 		err := s.sendStripes(ctx, to, h, raw, ref, p)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
 			return err
@@ -141,17 +143,17 @@ func (s *Store) send(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref 
 	return err
 }
 
-// referAt stores the reference at one replica that has the block.
-func (s *Store) referAt(ctx context.Context, c *replication, to rt.NodeID, p migration.Plan) error {
+// referAt stores only the reference on one replica, which must already have the block.
+func (s *Store) referAt(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan) error {
 	if to == s.env.Self() {
-		return s.refer(ctx, c.hash, c.row, p)
+		return s.referLocal(ctx, c.hash, c.row, p)
 	}
 	_, err := methodRefer.Call(ctx, s.endpoint, to, &putRequest{Hash: c.hash, Ref: c.row, Plan: p})
 	return err
 }
 
-// notifyPending calls c.pending if the block has become pending.
-func (s *Store) notifyPending(c *replication, view migration.View, tally *quorum.Tally) {
+// notifyPending calls c.pending if the block is now one copy short of its quorum; see pendingOf.
+func (s *Store) notifyPending(c *replicatedWrite, view migration.View, tally *quorum.Tally) {
 	if c.pending == nil {
 		return
 	}
@@ -160,25 +162,25 @@ func (s *Store) notifyPending(c *replication, view migration.View, tally *quorum
 	}
 }
 
-// delayExtraCopy delays a copy to a far replica beyond the write quorum by blockTime. Copies that share a
-// line and leave together all arrive when the last one does.
+// delayExtraCopy delays by blockTime the copy for a distant replica that the write quorum does not need.
+// Copies sent simultaneously over a shared uplink would all finish as late as the last one.
 func (s *Store) delayExtraCopy(ctx context.Context, view migration.View, targets []rt.NodeID,
 	to rt.NodeID) error {
-	if len(view.Live) > 1 || slices.Index(targets, to) < view.Live[0].Write || !s.far(to) {
+	if len(view.Live) > 1 || slices.Index(targets, to) < view.Live[0].Write || !s.isFar(to) {
 		return nil
 	}
 	return s.env.Sleep(ctx, blockTime)
 }
 
-// quorumError explains a write quorum that was not reached. own is why this node stopped waiting, if it did.
-// The outcome is never unknown: nothing refers yet to a block that was not acknowledged, and a release can be
-// repeated.
-func (s *Store) quorumError(h Hash, tally *quorum.Tally, own error) error {
-	s.quorum.Missed("write")
-	e := tally.Missed(fmt.Sprintf("block %v", h), s.topology.Describe, false)
+// quorumError builds the error for a missed write quorum. localErr, if not nil, is why this node stopped
+// waiting. The outcome is never reported as unknown, because no object uses an unacknowledged block and a
+// release can be repeated.
+func (s *Store) quorumError(h Hash, tally *quorum.Tally, localErr error) error {
+	s.quorum.CountFailure("write")
+	e := tally.QuorumError(fmt.Sprintf("block %v", h), s.topology.Describe, false)
 	e.Unknown = false
-	if own != nil {
-		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: own})
+	if localErr != nil {
+		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: localErr})
 	}
 	return e
 }

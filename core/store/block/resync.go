@@ -18,71 +18,73 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ResyncJob is the name of the job that fetches missing blocks.
+// ResyncJob is the name of the background job that fetches missing blocks from other replicas.
 const ResyncJob = "resync"
 
 const (
-	// resyncSpeed bounds the bytes per second that resync fetches, unless another speed is set.
+	// resyncSpeed is the default rate limit of resync, in bytes per second.
 	resyncSpeed = 64 << 20
-	// resyncTasks is how many blocks are fetched at once, each from one replica.
+	// resyncTasks is the number of blocks that resync fetches concurrently, each from one replica.
 	resyncTasks = 8
-	// resyncBatch is how many blocks with the fewest copies are fetched before the queue is read again.
-	// surveysBefore is how many pages of unranked blocks are surveyed first.
-	resyncBatch   = 64
-	surveysBefore = 4
+	// resyncBatch is the number of blocks fetched before the repair queue is read again. surveyPagesPerBatch
+	// is the number of pages of unranked blocks surveyed before each batch.
+	resyncBatch         = 64
+	surveyPagesPerBatch = 4
 )
 
 // resyncBackoff is the delay before blocks that could not be fetched are retried. It is reset whenever a block
 // is fetched.
 var resyncBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 
-// resync fetches blocks that are referenced here and not present, those with the fewest copies first.
-type resync struct {
-	*backlog
+// resyncJob fetches blocks that this node references but does not have, starting with the blocks that have
+// the fewest copies.
+type resyncJob struct {
+	*queueBacklog
 	s       *Store
-	wait    time.Duration // between the last retry and the next
-	retryAt time.Duration // 0: no retry is planned
-	fetched atomic.Int64  // since the last retry
+	backoff time.Duration // current interval between retries
+	retryAt time.Duration // 0 if no retry is scheduled
+	fetched atomic.Int64  // blocks fetched since the last retry
 }
 
-func newResync(s *Store, jobs *job.Registry) *resync {
+func newResyncJob(s *Store, jobs *job.Registry) *resyncJob {
 	j := jobs.New(ResyncJob, "blocks")
 	j.SetSpeed(resyncSpeed)
-	return &resync{backlog: newBacklog(s.env, j), s: s}
+	return &resyncJob{queueBacklog: newBacklog(s.env, j), s: s}
 }
 
-// step does some of what can be done now. If that is nothing, it returns the time to the next retry.
-func (q *resync) step(ctx context.Context) (rest time.Duration, err error) {
-	if busy, err := q.work(ctx); busy || err != nil {
+// runStep performs one batch of resync work. If no block can be fetched now, it returns the time until the
+// next retry.
+func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if busy, err := q.surveyAndFetch(ctx); busy || err != nil {
 		return 0, err
 	}
 	n := q.len()
 	if n == 0 {
-		q.wait, q.retryAt = 0, 0
+		q.backoff, q.retryAt = 0, 0
 		return job.Idle, nil
 	}
 	now := q.s.env.Now()
 	if q.retryAt == 0 {
-		q.wait = resyncBackoff.Next(q.wait)
-		q.retryAt = now + q.wait
+		q.backoff = resyncBackoff.Next(q.backoff)
+		q.retryAt = now + q.backoff
 	}
 	if now < q.retryAt {
-		lost, err := q.s.Unavailable()
-		noRoom, failed := q.s.countRank(rankNoRoom)
-		return q.retryAt - now, cmp.Or(err, failed, unavailable(lost, noRoom, n-lost-noRoom))
+		lost, err := q.s.CountUnavailable()
+		noSpace, failed := q.s.countRank(rankNoSpace)
+		return q.retryAt - now, cmp.Or(err, failed, stalledError(lost, noSpace, n-lost-noSpace))
 	}
 	if q.fetched.Swap(0) > 0 {
-		q.wait = 0
+		q.backoff = 0
 	}
 	q.retryAt = 0
-	return 0, q.retry(ctx)
+	return 0, q.resetStalledRanks(ctx)
 }
 
-// work surveys some blocks of unknown rank, and fetches some of those with the fewest copies. It reports
-// whether there was any work.
-func (q *resync) work(ctx context.Context) (busy bool, err error) {
-	for range surveysBefore {
-		page, err := q.s.ranked(rankUnknown, rankUnknown, haveMax)
+// surveyAndFetch surveys some unranked blocks and then fetches a batch of the blocks with the fewest copies.
+// It reports whether there was any work.
+func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
+	for range surveyPagesPerBatch {
+		page, err := q.s.listByRank(rankUnknown, rankUnknown, haveBatchMax)
 		if err != nil {
 			return false, err
 		}
@@ -90,7 +92,7 @@ func (q *resync) work(ctx context.Context) (busy bool, err error) {
 			break
 		}
 		busy = true
-		if err := q.survey(ctx, page); err != nil {
+		if err := q.surveyCopies(ctx, page); err != nil {
 			return true, err
 		}
 	}
@@ -98,43 +100,44 @@ func (q *resync) work(ctx context.Context) (busy bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// by an error of this node, such as a full disk: then the other blocks are not fetched
-	spoilt := rt.NewFuture[struct{}](q.s.env)
+	// Set by a local error such as a full disk, after which the rest of the batch is skipped.
+	failed := rt.NewFuture[struct{}](q.s.env)
 	err = rt.Each(ctx, q.s.env, ResyncJob, resyncTasks, len(batch), func(ctx context.Context, i int) error {
-		if spoilt.Done() {
+		if failed.Done() {
 			return nil
 		}
-		err := q.fetch(ctx, batch[i])
+		err := q.resyncBlock(ctx, batch[i])
 		if err != nil {
-			spoilt.Set(struct{}{}, err)
+			failed.Set(struct{}{}, err)
 		}
 		return err
 	})
 	return busy || len(batch) > 0, err
 }
 
-// unavailable is the state of the job while some blocks cannot be fetched.
-func unavailable(lost, noRoom, markedLost int64) error {
+// stalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
+func stalledError(lost, noSpace, markedLost int64) error {
 	if lost > 0 {
 		return fmt.Errorf("%d blocks are on no replica that answers; granary block lost lists them",
 			lost)
 	}
-	if noRoom > 0 {
-		return fmt.Errorf("%d blocks do not fit into the capacity of the node: see granary usage", noRoom)
+	if noSpace > 0 {
+		return fmt.Errorf("%d blocks do not fit into the capacity of the node: see granary usage", noSpace)
 	}
 	return fmt.Errorf("%d blocks are marked lost; a copy that turns up is fetched", markedLost)
 }
 
-// retry resets the rank of blocks that no replica held, or that did not fit, to unknown.
-func (q *resync) retry(ctx context.Context) error {
+// resetStalledRanks resets blocks that no replica held, or that did not fit, to rankUnknown so that they are
+// surveyed again.
+func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
 	for {
-		page, err := q.s.ranked(rankNoRoom, rankUnavailable, haveMax)
+		page, err := q.s.listByRank(rankNoSpace, rankUnavailable, haveBatchMax)
 		if err != nil || len(page) == 0 {
 			return err
 		}
 		err = q.s.kv.Update(ctx, func(w kv.Writer) error {
 			for _, h := range page {
-				rerank(w, h, rankUnknown)
+				setRepairRank(w, h, rankUnknown)
 			}
 			return nil
 		})
@@ -144,31 +147,31 @@ func (q *resync) retry(ctx context.Context) error {
 	}
 }
 
-// survey counts the copies of blocks on their replicas, and ranks the blocks by that.
-func (q *resync) survey(ctx context.Context, page []Hash) error {
-	copies, silent, err := q.s.copies(ctx, page)
+// surveyCopies asks the replicas which of the blocks they hold, and ranks each block by its number of copies.
+func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
+	copies, unanswered, err := q.s.countCopies(ctx, page)
 	if err != nil {
 		return err
 	}
 	gone := 0
-	err = q.s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	err = q.s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range page {
 			tx := rows(h[:])
-			if copies[i] > 0 && q.s.fits(tx.Records(), h) {
-				rerank(tx.Records(), h, min(rank(copies[i]), rankMany))
+			if copies[i] > 0 && q.s.hasSpaceFor(tx.Records(), h) {
+				setRepairRank(tx.Records(), h, min(repairRank(copies[i]), rankMany))
 				continue
 			}
-			live, err := q.s.rows.live(&tx.Reader)
+			live, err := q.s.rows.hasLiveRef(&tx.Reader)
 			if err != nil {
 				return err
 			}
 			if live && copies[i] > 0 {
-				rerank(tx.Records(), h, rankNoRoom)
-			} else if live && silent[i] {
-				rerank(tx.Records(), h, rankUnavailable)
+				setRepairRank(tx.Records(), h, rankNoSpace)
+			} else if live && unanswered[i] {
+				setRepairRank(tx.Records(), h, rankUnavailable)
 			} else if live {
 				q.s.env.Sometimes("every replica lacks a block", true)
-				rerank(tx.Records(), h, rankConfirmedMissing)
+				setRepairRank(tx.Records(), h, rankConfirmedMissing)
 			} else if was, _ := unqueueRepair(tx.Records(), h); was {
 				gone++
 			}
@@ -176,38 +179,37 @@ func (q *resync) survey(ctx context.Context, page []Hash) error {
 		return nil
 	})
 	for range gone {
-		q.dequeued()
+		q.countDequeued()
 	}
 	return err
 }
 
-// fetch restores one block. It is no error if no replica delivers it: a later retry asks again.
-//
-// Errors: those of this node.
-func (q *resync) fetch(ctx context.Context, h Hash) error {
+// resyncBlock fetches one block from another replica and stores it. It returns only local errors; if no
+// replica delivers the block, a later retry asks again.
+func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 	s := q.s
 	if needed, err := s.needsRepair(h); err != nil || !needed {
-		return errors.Join(err, s.withHash(ctx, h, func() error { return s.unqueueNeedless(ctx, h) }))
+		return errors.Join(err, s.withHashLock(ctx, h, func() error { return s.unqueueIfUnneeded(ctx, h) }))
 	}
-	if full, err := s.postpone(ctx, h); full || err != nil {
+	if full, err := s.postponeIfFull(ctx, h); full || err != nil {
 		return err
 	}
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return err
 	}
-	buf, err := s.healing.acquire(ctx)
+	buf, err := s.resyncing.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
-	for _, from := range s.order(view.Targets()) {
+	for _, from := range s.orderForRead(view.Targets()) {
 		if from == s.env.Self() {
 			continue
 		}
 		stored, err := s.fetchStored(ctx, h, from, buf)
 		if err == nil {
-			if err = s.restore(ctx, h, stored); err != nil {
+			if err = s.restoreBlock(ctx, h, stored); err != nil {
 				return err
 			}
 			q.fetched.Add(1)
@@ -225,14 +227,14 @@ func (q *resync) fetch(ctx context.Context, h Hash) error {
 		}
 	}
 	s.env.Sometimes("resync found a block nowhere", true)
-	return s.kv.Update(ctx, func(w kv.Writer) error { rerank(w, h, rankUnavailable); return nil })
+	return s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rankUnavailable); return nil })
 }
 
 // fetchStored fetches the stored form of a block from a node, and verifies it.
 func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Buffer) ([]byte, error) {
 	ctx, cancel := s.env.WithTimeout(ctx, getTimeout)
 	defer cancel()
-	_, body, err := methodGet.CallBody(ctx, s.endpoint, from, &getRequest{Hash: h, Heal: true}, rpc.Body{})
+	_, body, err := methodGet.CallBody(ctx, s.endpoint, from, &getRequest{Hash: h, Resync: true}, rpc.Body{})
 	if err != nil {
 		return nil, err
 	}
@@ -241,20 +243,21 @@ func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Bu
 	if err != nil {
 		return nil, err
 	}
-	return stored, s.codecs.verify(ctx, stored, h)
+	return stored, s.codecs.verifyStored(ctx, stored, h)
 }
 
-// needsRepair reports whether a block has a live reference here and is not present.
+// needsRepair reports whether a block has a live reference on this node but is not present.
 func (s *Store) needsRepair(h Hash) (needed bool, err error) {
-	if here, err := s.present(h); err != nil || here {
+	if here, err := s.isPresent(h); err != nil || here {
 		return false, err
 	}
-	err = s.tables.Local(h[:], func(r *replica.Reader) error { needed, err = s.rows.live(r); return err })
+	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error { needed, err = s.rows.hasLiveRef(r); return err })
 	return needed, err
 }
 
-// unqueueNeedless removes a block from the repair queue if it needs no repair. Under the hash's mutex.
-func (s *Store) unqueueNeedless(ctx context.Context, h Hash) error {
+// unqueueIfUnneeded removes a block from the repair queue if it no longer needs repair. The caller must hold
+// the hash lock.
+func (s *Store) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 	needed, err := s.needsRepair(h)
 	if err != nil || needed {
 		return err
@@ -262,28 +265,28 @@ func (s *Store) unqueueNeedless(ctx context.Context, h Hash) error {
 	was := false
 	err = s.kv.Update(ctx, func(w kv.Writer) error { was, _ = unqueueRepair(w, h); return nil })
 	if err == nil && was {
-		s.resync.dequeued()
+		s.resync.countDequeued()
 	}
 	return err
 }
 
-// restore stores the verified stored form of a queued block, under the mutex of its hash: first the file,
-// then its record.
-func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
-	return s.withHash(ctx, h, func() error {
+// restoreBlock stores the verified stored form of a queued block. It takes the hash lock and writes the file
+// before the presence record.
+func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
+	return s.withHashLock(ctx, h, func() error {
 		if needed, err := s.needsRepair(h); err != nil || !needed {
-			return errors.Join(err, s.unqueueNeedless(ctx, h))
+			return errors.Join(err, s.unqueueIfUnneeded(ctx, h))
 		}
-		if full, err := s.postpone(ctx, h); full || err != nil {
+		if full, err := s.postponeIfFull(ctx, h); full || err != nil {
 			return err
 		}
 		if err := s.disk.Write(ctx, h, stored); err != nil {
 			return fmt.Errorf("store block %v: %w", h, err)
 		}
 		live, was, why := false, false, reasonNew
-		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
-			if live, err = s.rows.live(&tx.Reader); err != nil {
+			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
 			was, why = unqueueRepair(tx.Records(), h)
@@ -296,21 +299,21 @@ func (s *Store) restore(ctx context.Context, h Hash, stored []byte) error {
 			return err
 		}
 		if was {
-			s.resync.dequeued()
+			s.resync.countDequeued()
 		}
 		if !live {
 			return s.disk.Remove(ctx, h)
 		}
 		if why == reasonLost {
-			s.scrub.healed()
+			s.scrub.countHealed()
 		}
 		return nil
 	})
 }
 
-// recordPresent records a block as present. why is the reason of its repair; if it was marked lost, its
-// references are cleared of that.
-func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why reason) error {
+// recordPresent writes a block's presence record. why is the cause of its repair; if the block was marked
+// lost, the mark is cleared from its references.
+func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why repairCause) error {
 	tx.Records().Put(presentKey(h), sizeRecord(size))
 	s.used.add(h, int64(size))
 	if why != reasonMarkedLost {
@@ -324,27 +327,27 @@ func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why reason) erro
 	return tx.ApplyRows(found)
 }
 
-// haveMax is how many blocks one message asks about.
-const haveMax = 512
+// haveBatchMax is the maximum number of blocks in one haveRequest.
+const haveBatchMax = 512
 
-// haveRequest asks a node which of the blocks it holds.
+// haveRequest asks a node which of the listed blocks it holds.
 type haveRequest struct {
 	Hashes [][]byte `cbor:"1,keyasint"`
 }
 
-// haveResponse has one byte per hash: 1 for a present block.
+// haveResponse has one byte per requested hash: 1 if the block is present, 0 otherwise.
 type haveResponse struct {
 	Have []byte `cbor:"1,keyasint"`
 }
 
-// methodHave goes from a replica to another one of a block: it tells which of the blocks it holds, to
-// repair those with the fewest copies first.
+// methodHave is sent between the replicas of blocks to count their copies, so that resync can repair the
+// least replicated blocks first.
 var methodHave = rpc.NewMethod[haveRequest, haveResponse]("block.have", rpc.Meta)
 
 const haveTimeout = 10 * time.Second
 
 func (s *Store) handleHave(_ context.Context, _ rt.NodeID, req *haveRequest) (*haveResponse, error) {
-	hashes, err := hashesOf(req.Hashes, haveMax)
+	hashes, err := parseHashes(req.Hashes, haveBatchMax)
 	if err != nil {
 		return nil, err
 	}
@@ -359,10 +362,10 @@ func (s *Store) handleHave(_ context.Context, _ rt.NodeID, req *haveRequest) (*h
 	})
 }
 
-// hashesOf parses the hashes of a request.
-func hashesOf(raw [][]byte, most int) ([]Hash, error) {
-	if len(raw) > most {
-		return nil, fmt.Errorf("%d hashes, at most %d: %w", len(raw), most, rpc.ErrMalformed)
+// parseHashes validates and converts the raw hashes of a request.
+func parseHashes(raw [][]byte, maxHashes int) ([]Hash, error) {
+	if len(raw) > maxHashes {
+		return nil, fmt.Errorf("%d hashes, at most %d: %w", len(raw), maxHashes, rpc.ErrMalformed)
 	}
 	hashes := make([]Hash, len(raw))
 	for i, b := range raw {
@@ -374,53 +377,54 @@ func hashesOf(raw [][]byte, most int) ([]Hash, error) {
 	return hashes, nil
 }
 
-// copies counts, for each block, the other replicas that hold it. silent says whether any of them did not
-// answer.
-func (s *Store) copies(ctx context.Context, page []Hash) (counts []int, silent []bool, err error) {
-	asked, _, err := s.byReplica(page)
+// countCopies returns, for each block, the number of other replicas that hold it and whether any replica
+// failed to respond.
+func (s *Store) countCopies(ctx context.Context, page []Hash) (counts []int, unanswered []bool, err error) {
+	asked, _, err := s.groupByReplica(page)
 	if err != nil {
 		return nil, nil, err
 	}
-	counts, silent = make([]int, len(page)), make([]bool, len(page))
+	counts, unanswered = make([]int, len(page)), make([]bool, len(page))
 	answers := make([]*haveResponse, len(asked))
 	ask := func(ctx context.Context, i int) error {
 		req := &haveRequest{}
-		for _, at := range asked[i].at {
+		for _, at := range asked[i].indexes {
 			req.Hashes = append(req.Hashes, page[at][:])
 		}
 		ctx, cancel := s.env.WithTimeout(ctx, haveTimeout)
 		defer cancel()
 		if asked[i].node != s.env.Self() {
-			// no answer counts as no copy
+			// A replica that does not respond counts as having no copy.
 			answers[i], _ = methodHave.Call(ctx, s.endpoint, asked[i].node, req)
 		}
 		return nil
 	}
 	err = rt.Each(ctx, s.env, "resync survey", len(asked), len(asked), ask)
 	for i, a := range answers {
-		for n, at := range asked[i].at {
+		for n, at := range asked[i].indexes {
 			switch {
 			case asked[i].node == s.env.Self():
 			case a == nil || n >= len(a.Have):
-				silent[at] = true
+				unanswered[at] = true
 			case a.Have[n] == 1:
 				counts[at]++
 			}
 		}
 	}
-	return counts, silent, errors.Join(err, ctx.Err())
+	return counts, unanswered, errors.Join(err, ctx.Err())
 }
 
-// share is the subset of some blocks that have a node as replica.
-type share struct {
-	node rt.NodeID
-	at   []int // indexes of the blocks
-	// plan is the oldest plan of these blocks: it is refused if the plan of any of them would be.
+// replicaBatch is the subset of a batch of blocks for which one node is a replica.
+type replicaBatch struct {
+	node    rt.NodeID
+	indexes []int // positions of the blocks in the batch
+	// plan is the oldest layout plan among these blocks, so a replica refuses it if it would refuse the plan
+	// of any one block.
 	plan migration.Plan
 }
 
-// byReplica groups blocks by replica, ordered by node. views has the view of each block.
-func (s *Store) byReplica(page []Hash) (all []share, views []migration.View, err error) {
+// groupByReplica groups blocks by replica, sorted by node ID. views holds each block's layout view.
+func (s *Store) groupByReplica(page []Hash) (all []replicaBatch, views []migration.View, err error) {
 	at := map[rt.NodeID]int{}
 	for i, h := range page {
 		view, err := s.topology.View(layout.PrefixOf(h[:]))
@@ -432,12 +436,12 @@ func (s *Store) byReplica(page []Hash) (all []share, views []migration.View, err
 			k, known := at[n]
 			if !known {
 				k = len(all)
-				at[n], all = k, append(all, share{node: n, plan: view.Plan()})
+				at[n], all = k, append(all, replicaBatch{node: n, plan: view.Plan()})
 			}
-			all[k].at = append(all[k].at, i)
-			all[k].plan = all[k].plan.Least(view.Plan())
+			all[k].indexes = append(all[k].indexes, i)
+			all[k].plan = all[k].plan.Min(view.Plan())
 		}
 	}
-	slices.SortFunc(all, func(a, b share) int { return a.node.Compare(b.node) })
+	slices.SortFunc(all, func(a, b replicaBatch) int { return a.node.Compare(b.node) })
 	return all, views, nil
 }

@@ -15,23 +15,24 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ScrubJob is the name of the job that verifies the disks.
+// ScrubJob is the name of the background job that verifies the blocks on a node's disks.
 const ScrubJob = "scrub"
 
 const (
-	// scrubSpeed bounds the bytes per second that a scrub reads, unless another speed is set.
+	// scrubSpeed is the default rate limit of a scrub, in bytes per second.
 	scrubSpeed = 16 << 20
-	// scrubEvery is the time from the beginning of one scrub to that of the next.
-	scrubEvery = 14 * 24 * time.Hour
-	// scrubLook is how often the wall clock is compared with the time of the next scrub.
-	scrubLook = time.Hour
-	// scrubGrace is how long a file without a record is kept.
+	// scrubInterval is the interval between the starts of consecutive scrubs.
+	scrubInterval = 14 * 24 * time.Hour
+	// scrubPollInterval is how often the wall clock is checked to see whether a scrub is due.
+	scrubPollInterval = time.Hour
+	// scrubGrace is how long a file without a presence record is kept before the scrub removes it.
 	scrubGrace = 24 * time.Hour
-	// scrubPage is how many blocks are checked between two saves of the position.
+	// scrubPage is the number of blocks checked between saves of the scrub cursor.
 	scrubPage = 64
-	// namesPage is how many names one listing asks for: a real disk reads whole folders for each listing.
-	namesPage = 4096
-	// reportedMax bounds the damaged blocks that were reported and not checked yet.
+	// listPageSize is the number of hashes per disk listing. It is large because a real disk reads whole
+	// directories for each listing.
+	listPageSize = 4096
+	// reportedMax limits the queue of blocks reported as corrupt and not yet checked.
 	reportedMax = 256
 )
 
@@ -40,116 +41,118 @@ var (
 	kindScrub = codec.Register(0x41, 1, "scrub state")
 )
 
-// ScrubResult is the result of a pass on one disk.
+// ScrubResult is the result of a scrub pass for one disk.
 type ScrubResult struct {
 	Disk    string `cbor:"1,keyasint"` // Part.ID
 	Name    string `cbor:"2,keyasint"` // Part.Name
 	Checked int64  `cbor:"3,keyasint"` // blocks whose content was verified
-	Bytes   int64  `cbor:"4,keyasint"` // read to verify them
-	Bad     int64  `cbor:"5,keyasint"` // damaged blocks, queued for repair
-	Unknown int64  `cbor:"6,keyasint"` // files without a record
-	Removed int64  `cbor:"7,keyasint"` // of the unknown: removed after scrubGrace
-	Adopted int64  `cbor:"8,keyasint"` // of the unknown: whole and referenced, so recorded as present
+	Bytes   int64  `cbor:"4,keyasint"` // bytes read to verify them
+	Bad     int64  `cbor:"5,keyasint"` // corrupt blocks found and queued for repair
+	Unknown int64  `cbor:"6,keyasint"` // files without a presence record
+	Removed int64  `cbor:"7,keyasint"` // unknown files removed after a grace period of one day
+	Adopted int64  `cbor:"8,keyasint"` // unknown files that were intact and referenced, and are now recorded as present
 	Moved   int64  `cbor:"9,keyasint"` // blocks moved to their home disk
-	// Failed is why the disk could not be checked to its end.
+	// Failed is the error that prevented the disk from being checked completely, if any.
 	Failed string `cbor:"10,keyasint,omitempty"`
 }
 
-// ScrubPass is one pass over all disks.
+// ScrubPass describes one scrub of all of a node's disks.
 type ScrubPass struct {
-	Began int64 `cbor:"1,keyasint"` // wall time in ms since 1970
-	Ended int64 `cbor:"2,keyasint"` // 0: it is running
-	// Names says that only names were compared, because the set of disks has changed. No content was read.
+	Began int64 `cbor:"1,keyasint"` // wall time in ms since the Unix epoch
+	Ended int64 `cbor:"2,keyasint"` // 0 while the pass is running
+	// Names is set for a pass that compares only file names with presence records, without verifying content.
+	// Such a pass runs when the set of disks changes.
 	Names bool `cbor:"3,keyasint,omitempty"`
-	// Missing counts recorded blocks without a file on any disk in use. Healed counts damaged and missing
-	// blocks that were fetched since.
+	// Missing counts recorded blocks that have no file on any disk in use. Healed counts the corrupt and
+	// missing blocks that resync has since restored.
 	Missing int64         `cbor:"4,keyasint,omitempty"`
 	Healed  int64         `cbor:"5,keyasint,omitempty"`
 	Disks   []ScrubResult `cbor:"6,keyasint"`
 }
 
-// scrubState is the durable state of the scrub.
+// scrubState is the persistent state of the scrub job.
 type scrubState struct {
-	Now  ScrubPass `cbor:"1,keyasint"`
-	Last ScrubPass `cbor:"2,keyasint"` // the last finished pass that read content
-	// Part is the index in Now.Disks of the disk being checked. -1: before the first disk, the pass looks for
-	// blocks that are on none. After is the last block checked there.
-	Part  int  `cbor:"3,keyasint"`
-	After Hash `cbor:"4,keyasint"`
-	// Used are the disks that were in use during the last pass. If that set changes, names are compared at
-	// once.
-	Used []string `cbor:"5,keyasint"`
+	Current ScrubPass `cbor:"1,keyasint"`
+	Last    ScrubPass `cbor:"2,keyasint"` // the last finished pass that verified content
+	// Part is the index in Current.Disks of the disk being checked, or -1 during the initial search for
+	// blocks that are on no disk. Cursor is the last block checked in that phase.
+	Part   int  `cbor:"3,keyasint"`
+	Cursor Hash `cbor:"4,keyasint"`
+	// DisksInUse identifies the disks that were in use during the last pass. A change of this set immediately
+	// starts a names-only pass.
+	DisksInUse []string `cbor:"5,keyasint"`
 	// Seen is the number of blocks checked in this pass.
 	Seen int64 `cbor:"6,keyasint"`
 }
 
-// scrub verifies that each file on the disks is whole, recorded and on its home disk, and that no recorded
-// block is missing.
-type scrub struct {
-	s        *Store
-	job      *job.Job
-	lock     rt.Locker
-	state    scrubState
-	asked    bool // StartScrub was called
-	reported *rt.Queue[Hash]
+// scrubJob verifies that every block file is intact, recorded as present and on its home disk, and that every
+// recorded block has a file.
+type scrubJob struct {
+	s         *Store
+	job       *job.Job
+	lock      rt.Locker
+	state     scrubState
+	requested bool // StartScrub was called
+	reported  *rt.Queue[Hash]
 
-	// shown says that the job shows the pass. listed are the next files of the disk listedPart. Only the
-	// worker uses them.
-	shown      bool
-	listed     []Hash
-	listedPart int
+	// progressStarted is set once the pass has been reported to the job. listed holds the next files to check
+	// on disk listedPart. Only the worker accesses these fields.
+	progressStarted bool
+	listed          []Hash
+	listedPart      int
 }
 
-func newScrub(s *Store, jobs *job.Registry) *scrub {
+func newScrubJob(s *Store, jobs *job.Registry) *scrubJob {
 	j := jobs.New(ScrubJob, "blocks")
 	j.SetSpeed(scrubSpeed)
-	return &scrub{s: s, job: j, lock: s.env.NewLock(),
+	return &scrubJob{s: s, job: j, lock: s.env.NewLock(),
 		reported: rt.NewQueue[Hash](s.env, reportedMax)}
 }
 
-// StartScrub starts a scrub now, unless one is running.
+// StartScrub requests a scrub, which starts immediately unless one is already running.
 func (s *Store) StartScrub() {
 	s.scrub.lock.Lock()
-	s.scrub.asked = true
+	s.scrub.requested = true
 	s.scrub.lock.Unlock()
 	s.scrub.job.Wake()
 }
 
-// Scrubs returns the current or latest pass, and the last finished pass that read content. Zero if there was
-// none.
-func (s *Store) Scrubs() (now, last ScrubPass) {
+// ScrubStatus returns the running or most recent pass, and the last finished pass that verified content.
+// Either is zero if there has been no such pass.
+func (s *Store) ScrubStatus() (current, last ScrubPass) {
 	s.scrub.lock.Lock()
 	defer s.scrub.lock.Unlock()
-	now, last = s.scrub.state.Now, s.scrub.state.Last
-	now.Disks, last.Disks = slices.Clone(now.Disks), slices.Clone(last.Disks)
-	return now, last
+	current, last = s.scrub.state.Current, s.scrub.state.Last
+	current.Disks, last.Disks = slices.Clone(current.Disks), slices.Clone(last.Disks)
+	return current, last
 }
 
-// reportUnreadable queues a check of a block if err says that the block or its disk is damaged.
+// reportUnreadable queues a check of a block if err indicates corruption or a disk error.
 func (s *Store) reportUnreadable(h Hash, err error) {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDisk) {
 		s.reportCorruption(h)
 	}
 }
 
-// reportCorruption queues a check of a block. Beyond reportedMax, blocks are left to the next pass.
+// reportCorruption queues a check of a block. If reportedMax checks are already queued, the block is left to
+// the next pass.
 func (s *Store) reportCorruption(h Hash) {
 	if s.scrub.reported.TryPut(h) {
 		s.scrub.job.Wake()
 	}
 }
 
-// healed counts a damaged or missing block that was restored.
-func (c *scrub) healed() {
+// countHealed records that a corrupt or missing block was restored.
+func (c *scrubJob) countHealed() {
 	c.lock.Lock()
-	c.state.Now.Healed++
+	c.state.Current.Healed++
 	c.lock.Unlock()
 	c.s.env.Count("block_healed_total", 1)
 	c.s.env.Sometimes("a damaged or lost block was healed", true)
 }
 
-// load reads the state of the previous incarnation.
-func (c *scrub) load() error {
+// loadState reads the scrub state saved before the last restart.
+func (c *scrubJob) loadState() error {
 	return c.s.kv.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyScrub); raw != nil {
 			c.state, err = codec.Load[scrubState](raw, kindScrub)
@@ -158,8 +161,8 @@ func (c *scrub) load() error {
 	})
 }
 
-// save makes the state durable.
-func (c *scrub) save(ctx context.Context) error {
+// saveState persists the scrub state.
+func (c *scrubJob) saveState(ctx context.Context) error {
 	c.lock.Lock()
 	raw, err := codec.Seal(kindScrub, 1, c.state)
 	c.lock.Unlock()
@@ -169,45 +172,45 @@ func (c *scrub) save(ctx context.Context) error {
 	return c.s.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
-// next does the next unit of work. If there is none, it returns how long to rest.
-func (c *scrub) next(ctx context.Context) (rest time.Duration, err error) {
+// runStep performs the next unit of scrub work. If there is none, it returns how long to sleep.
+func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	for h, ok := c.reported.TryGet(); ok; h, ok = c.reported.TryGet() {
 		if err := c.checkReported(ctx, h); err != nil {
 			return 0, err
 		}
 	}
-	used, now := c.used(), c.s.wallMillis(0)
+	used, now := c.disksInUse(), c.s.wallMillis(0)
 	c.lock.Lock()
-	going := c.state.Now.Ended == 0 && c.state.Now.Began != 0
-	changed := !slices.Equal(used, c.state.Used)
-	asked, new := c.asked, c.state.Now.Began == 0
-	due := time.UnixMilli(c.state.Last.Began).UTC().Add(scrubEvery).Sub(time.UnixMilli(now).UTC())
+	running := c.state.Current.Ended == 0 && c.state.Current.Began != 0
+	changed := !slices.Equal(used, c.state.DisksInUse)
+	requested, neverRun := c.requested, c.state.Current.Began == 0
+	due := time.UnixMilli(c.state.Last.Began).UTC().Add(scrubInterval).Sub(time.UnixMilli(now).UTC())
 	c.lock.Unlock()
 	switch {
-	case new && !asked && c.state.Last.Began == 0:
-		// The first start: the store is empty, so the first scrub comes after scrubEvery.
+	case neverRun && !requested && c.state.Last.Began == 0:
+		// On the first start the store is empty, so the first scrub is due after scrubInterval.
 		c.lock.Lock()
 		c.state.Last = ScrubPass{Began: now, Ended: now}
-		c.state.Used = used
+		c.state.DisksInUse = used
 		c.lock.Unlock()
-		return 0, c.save(ctx)
+		return 0, c.saveState(ctx)
 	case changed:
-		return 0, c.begin(ctx, true, used)
-	case going && !c.shown:
-		return 0, c.resume(ctx)
-	case going:
-		return 0, c.step(ctx)
-	case asked || due <= 0:
+		return 0, c.beginPass(ctx, true, used)
+	case running && !c.progressStarted:
+		return 0, c.resumePass(ctx)
+	case running:
+		return 0, c.checkNextPage(ctx)
+	case requested || due <= 0:
 		c.lock.Lock()
-		c.asked = false
+		c.requested = false
 		c.lock.Unlock()
-		return 0, c.begin(ctx, false, used)
+		return 0, c.beginPass(ctx, false, used)
 	}
-	return min(due, scrubLook), nil
+	return min(due, scrubPollInterval), nil
 }
 
-// used identifies the disks in use, and whether each accepts blocks.
-func (c *scrub) used() (ids []string) {
+// disksInUse returns a sorted fingerprint of the disks in use, including whether each accepts new blocks.
+func (c *scrubJob) disksInUse() (ids []string) {
 	for _, p := range c.s.Parts() {
 		if p.Failed == nil {
 			ids = append(ids, fmt.Sprintf("%s %t", p.ID, p.Weight > 0))
@@ -217,8 +220,8 @@ func (c *scrub) used() (ids []string) {
 	return ids
 }
 
-// begin starts a pass over the disks as they are now.
-func (c *scrub) begin(ctx context.Context, names bool, used []string) error {
+// beginPass starts a scrub pass over the current set of disks.
+func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
 	var disks []ScrubResult
 	for _, p := range c.s.Parts() {
 		r := ScrubResult{Disk: p.ID, Name: p.Name}
@@ -228,33 +231,33 @@ func (c *scrub) begin(ctx context.Context, names bool, used []string) error {
 		disks = append(disks, r)
 	}
 	c.lock.Lock()
-	c.state.Now = ScrubPass{Began: c.s.wallMillis(0), Names: names, Disks: disks}
-	c.state.Part, c.state.After, c.state.Used, c.state.Seen = -1, Hash{}, used, 0
+	c.state.Current = ScrubPass{Began: c.s.wallMillis(0), Names: namesOnly, Disks: disks}
+	c.state.Part, c.state.Cursor, c.state.DisksInUse, c.state.Seen = -1, Hash{}, used, 0
 	c.lock.Unlock()
 	c.listed = nil
-	c.s.env.Sometimes("scrub began, for the disks have changed", names)
-	return c.resume(ctx)
+	c.s.env.Sometimes("scrub began, for the disks have changed", namesOnly)
+	return c.resumePass(ctx)
 }
 
-// resume reports the progress of the pass to its job, and saves it.
-func (c *scrub) resume(ctx context.Context) error {
+// resumePass reports the progress of the current pass to the job and saves the state.
+func (c *scrubJob) resumePass(ctx context.Context) error {
 	n, err := c.s.countKeys(keyPresent, kv.PrefixEnd(keyPresent), nil)
 	if err != nil {
 		return err
 	}
-	c.shown = true
-	c.job.Begin(2 * n) // each block counts twice: in findMissing and on its disk
+	c.progressStarted = true
+	c.job.BeginPass(2 * n) // each block is counted twice: by findMissing and on its disk
 	c.lock.Lock()
 	seen := c.state.Seen
 	c.lock.Unlock()
 	c.job.Add(seen)
-	return c.save(ctx)
+	return c.saveState(ctx)
 }
 
-// step checks the next page of blocks, or ends the pass.
-func (c *scrub) step(ctx context.Context) error {
+// checkNextPage checks the next page of blocks, or ends the pass if none remain.
+func (c *scrubJob) checkNextPage(ctx context.Context) error {
 	c.lock.Lock()
-	part, after, pass := c.state.Part, c.state.After, c.state.Now
+	part, after, pass := c.state.Part, c.state.Cursor, c.state.Current
 	c.lock.Unlock()
 	var last Hash
 	var n int
@@ -263,56 +266,56 @@ func (c *scrub) step(ctx context.Context) error {
 	case part < 0:
 		last, n, err = c.findMissing(ctx, after)
 	case part < len(pass.Disks):
-		last, n, err = c.walk(ctx, part, after)
+		last, n, err = c.checkDiskPage(ctx, part, after)
 	default:
-		return c.end(ctx)
+		return c.endPass(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	c.lock.Lock()
-	if c.state.After = last; n == 0 {
-		c.state.Part, c.state.After = part+1, Hash{}
+	if c.state.Cursor = last; n == 0 {
+		c.state.Part, c.state.Cursor = part+1, Hash{}
 	}
 	c.state.Seen += int64(n)
 	c.lock.Unlock()
 	c.job.Add(int64(n))
-	return c.save(ctx)
+	return c.saveState(ctx)
 }
 
-// end closes the pass.
-func (c *scrub) end(ctx context.Context) error {
+// endPass records the end of the current pass.
+func (c *scrubJob) endPass(ctx context.Context) error {
 	c.lock.Lock()
-	c.state.Now.Ended = c.s.wallMillis(0)
-	if pass := c.state.Now; !pass.Names {
+	c.state.Current.Ended = c.s.wallMillis(0)
+	if pass := c.state.Current; !pass.Names {
 		c.state.Last = pass
 	}
 	c.lock.Unlock()
-	c.job.End() // missing and removed blocks were counted once
-	return c.save(ctx)
+	c.job.EndPass() // the total may not have been reached: missing and removed blocks count only once
+	return c.saveState(ctx)
 }
 
-// count updates the result of a disk.
-func (c *scrub) count(part int, f func(*ScrubResult)) {
+// updateResult applies f to the current result of the disk with index part.
+func (c *scrubJob) updateResult(part int, f func(*ScrubResult)) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if part >= 0 && part < len(c.state.Now.Disks) {
-		f(&c.state.Now.Disks[part])
+	if part >= 0 && part < len(c.state.Current.Disks) {
+		f(&c.state.Current.Disks[part])
 	}
 }
 
-// findMissing compares the records of present blocks with the names of files, after a hash. Both are in the
-// order of hashes.
-func (c *scrub) findMissing(ctx context.Context, after Hash) (last Hash, n int, err error) {
-	known, err := c.s.presentAfter(after, namesPage)
+// findMissing looks for recorded blocks that have no file. It merges one page of presence records with the
+// disk listing, in hash order, starting after the given hash.
+func (c *scrubJob) findMissing(ctx context.Context, after Hash) (last Hash, n int, err error) {
+	known, err := c.s.presentAfter(after, listPageSize)
 	if err != nil || len(known) == 0 {
 		return after, 0, err
 	}
 	last = known[len(known)-1]
-	files, err := c.s.disk.List(ctx, after, namesPage)
-	for err == nil && len(files)%namesPage == 0 && len(files) > 0 && files[len(files)-1].Compare(last) < 0 {
+	files, err := c.s.disk.List(ctx, after, listPageSize)
+	for err == nil && len(files)%listPageSize == 0 && len(files) > 0 && files[len(files)-1].Compare(last) < 0 {
 		var more []Hash
-		if more, err = c.s.disk.List(ctx, files[len(files)-1], namesPage); len(more) == 0 {
+		if more, err = c.s.disk.List(ctx, files[len(files)-1], listPageSize); len(more) == 0 {
 			break
 		}
 		files = append(files, more...)
@@ -328,17 +331,17 @@ func (c *scrub) findMissing(ctx context.Context, after Hash) (last Hash, n int, 
 		if at < len(files) && files[at] == h {
 			continue
 		}
-		if err := c.s.withHash(ctx, h, func() error { return c.confirmMissing(ctx, h) }); err != nil {
+		if err := c.s.withHashLock(ctx, h, func() error { return c.confirmMissing(ctx, h) }); err != nil {
 			return after, 0, err
 		}
 	}
 	return last, len(known), nil
 }
 
-// confirmMissing queues the repair of a recorded block that has no file on any disk in use. Under the hash's
-// mutex.
-func (c *scrub) confirmMissing(ctx context.Context, h Hash) error {
-	if here, err := c.s.present(h); err != nil || !here {
+// confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
+// repair. The caller must hold the hash lock.
+func (c *scrubJob) confirmMissing(ctx context.Context, h Hash) error {
+	if here, err := c.s.isPresent(h); err != nil || !here {
 		return err
 	}
 	buf, err := c.s.checking.acquire(ctx)
@@ -351,19 +354,19 @@ func (c *scrub) confirmMissing(ctx context.Context, h Hash) error {
 		return err
 	}
 	c.lock.Lock()
-	c.state.Now.Missing++
+	c.state.Current.Missing++
 	c.lock.Unlock()
 	return c.s.recordMissing(ctx, h)
 }
 
-// recordMissing records that a block is damaged or missing, and queues its repair if it has a live reference.
-// Under the hash's mutex.
+// recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
+// live reference. The caller must hold the hash lock.
 func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 	s.env.Warn("a block is damaged or missing and will be fetched again", "block", h)
 	s.env.Count("block_damaged_total", 1)
-	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
-		live, err := s.rows.live(&tx.Reader)
+		live, err := s.rows.hasLiveRef(&tx.Reader)
 		if err != nil {
 			return err
 		}
@@ -372,23 +375,23 @@ func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 		}
 		tx.Records().Delete(presentKey(h))
 		if live && queueRepair(tx.Records(), h, reasonLost) {
-			tx.After(s.resync.enqueued)
+			tx.AfterCommit(s.resync.countEnqueued)
 		}
 		return nil
 	})
 }
 
-// walk checks the next files of one disk, after a hash.
-func (c *scrub) walk(ctx context.Context, part int, after Hash) (last Hash, n int, err error) {
+// checkDiskPage checks the next page of files on one disk, starting after the given hash.
+func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after Hash) (last Hash, n int, err error) {
 	parts := c.s.Parts()
 	if part >= len(parts) || parts[part].Failed != nil {
 		return after, 0, nil
 	}
 	if c.listedPart != part || len(c.listed) == 0 || c.listed[0].Compare(after) <= 0 {
 		c.listedPart = part
-		if c.listed, err = parts[part].Disk.List(ctx, after, namesPage); err != nil {
-			c.count(part, func(r *ScrubResult) { r.Failed = err.Error() })
-			return after, 0, nil // the other disks are still checked
+		if c.listed, err = parts[part].Disk.List(ctx, after, listPageSize); err != nil {
+			c.updateResult(part, func(r *ScrubResult) { r.Failed = err.Error() })
+			return after, 0, nil // continue with the other disks
 		}
 	}
 	for last = after; n < scrubPage && len(c.listed) > 0; n++ {
@@ -401,17 +404,17 @@ func (c *scrub) walk(ctx context.Context, part int, after Hash) (last Hash, n in
 }
 
 // checkFile checks one file of a disk.
-func (c *scrub) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
+func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
 	var read int64
-	err := c.s.withHash(ctx, h, func() error {
-		here, err := c.s.present(h)
+	err := c.s.withHashLock(ctx, h, func() error {
+		here, err := c.s.isPresent(h)
 		if err != nil {
 			return err
 		}
 		c.lock.Lock()
-		names := c.state.Now.Names
+		names := c.state.Current.Names
 		c.lock.Unlock()
-		if here && names && c.s.home(h) == part {
+		if here && names && c.s.homeDisk(h) == part {
 			return nil
 		}
 		buf, err := c.s.checking.acquire(ctx)
@@ -419,19 +422,19 @@ func (c *scrub) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
 			return err
 		}
 		defer buf.Release()
-		stored, whole, err := c.s.verified(ctx, d, h, buf)
+		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 		switch {
 		case errors.Is(err, ErrNotFound):
 			return nil // removed since the listing
 		case err != nil:
 			return err
-		case here && whole:
+		case here && intact:
 			return c.checkKnown(ctx, part, d, h, stored)
 		case here:
 			return c.repairDamaged(ctx, part, d, h, buf)
 		}
-		return c.checkUnknown(ctx, part, d, h, stored, whole)
+		return c.checkUnknown(ctx, part, d, h, stored, intact)
 	})
 	if err != nil {
 		return err
@@ -439,14 +442,15 @@ func (c *scrub) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
 	return c.job.Pace(ctx, read)
 }
 
-// verified reads a block from a disk and reports whether it is whole. An unreadable one is not.
+// readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
+// not intact.
 //
-// Errors: ErrNotFound, those of ctx and of the memory limits.
-func (s *Store) verified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, whole bool,
+// Errors: ErrNotFound; errors of the context and the memory limits.
+func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool,
 	err error) {
 	stored, err = d.Read(ctx, h, buf.mem[:0])
 	if err == nil {
-		err = s.codecs.verify(ctx, stored, h)
+		err = s.codecs.verifyStored(ctx, stored, h)
 	}
 	switch {
 	case err == nil:
@@ -457,57 +461,58 @@ func (s *Store) verified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stor
 	return stored, false, err
 }
 
-// checkKnown handles the whole file of a present block. Under the hash's mutex.
-func (c *scrub) checkKnown(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	c.count(part, func(r *ScrubResult) { r.Checked, r.Bytes = r.Checked+1, r.Bytes+int64(len(stored)) })
+// checkKnown handles an intact file of a present block: it queues the block's removal if it is unreferenced,
+// and moves it to its home disk. The caller must hold the hash lock.
+func (c *scrubJob) checkKnown(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	c.updateResult(part, func(r *ScrubResult) { r.Checked, r.Bytes = r.Checked+1, r.Bytes+int64(len(stored)) })
 	if err := c.queueUnreferenced(ctx, h); err != nil {
 		return err
 	}
 	return c.moveHome(ctx, part, d, h, stored)
 }
 
-// repairDamaged handles a damaged file of a present block. If another disk has the block whole, the damaged
-// file is removed; else the block is queued for repair. Under the hash's mutex.
-func (c *scrub) repairDamaged(ctx context.Context, part int, d Disk, h Hash, buf *Buffer) error {
-	c.count(part, func(r *ScrubResult) { r.Bad++ })
-	_, whole, err := c.s.verified(ctx, c.s.disk, h, buf)
+// repairDamaged handles a corrupt file of a present block. If another disk has an intact copy, the corrupt
+// file is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
+func (c *scrubJob) repairDamaged(ctx context.Context, part int, d Disk, h Hash, buf *Buffer) error {
+	c.updateResult(part, func(r *ScrubResult) { r.Bad++ })
+	_, whole, err := c.s.readVerified(ctx, c.s.disk, h, buf)
 	switch {
 	case err != nil && !errors.Is(err, ErrNotFound):
 		return err
 	case !whole:
 		return c.s.recordMissing(ctx, h)
-	case c.s.home(h) != part:
+	case c.s.homeDisk(h) != part:
 		return d.Remove(ctx, h)
 	}
 	return nil
 }
 
-// moveHome moves a whole block to its home disk. Under the hash's mutex.
-func (c *scrub) moveHome(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	home := c.s.home(h)
+// moveHome moves an intact block to its home disk. The caller must hold the hash lock.
+func (c *scrubJob) moveHome(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	home := c.s.homeDisk(h)
 	if home == part || home < 0 {
 		return nil
 	}
 	err := c.s.Parts()[home].Disk.Write(ctx, h, stored)
 	if errors.Is(err, ErrDiskFull) {
-		return nil // it stays where there was room
+		return nil // the home disk is full, so leave the block in place
 	}
 	if err == nil {
 		err = d.Remove(ctx, h)
 	}
 	if err == nil {
-		c.count(part, func(r *ScrubResult) { r.Moved++ })
+		c.updateResult(part, func(r *ScrubResult) { r.Moved++ })
 		c.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
 }
 
-// queueUnreferenced queues the removal of a block without live references, in case its entry in the delete
-// queue is missing.
-func (c *scrub) queueUnreferenced(ctx context.Context, h Hash) error {
+// queueUnreferenced queues the removal of a block that has no live reference, in case its delete queue entry
+// was lost.
+func (c *scrubJob) queueUnreferenced(ctx context.Context, h Hash) error {
 	live := false
-	err := c.s.tables.Local(h[:], func(r *replica.Reader) (err error) {
-		live, err = c.s.rows.live(r)
+	err := c.s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+		live, err = c.s.rows.hasLiveRef(r)
 		return err
 	})
 	if err != nil || live {
@@ -516,22 +521,22 @@ func (c *scrub) queueUnreferenced(ctx context.Context, h Hash) error {
 	return c.s.queueDelete(ctx, h)
 }
 
-// checkUnknown handles a file without a record: the rest of an interrupted write or removal, or a block that
-// a restored store does not know. A whole and referenced file is recorded as present. An unreferenced one is
-// removed after scrubGrace. Under the hash's mutex.
-func (c *scrub) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stored []byte, whole bool) error {
+// checkUnknown handles a file without a presence record, left by an interrupted write or removal or unknown
+// to a restored metadata store. An intact, referenced file is recorded as present; an unreferenced file is
+// removed after scrubGrace. The caller must hold the hash lock.
+func (c *scrubJob) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stored []byte, intact bool) error {
 	s, now := c.s, c.s.wallMillis(0)
 	old, adopted, was := false, false, false
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
-		live, err := s.rows.live(&tx.Reader)
+		live, err := s.rows.hasLiveRef(&tx.Reader)
 		if err != nil {
 			return err
 		}
-		if adopted = live && whole; adopted {
+		if adopted = live && intact; adopted {
 			w.Delete(unknownKey(h))
-			var why reason
+			var why repairCause
 			was, why = unqueueRepair(w, h)
 			return s.recordPresent(tx, h, len(stored), why)
 		}
@@ -546,9 +551,9 @@ func (c *scrub) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stor
 		return err
 	}
 	if was {
-		s.resync.dequeued()
+		s.resync.countDequeued()
 	}
-	c.count(part, func(r *ScrubResult) {
+	c.updateResult(part, func(r *ScrubResult) {
 		r.Unknown++
 		if adopted {
 			r.Adopted++
@@ -558,7 +563,7 @@ func (c *scrub) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stor
 		if err := d.Remove(ctx, h); err != nil {
 			return err
 		}
-		c.count(part, func(r *ScrubResult) { r.Removed++ })
+		c.updateResult(part, func(r *ScrubResult) { r.Removed++ })
 		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil
@@ -566,13 +571,14 @@ func (c *scrub) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stor
 
 func unknownKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }
 
-// checkReported checks a block that a reader found damaged.
-func (c *scrub) checkReported(ctx context.Context, h Hash) error {
-	return c.s.withHash(ctx, h, func() error {
-		if here, err := c.s.present(h); err != nil || !here {
+// checkReported verifies a block that a reader reported as corrupt, and queues its repair if the report is
+// confirmed.
+func (c *scrubJob) checkReported(ctx context.Context, h Hash) error {
+	return c.s.withHashLock(ctx, h, func() error {
+		if here, err := c.s.isPresent(h); err != nil || !here {
 			return err
 		}
-		whole, err := c.s.intact(ctx, h)
+		whole, err := c.s.isIntact(ctx, h)
 		if err != nil || whole {
 			return err
 		}

@@ -28,29 +28,29 @@ func clusterWithBlocks(t *testing.T, o sched.Options, blocks [][]byte) *testClus
 func (h *testNode) scrubbed(names bool) block.ScrubPass {
 	h.c.T.Helper()
 	over := func() bool {
-		now, _ := h.store.Scrubs()
+		now, _ := h.store.ScrubStatus()
 		return now.Ended != 0 && now.Names == names
 	}
-	before, _ := h.store.Scrubs()
+	before, _ := h.store.ScrubStatus()
 	if !names {
 		h.store.StartScrub()
 	}
 	err := h.c.Sched.RunUntil(time.Hour, func() bool {
-		now, _ := h.store.Scrubs()
+		now, _ := h.store.ScrubStatus()
 		return over() && now.Began != before.Began
 	})
 	if err != nil {
 		h.c.T.Fatal(err)
 	}
-	now, _ := h.store.Scrubs()
+	now, _ := h.store.ScrubStatus()
 	if now.Names != names {
 		h.c.T.Errorf("pass %+v", now)
 	}
 	return now
 }
 
-// Bits that rotted, sectors that cannot be read and files that vanished are found by a scrub, and healed by
-// resync from the other replicas.
+// A scrub finds bit rot, unreadable sectors and vanished files, and resync repairs them from the other
+// replicas.
 func TestScrubHeals(t *testing.T) {
 	for _, mutant := range sched.Variants("block: scrub does not repair") {
 		blocks := some(90, 5000)
@@ -73,7 +73,7 @@ func TestScrubHeals(t *testing.T) {
 			t.Errorf("found %+v", found)
 		}
 		c.Run(time.Minute)
-		if now, last := a.store.Scrubs(); mutant == "" && (now.Healed != 30 || last.Began != now.Began) {
+		if now, last := a.store.ScrubStatus(); mutant == "" && (now.Healed != 30 || last.Began != now.Began) {
 			t.Errorf("pass %+v, last %+v", now, last)
 		}
 		bad := 0
@@ -91,7 +91,7 @@ func TestScrubHeals(t *testing.T) {
 	}
 }
 
-// A reader that finds a block damaged has it healed, without waiting for a scrub.
+// A corrupt block found by a reader is repaired without waiting for a scrub.
 func TestReaderFindsDamage(t *testing.T) {
 	blocks := some(3, 5000)
 	c := clusterWithBlocks(t, sched.Options{Seed: 2}, blocks)
@@ -108,9 +108,9 @@ func TestReaderFindsDamage(t *testing.T) {
 	c.wantAll(blocks...)
 }
 
-// A survey finds a block at two replicas, but it is damaged at one and missing at the other. The first fetch
-// finds that out: no replica has it then, and it is not waited for.
-func TestHoldersLookWhenAsked(t *testing.T) {
+// A survey finds a block on two replicas, but it is corrupt on one and missing on the other. The first fetch
+// reveals this, after which no replica claims the block and it is no longer awaited.
+func TestResyncDetectsStaleSurvey(t *testing.T) {
 	blocks := some(1, 5000)
 	h := block.HashOf(blocks[0])
 	c := clusterWithBlocks(t, sched.Options{Seed: 4}, blocks)
@@ -126,7 +126,7 @@ func TestHoldersLookWhenAsked(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			awaited, err := s.Awaited(0, 0xffff)
+			awaited, err := s.Recoverable(0, 0xffff)
 			if missing != 1 || awaited != 0 {
 				t.Errorf("node %d misses %d blocks and waits for %d", i, missing, awaited)
 			}
@@ -135,7 +135,8 @@ func TestHoldersLookWhenAsked(t *testing.T) {
 	}
 }
 
-// Files without a record are removed after a day. A whole one with a live reference is adopted at once.
+// Files without a presence record are removed after a day. An intact file with a live reference is adopted
+// immediately.
 func TestScrubUnknownFiles(t *testing.T) {
 	for _, mutant := range sched.Variants("block: unknown files stay") {
 		blocks := some(9, 5000)
@@ -166,8 +167,8 @@ func TestScrubUnknownFiles(t *testing.T) {
 	}
 }
 
-// A scrub comes by itself, keeps its place over a restart, and its job has the speed that was asked for.
-func TestScrubPlace(t *testing.T) {
+// A scrub starts on schedule, keeps its cursor across a restart, and honors the configured rate limit.
+func TestScrubResumesAfterRestart(t *testing.T) {
 	blocks := some(200, 5000)
 	c := newTestCluster(t, 1, sched.Options{Seed: 4})
 	a := c.nodes[0]
@@ -180,15 +181,15 @@ func TestScrubPlace(t *testing.T) {
 	job.SetSpeed(10_000)
 	a.Env.SetWallOffset(block.ScrubEvery - 2*time.Hour)
 	c.Run(time.Hour)
-	if now, _ := a.store.Scrubs(); now.Began != 0 {
+	if now, _ := a.store.ScrubStatus(); now.Began != 0 {
 		t.Error("a scrub began too early")
 	}
-	over := func() bool { now, _ := a.store.Scrubs(); return now.Began != 0 }
+	over := func() bool { now, _ := a.store.ScrubStatus(); return now.Began != 0 }
 	if err := c.Sched.RunUntil(2*time.Hour, over); err != nil {
 		t.Fatal(err)
 	}
 	c.Run(50 * time.Second)
-	now, _ := a.store.Scrubs()
+	now, _ := a.store.ScrubStatus()
 	checked := now.Disks[0].Checked
 	if s := job.State(); now.Ended != 0 || checked < 64 || checked > 150 || s.Done < 200+64 ||
 		s.Total != 400 {
@@ -198,7 +199,7 @@ func TestScrubPlace(t *testing.T) {
 	a.boot()
 	a.Env.SetWallOffset(block.ScrubEvery)
 	c.Run(30 * time.Second)
-	now, _ = a.store.Scrubs()
+	now, _ = a.store.ScrubStatus()
 	if now.Ended == 0 || now.Disks[0].Checked != 200 {
 		t.Errorf("pass %+v", now)
 	}
@@ -207,9 +208,9 @@ func TestScrubPlace(t *testing.T) {
 	}
 }
 
-// A disk comes, and gets its share; another is drained; and one dies, and its blocks are fetched onto the
-// others.
-func TestDisksComeAndGo(t *testing.T) {
+// A new disk receives its share of the blocks, a second disk is drained, and the blocks of a failed disk are
+// resynced onto the others.
+func TestDiskAddDrainAndFailure(t *testing.T) {
 	blocks := some(120, 5000)
 	c := clusterWithBlocks(t, sched.Options{Seed: 5}, blocks)
 	a := c.nodes[0]
@@ -239,7 +240,7 @@ func TestDisksComeAndGo(t *testing.T) {
 	a.more[0].Dead = true
 	a.store.StartScrub() // meets the dead disk, and begins again without it
 	err := c.Sched.RunUntil(time.Hour, func() bool {
-		now, _ := a.store.Scrubs()
+		now, _ := a.store.ScrubStatus()
 		return now.Names && now.Ended != 0 && now.Disks[1].Failed != ""
 	})
 	if err != nil {

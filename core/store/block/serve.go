@@ -21,50 +21,50 @@ func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, bod
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
-	if err := s.codecs.verify(ctx, stored, req.Hash); err != nil {
+	if err := s.codecs.verifyStored(ctx, stored, req.Hash); err != nil {
 		return nil, rpc.Body{}, err
 	}
-	return nil, rpc.Body{}, s.keep(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
+	return nil, rpc.Body{}, s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
 }
 
 func (s *Store) handleRefer(ctx context.Context, _ rt.NodeID, req *putRequest) (*putResponse, error) {
-	return nil, s.refer(ctx, req.Hash, req.Ref, req.Plan)
+	return nil, s.referLocal(ctx, req.Hash, req.Ref, req.Plan)
 }
 
-// handleGet sends the stored form of a block; the receiver verifies it. For resync, this node verifies it
-// first: else a damaged copy would be counted as a copy for ever, since only the receiver would notice.
+// handleGet sends a block's stored form, which the receiver verifies. For resync requests this node verifies
+// it too; otherwise only the receiver would notice a corrupt copy, and surveys would count that copy forever.
 func (s *Store) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ io.Reader) (*getResponse,
 	rpc.Body, error) {
 	from := s.serving
-	if req.Heal {
-		from = s.helping
+	if req.Resync {
+		from = s.resyncServing
 	}
 	buf, err := from.acquire(ctx)
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
-	stored, err := s.stored(ctx, req.Hash, buf.Data[:0])
-	if err == nil && req.Heal {
-		err = s.codecs.verify(ctx, stored, req.Hash)
+	stored, err := s.readStored(ctx, req.Hash, buf.Data[:0])
+	if err == nil && req.Resync {
+		err = s.codecs.verifyStored(ctx, stored, req.Hash)
 	}
 	if err != nil {
 		buf.Release()
-		if s.reportUnreadable(req.Hash, err); req.Heal && errors.Is(err, ErrNotFound) {
-			s.reportCorruption(req.Hash) // the sender learned from a survey that the block is present
+		if s.reportUnreadable(req.Hash, err); req.Resync && errors.Is(err, ErrNotFound) {
+			s.reportCorruption(req.Hash) // a survey told the caller that this node has the block
 		}
 		return nil, rpc.Body{}, err
 	}
-	return nil, rpc.Stream(&sending{buf: buf, rest: stored}), nil
+	return nil, rpc.Stream(&bufferBody{buf: buf, rest: stored}), nil
 }
 
-// sending is the body of an answer. Close releases its memory.
-type sending struct {
+// bufferBody is an RPC response body backed by a Buffer. Close releases the buffer.
+type bufferBody struct {
 	buf  *Buffer
 	rest []byte
 }
 
 // Read implements io.Reader.
-func (s *sending) Read(p []byte) (int, error) {
+func (s *bufferBody) Read(p []byte) (int, error) {
 	if len(s.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -74,7 +74,7 @@ func (s *sending) Read(p []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (s *sending) Close() error {
+func (s *bufferBody) Close() error {
 	if s.buf != nil {
 		s.buf.Release()
 		s.buf, s.rest = nil, nil

@@ -11,23 +11,24 @@ import (
 )
 
 const (
-	// depthMax bounds Depth.
+	// depthMax is the upper bound of ReadAheadDepth.
 	depthMax = 16
 	// blockTime is the transfer time of a block at 1 Gbit/s.
 	blockTime = 8400 * time.Microsecond
-	// unknownRTT is used for a node whose round trip was not measured.
+	// unknownRTT is the round-trip time assumed for a node that is disconnected or has not been measured.
 	unknownRTT = 10 * time.Second
 )
 
-// source is what this node has measured about a node that it reads blocks from. Under Store.lock.
-type source struct {
+// sourceStats holds the transfer statistics of a node from which this node reads blocks. It is guarded by
+// Store.lock.
+type sourceStats struct {
 	inFlight  int
-	mean, dev time.Duration // of the transfer times of blocks; 0 before the first
-	arrived   atomic.Int64  // bytes of blocks, of all calls; without the lock
+	mean, dev time.Duration // smoothed block transfer time and its deviation; 0 before the first sample
+	received  atomic.Int64  // block bytes received over all calls; accessed without the lock
 }
 
-// observe adds the transfer time of a block to the smoothed mean and deviation (as in RFC 6298).
-func (r *source) observe(d time.Duration) {
+// addSample adds a block's transfer time to the smoothed mean and deviation, as in RFC 6298.
+func (r *sourceStats) addSample(d time.Duration) {
 	if r.mean == 0 {
 		r.mean, r.dev = d, d/2
 		return
@@ -37,20 +38,20 @@ func (r *source) observe(d time.Duration) {
 	r.dev += (max(diff, -diff) - r.dev) / 4
 }
 
-// source returns the measurements of a node. Under lock.
-func (s *Store) source(id rt.NodeID) *source {
+// sourceFor returns the statistics of a node, creating them if necessary. The caller must hold s.lock.
+func (s *Store) sourceFor(id rt.NodeID) *sourceStats {
 	r := s.sources[id]
 	if r == nil {
-		r = &source{}
+		r = &sourceStats{}
 		s.sources[id] = r
 	}
 	return r
 }
 
-// order sorts the replicas of a block for reading: this node, those of its zone, then by rtt * (1 + blocks in
-// flight). So equally far replicas share the load, and nearer ones get more of it. Those without a
-// connection come last.
-func (s *Store) order(replicas []rt.NodeID) []rt.NodeID {
+// orderForRead sorts a block's replicas by read preference: this node, then its zone, then by rtt * (1 +
+// blocks in flight), and disconnected nodes last. Equidistant replicas thus share the load, and nearer ones
+// receive more of it.
+func (s *Store) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 	nodes := s.topology.Nearest(replicas)
 	cost := map[rt.NodeID]time.Duration{}
 	for _, id := range nodes {
@@ -63,44 +64,45 @@ func (s *Store) order(replicas []rt.NodeID) []rt.NodeID {
 			rtt.Mean = unknownRTT
 		}
 		s.lock.Lock()
-		cost[id] = rtt.Mean * time.Duration(1+s.source(id).inFlight)
+		cost[id] = rtt.Mean * time.Duration(1+s.sourceFor(id).inFlight)
 		s.lock.Unlock()
 	}
 	slices.SortStableFunc(nodes, func(a, b rt.NodeID) int { return cmp.Compare(cost[a], cost[b]) })
 	return nodes
 }
 
-// beginFetch and endFetch count a block in flight from a node. A delivered one updates the node's transfer
-// time.
-func (s *Store) beginFetch(from rt.NodeID) (r *source, at time.Duration) {
+// beginFetch counts a block as in flight from a node. The matching endFetch updates the node's transfer time
+// if the block was delivered.
+func (s *Store) beginFetch(from rt.NodeID) (r *sourceStats, at time.Duration) {
 	at = s.env.Now()
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	r = s.source(from)
+	r = s.sourceFor(from)
 	r.inFlight++
 	return r, at
 }
 
-func (s *Store) endFetch(r *source, departed time.Duration, delivered bool) {
+func (s *Store) endFetch(r *sourceStats, started time.Duration, delivered bool) {
 	now := s.env.Now()
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if r.inFlight--; delivered {
-		r.observe(now - departed)
+		r.addSample(now - started)
 	}
 }
 
-// arrivedFrom returns how many bytes have arrived from a node, and the transfer time that a block from it
-// rarely exceeds (mean + 4 deviations); 0 if unknown.
-func (s *Store) arrivedFrom(from rt.NodeID) (bytes int64, usual time.Duration) {
+// transferStats returns the total bytes received from a node, and a transfer time that its blocks rarely
+// exceed (mean + 4 deviations), or 0 if unknown.
+func (s *Store) transferStats(from rt.NodeID) (bytes int64, usual time.Duration) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	r := s.source(from)
-	return r.arrived.Load(), r.mean + 4*r.dev
+	r := s.sourceFor(from)
+	return r.received.Load(), r.mean + 4*r.dev
 }
 
-// Depth is how many blocks must be in flight from the nearest replica of h to use 1 Gbit/s, in [2, 16].
-func (s *Store) Depth(h Hash) int {
+// ReadAheadDepth returns how many blocks must be in flight from the nearest replica of h to sustain 1 Gbit/s.
+// The result is in [2, 16].
+func (s *Store) ReadAheadDepth(h Hash) int {
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return 2

@@ -16,50 +16,51 @@ import (
 	"granary/core/rt"
 )
 
-// Spool makes a temporary file for content that waits for its client. The file has no name, and ends with its
-// Close or with the process.
+// Spool creates a temporary file that holds block content for a slow client. The file is anonymous and
+// disappears when it is closed or the process exits.
 //
-// Errors: ErrDiskFull, ErrDisk; WriteAt returns the same.
+// Errors: ErrDiskFull, ErrDisk. The file's WriteAt returns the same errors.
 type Spool func() (SpoolFile, error)
 
-// SpoolFile is the part of os.File that spooling needs. It belongs to one task.
+// SpoolFile is the subset of os.File that spooling needs. It is used by one task at a time.
 type SpoolFile interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 }
 
-// Slow clients may hold only a part of the memory for blocks. The rest is for blocks that wait only for
-// replicas. Content beyond that part is in spool files.
+// Limits that keep slow clients from holding all block buffers. The remaining buffers are reserved for blocks
+// that wait only for replicas, and client content beyond these limits is spooled to temporary files.
 const (
-	// fillingMax and deliveringMax are how many buffers clients fill and empty at once. aheadMax is how many
-	// blocks downloads fetch ahead, besides those.
+	// fillingMax is the number of buffers that uploads may fill concurrently, and deliveringMax the number
+	// that downloads may drain. aheadMax is the number of additional buffers for read-ahead.
 	fillingMax    = writingMax / 2
 	deliveringMax = readingMax / 4
 	aheadMax      = readingMax / 2
-	// spoolChunk is how much content is in memory between a spool file and its client, in bytes: sealed, it
-	// fills two pages.
+	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
+	// tag, a chunk fills two pages.
 	spoolChunk = 8<<10 - 16
-	// tenureMin is how long a client may hold memory for a block in any case, if there is no spool file.
-	tenureMin = 5 * time.Second
-	// quickMin is the rate, in bytes a second, below which an upload leaves the memory when others need it.
-	quickMin = 256 << 10
+	// holdTimeMin is how long a client may always hold a block buffer when no spool file is available.
+	holdTimeMin = 5 * time.Second
+	// uploadRateMin is the rate, in bytes per second, below which an upload is moved to a spool file when
+	// other uploads need its buffer.
+	uploadRateMin = 256 << 10
 )
 
-// spooled is content in a spool file, in chunks of spoolChunk bytes. Each is sealed with AES-GCM, by a key
-// that is only in memory. So no disk sees the plain text of encrypted objects, and changed bytes are
-// detected.
-type spooled struct {
+// spoolStream is content stored in a spool file, in chunks of spoolChunk bytes. Each chunk is encrypted with
+// AES-GCM under a key held only in memory, so the plaintext of encrypted objects never reaches a disk and
+// corruption is detected.
+type spoolStream struct {
 	file  SpoolFile
 	aead  cipher.AEAD
-	chunk []byte // one sealed chunk
+	chunk []byte // buffer for one encrypted chunk
 	size  int64  // bytes of content
 	next  int64  // offset of the next chunk to read
-	rest  []byte // content read and not returned yet; in chunk
+	rest  []byte // decrypted bytes not yet returned; aliases chunk
 }
 
-// newSpooled creates a spool file. op is "read" or "write", for the metrics.
-func (s *Store) newSpooled(op string) (*spooled, error) {
+// newSpoolStream creates an empty spool file. op is the metric label, "read" or "write".
+func (s *Store) newSpoolStream(op string) (*spoolStream, error) {
 	s.env.Count("block_spooled_total", 1, "op", op)
 	file, err := s.spool()
 	if err != nil {
@@ -73,32 +74,32 @@ func (s *Store) newSpooled(op string) (*spooled, error) {
 	if err != nil {
 		rt.Break("cipher of a spool file: %v", err)
 	}
-	return &spooled{file: file, aead: aead, chunk: make([]byte, spoolChunk+aead.Overhead())}, nil
+	return &spoolStream{file: file, aead: aead, chunk: make([]byte, spoolChunk+aead.Overhead())}, nil
 }
 
-// place returns the nonce of the chunk at a content offset, and the chunk's offset in the file.
-func (f *spooled) place(at int64) (nonce []byte, off int64) {
+// chunkLocation returns the nonce and file offset of the chunk at a content offset.
+func (f *spoolStream) chunkLocation(at int64) (nonce []byte, off int64) {
 	n := at / spoolChunk
 	nonce = binary.BigEndian.AppendUint64(make([]byte, 4, f.aead.NonceSize()), uint64(n))
 	return nonce, n * int64(len(f.chunk))
 }
 
-// add appends a chunk. All but the last have spoolChunk bytes.
-func (f *spooled) add(content []byte) error {
-	nonce, off := f.place(f.size)
+// appendChunk encrypts and appends a chunk. Every chunk except the last must have spoolChunk bytes.
+func (f *spoolStream) appendChunk(content []byte) error {
+	nonce, off := f.chunkLocation(f.size)
 	f.size += int64(len(content))
 	_, err := f.file.WriteAt(f.aead.Seal(f.chunk[:0], nonce, content, nil), off)
 	return err
 }
 
-// load reads the next chunk.
+// loadChunk reads and decrypts the next chunk.
 //
-// Errors: io.EOF after the last; ErrDisk.
-func (f *spooled) load() error {
+// Errors: io.EOF after the last chunk; ErrDisk.
+func (f *spoolStream) loadChunk() error {
 	if f.next == f.size {
 		return io.EOF
 	}
-	nonce, off := f.place(f.next)
+	nonce, off := f.chunkLocation(f.next)
 	n := min(spoolChunk, f.size-f.next)
 	sealed := f.chunk[:n+int64(f.aead.Overhead())]
 	_, err := f.file.ReadAt(sealed, off)
@@ -113,9 +114,9 @@ func (f *spooled) load() error {
 }
 
 // Read implements io.Reader.
-func (f *spooled) Read(p []byte) (int, error) {
+func (f *spoolStream) Read(p []byte) (int, error) {
 	if len(f.rest) == 0 {
-		if err := f.load(); err != nil {
+		if err := f.loadChunk(); err != nil {
 			return 0, err
 		}
 	}
@@ -125,14 +126,14 @@ func (f *spooled) Read(p []byte) (int, error) {
 }
 
 // WriteTo implements io.WriterTo.
-func (f *spooled) WriteTo(w io.Writer) (total int64, err error) {
+func (f *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		n, err := w.Write(f.rest)
 		total, f.rest = total+int64(n), f.rest[n:]
 		if err != nil {
 			return total, err
 		}
-		if err := f.load(); err == io.EOF {
+		if err := f.loadChunk(); err == io.EOF {
 			return total, nil
 		} else if err != nil {
 			return total, err
@@ -141,56 +142,59 @@ func (f *spooled) WriteTo(w io.Writer) (total int64, err error) {
 }
 
 // Close implements io.Closer.
-func (f *spooled) Close() error { return f.file.Close() }
+func (f *spoolStream) Close() error { return f.file.Close() }
 
-// Fill reads the next block of a client's body, up to size bytes of r, and reports whether r has ended. If
-// few clients are filling buffers, the bytes go straight into a buffer. Else they go to a spool file, and a
-// buffer is acquired when all bytes are there. So do the bytes of a slow client that holds a buffer which
-// others could fill. If no spool file can be made, Fill waits until fewer clients
-// fill buffers, and a slow one may be ended. The caller releases the buffer.
+// Fill reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether
+// r has reached EOF. The caller must release the buffer.
 //
-// Errors: those of r; ErrDiskFull, ErrDisk; rpc.ErrOverloaded if no memory is free for long; that of ctx.
+// While few uploads are active, Fill reads directly into the buffer. Otherwise it spools the bytes to a
+// temporary file and acquires the buffer only when the block is complete. A slow upload is also moved to a
+// spool file when others could use its buffer. If no spool file can be created, Fill waits until fewer
+// uploads are active, and a slow client may be aborted.
+//
+// Errors: any error from r; ErrDiskFull, ErrDisk; rpc.ErrOverloaded if no buffer becomes free in time; the
+// context's error.
 func (s *Store) Fill(ctx context.Context, r io.Reader, size int64) (b *Buffer, eof bool, err error) {
-	c := limit.Of(ctx)
+	c := limit.ClientFrom(ctx)
 	if !s.filling.TryAcquire(c) {
 		s.env.Sometimes("an upload was spooled", true)
-		f, err := s.newSpooled("write")
+		f, err := s.newSpoolStream("write")
 		if err == nil {
 			defer f.Close()
-			return s.fillLater(ctx, f, r, size)
+			return s.fillViaSpool(ctx, f, r, size)
 		}
-		if err := s.awaitFilling(ctx, err); err != nil {
+		if err := s.awaitFillSlot(ctx, err); err != nil {
 			return nil, false, err
 		}
 	}
-	from := &heldReader{Reader: r, tenure: s.newTenure(s.filling, c), store: s}
-	b, eof, err = s.fillNow(ctx, c, from, size)
-	if from.moved != nil {
-		defer from.moved.Close()
-		return s.fillLater(ctx, from.moved, io.MultiReader(bytes.NewReader(from.rest), r), size)
+	from := &uploadReader{Reader: r, bufferHold: s.newBufferHold(s.filling, c), store: s}
+	b, eof, err = s.fillDirect(ctx, c, from, size)
+	if from.spool != nil {
+		defer from.spool.Close()
+		return s.fillViaSpool(ctx, from.spool, io.MultiReader(bytes.NewReader(from.rest), r), size)
 	}
 	return b, eof, err
 }
 
-// fillNow is Fill into a buffer, and ends the place that c has among those who do so.
-func (s *Store) fillNow(ctx context.Context, c limit.Client, from *heldReader, size int64) (b *Buffer,
+// fillDirect implements Fill by reading directly into a buffer. It releases client c's slot in s.filling.
+func (s *Store) fillDirect(ctx context.Context, c limit.Client, from *uploadReader, size int64) (b *Buffer,
 	eof bool, err error) {
 	defer s.filling.Release(c, 1)
 	if b, err = s.writing.acquire(ctx); err != nil {
 		return nil, false, err
 	}
-	from.got = b.Data
-	eof, err = b.fill(from, size)
+	from.buffered = b.Data
+	eof, err = b.fillFrom(from, size)
 	return b, eof, err
 }
 
-// fillLater is Fill through a spool file.
-func (s *Store) fillLater(ctx context.Context, f *spooled, r io.Reader, size int64) (b *Buffer, eof bool,
+// fillViaSpool implements Fill by collecting the block in spool file f before acquiring a buffer.
+func (s *Store) fillViaSpool(ctx context.Context, f *spoolStream, r io.Reader, size int64) (b *Buffer, eof bool,
 	err error) {
 	for f.size < size && !eof {
 		n := 0
 		if n, eof, err = readFull(r, f.chunk[:min(spoolChunk, size-f.size)]); err == nil {
-			err = f.add(f.chunk[:n])
+			err = f.appendChunk(f.chunk[:n])
 		}
 		if err != nil {
 			return nil, false, err
@@ -199,16 +203,16 @@ func (s *Store) fillLater(ctx context.Context, f *spooled, r io.Reader, size int
 	if b, err = s.writing.acquire(ctx); err != nil {
 		return nil, false, err
 	}
-	_, err = b.fill(f, f.size)
+	_, err = b.fillFrom(f, f.size)
 	return b, eof, err
 }
 
-// awaitFilling waits until fewer clients fill buffers, at most for bufferWait. cause is why there is no spool
-// file.
-func (s *Store) awaitFilling(ctx context.Context, cause error) error {
-	wait, cancel := s.env.WithTimeout(ctx, bufferWait)
+// awaitFillSlot waits up to bufferTimeout for a slot in s.filling. cause is the error that prevented
+// spooling.
+func (s *Store) awaitFillSlot(ctx context.Context, cause error) error {
+	wait, cancel := s.env.WithTimeout(ctx, bufferTimeout)
 	defer cancel()
-	err := s.filling.Acquire(wait, limit.Of(ctx))
+	err := s.filling.Acquire(wait, limit.ClientFrom(ctx))
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return fmt.Errorf("%w: slow uploads use the memory, and no spool file can be made: %w",
 			rpc.ErrOverloaded, cause)
@@ -216,9 +220,9 @@ func (s *Store) awaitFilling(ctx context.Context, cause error) error {
 	return err
 }
 
-// fill appends up to size bytes from r to b, and reports whether r has ended. It releases b on an error or
-// panic.
-func (b *Buffer) fill(r io.Reader, size int64) (eof bool, err error) {
+// fillFrom reads from r until b holds size bytes or r ends, and reports whether r reached EOF. It releases b
+// on error or panic.
+func (b *Buffer) fillFrom(r io.Reader, size int64) (eof bool, err error) {
 	filled := false
 	defer func() {
 		if !filled {
@@ -233,7 +237,7 @@ func (b *Buffer) fill(r io.Reader, size int64) (eof bool, err error) {
 	return eof, nil
 }
 
-// readFull reads until p is full or r has ended. eof reports the latter.
+// readFull reads until p is full or r ends, and reports whether r reached EOF.
 func readFull(r io.Reader, p []byte) (n int, eof bool, err error) {
 	for n < len(p) && !eof {
 		more, err := r.Read(p[n:])
@@ -245,33 +249,33 @@ func readFull(r io.Reader, p []byte) (n int, eof bool, err error) {
 	return n, eof, nil
 }
 
-// Deliver returns a reader of data, which lies in b, for a client, and takes over b. If many clients are
-// reading, which crowded reports, data is moved to a spool file, and b is released at once. If no spool file
-// can be made, data stays in memory, and a slow client may be ended. The reader belongs to one task, which
-// closes it.
-func (s *Store) Deliver(b *Buffer, data []byte) (r io.ReadCloser, crowded bool) {
+// Deliver returns a reader that streams data, a slice of b, to a client, and takes ownership of b. If many
+// downloads are active, it reports busy, moves data to a spool file and releases b immediately. If no spool
+// file can be created, data stays in memory and a slow client may be aborted. The reader is not safe for
+// concurrent use, and the caller must close it.
+func (s *Store) Deliver(b *Buffer, data []byte) (r io.ReadCloser, busy bool) {
 	if s.delivering.TryAcquire(1) {
-		return &inMemory{rest: data, release: func() { b.Release(); s.delivering.Release(1) }}, false
+		return &bufferReader{rest: data, release: func() { b.Release(); s.delivering.Release(1) }}, false
 	}
 	s.env.Sometimes("a download was spooled", true)
 	f, err := s.spoolAll("read", data)
 	if err != nil {
 		s.env.Warn("a download stays in memory: no spool file", "error", err)
-		return &inMemory{rest: data, release: b.Release, tenure: s.newTenure(b.pool.limit, b.of)}, true
+		return &bufferReader{rest: data, release: b.Release, hold: s.newBufferHold(b.pool.limit, b.client)}, true
 	}
 	b.Release()
 	return f, true
 }
 
-// spoolAll copies data into a spool file. op is as in newSpooled.
-func (s *Store) spoolAll(op string, data []byte) (*spooled, error) {
-	f, err := s.newSpooled(op)
+// spoolAll copies data into a new spool file. op is the metric label, "read" or "write".
+func (s *Store) spoolAll(op string, data []byte) (*spoolStream, error) {
+	f, err := s.newSpoolStream(op)
 	if err != nil {
 		return nil, err
 	}
 	for len(data) > 0 {
 		n := min(spoolChunk, len(data))
-		if err := f.add(data[:n]); err != nil {
+		if err := f.appendChunk(data[:n]); err != nil {
 			f.Close()
 			return nil, err
 		}
@@ -280,19 +284,19 @@ func (s *Store) spoolAll(op string, data []byte) (*spooled, error) {
 	return f, nil
 }
 
-// inMemory is content in a buffer.
-type inMemory struct {
+// bufferReader reads block content from a Buffer, which it releases on Close.
+type bufferReader struct {
 	rest    []byte
 	release func()
-	tenure  *tenure // nil: no limit
+	hold    *bufferHold // nil if the buffer may be held indefinitely
 }
 
 // Read implements io.Reader.
-func (r *inMemory) Read(p []byte) (int, error) {
+func (r *bufferReader) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		return 0, io.EOF
 	}
-	if err := r.tenure.check(); err != nil {
+	if err := r.hold.checkFairShare(); err != nil {
 		return 0, err
 	}
 	n := copy(p, r.rest)
@@ -300,14 +304,14 @@ func (r *inMemory) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo implements io.WriterTo. Without a tenure, it makes one call of Write.
-func (r *inMemory) WriteTo(w io.Writer) (total int64, err error) {
+// WriteTo implements io.WriterTo. Without a hold limit, it calls w.Write once.
+func (r *bufferReader) WriteTo(w io.Writer) (total int64, err error) {
 	piece := len(r.rest)
-	if r.tenure != nil {
+	if r.hold != nil {
 		piece = spoolChunk
 	}
 	for len(r.rest) > 0 && err == nil {
-		if err = r.tenure.check(); err == nil {
+		if err = r.hold.checkFairShare(); err == nil {
 			var n int
 			n, err = w.Write(r.rest[:min(piece, len(r.rest))])
 			r.rest, total = r.rest[n:], total+int64(n)
@@ -317,28 +321,28 @@ func (r *inMemory) WriteTo(w io.Writer) (total int64, err error) {
 }
 
 // Close implements io.Closer.
-func (r *inMemory) Close() error {
+func (r *bufferReader) Close() error {
 	r.release()
 	return nil
 }
 
-// tenure is the time for which a client has held memory that others may wait for. A nil tenure never ends.
-type tenure struct {
+// bufferHold tracks how long a client has held a buffer that other clients may be waiting for. A nil
+// bufferHold never expires.
+type bufferHold struct {
 	env    rt.Env
 	since  time.Duration
 	shared *limit.Semaphore
 	client limit.Client
 }
 
-func (s *Store) newTenure(shared *limit.Semaphore, c limit.Client) *tenure {
-	return &tenure{s.env, s.env.Now(), shared, c}
+func (s *Store) newBufferHold(shared *limit.Semaphore, c limit.Client) *bufferHold {
+	return &bufferHold{s.env, s.env.Now(), shared, c}
 }
 
-// check ends the slow client that holds more than one that waits.
-//
-// Errors: rpc.ErrOverloaded.
-func (t *tenure) check() error {
-	if t == nil || t.env.Now()-t.since < tenureMin || !t.shared.Exceeds(t.client) {
+// checkFairShare returns rpc.ErrOverloaded if the client has held its buffer for holdTimeMin and holds more
+// buffers than a waiting client.
+func (t *bufferHold) checkFairShare() error {
+	if t == nil || t.env.Now()-t.since < holdTimeMin || !t.shared.HoldsMoreThanWaiter(t.client) {
 		return nil
 	}
 	t.env.Sometimes("a slow client was ended", true)
@@ -347,48 +351,48 @@ func (t *tenure) check() error {
 		"spool file", rpc.ErrOverloaded)
 }
 
-// heldReader reads from a client into a buffer while its tenure lasts, or until its content moves to a spool
-// file.
-type heldReader struct {
+// uploadReader reads a client's upload into a buffer until its bufferHold expires or the content is moved to
+// a spool file.
+type uploadReader struct {
 	io.Reader
-	*tenure
-	store *Store
-	got   []byte   // what was read, in the buffer
-	moved *spooled // has got without its rest; nil: it was not moved
-	rest  []byte
-	stuck bool // no spool file could be made
+	*bufferHold
+	store       *Store
+	buffered    []byte       // bytes read so far; aliases the buffer
+	spool       *spoolStream // holds buffered except for rest; nil unless moved
+	rest        []byte
+	spoolFailed bool // creating a spool file failed
 }
 
-// errMoved ends the reading into a buffer.
-var errMoved = errors.New("the content was moved to a spool file")
+// errMovedToSpool interrupts a direct read into a buffer after the upload was moved to a spool file.
+var errMovedToSpool = errors.New("the content was moved to a spool file")
 
-// Read implements io.Reader. Each p follows the one before.
-func (r *heldReader) Read(p []byte) (int, error) {
-	if err := r.check(); err != nil {
+// Read implements io.Reader. Successive calls must pass consecutive slices of the same buffer.
+func (r *uploadReader) Read(p []byte) (int, error) {
+	if err := r.checkFairShare(); err != nil {
 		return 0, err
 	}
-	if !r.stuck && r.slow() && r.shared.Full() && r.move() {
-		return 0, errMoved
+	if !r.spoolFailed && r.isSlow() && r.shared.Full() && r.moveToSpool() {
+		return 0, errMovedToSpool
 	}
 	n, err := r.Reader.Read(p)
-	r.got = r.got[:len(r.got)+n]
+	r.buffered = r.buffered[:len(r.buffered)+n]
 	return n, err
 }
 
-// slow reports whether less has come than quickMin allows, after a second.
-func (r *heldReader) slow() bool {
+// isSlow reports whether, after the first second, the upload's average rate is below uploadRateMin.
+func (r *uploadReader) isSlow() bool {
 	took := r.env.Now() - r.since
-	return took > time.Second && int64(len(r.got)) < int64(took/time.Millisecond)*quickMin/1000
+	return took > time.Second && int64(len(r.buffered)) < int64(took/time.Millisecond)*uploadRateMin/1000
 }
 
-// move copies what was read to a spool file, and reports whether it could.
-func (r *heldReader) move() bool {
-	whole := len(r.got) / spoolChunk * spoolChunk
-	f, err := r.store.spoolAll("write", r.got[:whole])
-	if r.stuck = err != nil; r.stuck {
+// moveToSpool copies the bytes read so far to a spool file, and reports whether it succeeded.
+func (r *uploadReader) moveToSpool() bool {
+	whole := len(r.buffered) / spoolChunk * spoolChunk
+	f, err := r.store.spoolAll("write", r.buffered[:whole])
+	if r.spoolFailed = err != nil; r.spoolFailed {
 		return false
 	}
 	r.env.Sometimes("a slow upload left the memory", true)
-	r.moved, r.rest = f, bytes.Clone(r.got[whole:])
+	r.spool, r.rest = f, bytes.Clone(r.buffered[whole:])
 	return true
 }

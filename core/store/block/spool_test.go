@@ -20,15 +20,15 @@ import (
 // crowded returns a store in which other clients hold all the memory that slow clients may have.
 func crowded(env *sched.Env, spool Spool) *Store {
 	s := &Store{env: env, spool: spool, filling: limit.NewSemaphore(env, 1),
-		delivering: rt.NewSemaphore(env, 1), writing: newPool(env, env.NewPool(), "writing", 2)}
+		delivering: rt.NewSemaphore(env, 1), writing: newBufferPool(env, env.NewPool(), "writing", 2)}
 	s.filling.TryAcquire(limit.Client{})
 	s.delivering.TryAcquire(1)
 	return s
 }
 
-// TestSpooled: content of any length comes back from a spool file as it was, both ways and however it is
-// read. The file itself holds nothing of it.
-func TestSpooled(t *testing.T) {
+// TestSpoolRoundTrip: content of any length is returned unchanged from a spool file, for uploads and
+// downloads and any read pattern. The file contains no plaintext.
+func TestSpoolRoundTrip(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		var file *memFile
 		s := crowded(env, func() (SpoolFile, error) { file = &memFile{}; return file, nil })
@@ -82,9 +82,9 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 
 func (f *memFile) Close() error { return nil }
 
-// TestSlowUploadMoves: a client that sends a KiB a second leaves the memory to a quick one within seconds,
-// and its block is whole in the end.
-func TestSlowUploadMoves(t *testing.T) {
+// TestSlowUploadIsSpooled: a client sending 1 KiB/s yields its buffer to a fast client within seconds, and
+// its block still arrives intact.
+func TestSlowUploadIsSpooled(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := crowded(env, func() (SpoolFile, error) { return &memFile{}, nil })
 		s.filling.Release(limit.Client{}, 1)
@@ -129,8 +129,8 @@ func (r *trickle) Read(p []byte) (int, error) {
 	return n, r.env.Sleep(r.ctx, time.Second)
 }
 
-// TestRottenSpool: what a disk changed is neither stored nor delivered.
-func TestRottenSpool(t *testing.T) {
+// TestCorruptSpoolIsDetected: spooled content that a disk has corrupted is neither stored nor delivered.
+func TestCorruptSpoolIsDetected(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := crowded(env, func() (SpoolFile, error) { return &memFile{rotten: true}, nil })
 		data := make([]byte, 2*spoolChunk)
@@ -152,8 +152,8 @@ func TestRottenSpool(t *testing.T) {
 	})
 }
 
-// TestNoSpool: where no spool file can be made, an upload waits for its turn, and is told to come again when
-// that takes long.
+// TestNoSpool: if no spool file can be created, an upload waits for a buffer, and fails as overloaded after a
+// timeout.
 func TestNoSpool(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := crowded(env, func() (SpoolFile, error) { return nil, ErrDiskFull })
@@ -173,15 +173,15 @@ func TestNoSpool(t *testing.T) {
 	})
 }
 
-// TestReadAheadIsBounded: downloads that begin together reserve half of the memory at most, before any of
-// them has a buffer. One alone gets a quarter.
+// TestReadAheadIsBounded: downloads that start together reserve at most half of the read pool, even before
+// any of them holds a buffer. A single download gets a quarter.
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := &Store{ahead: rt.NewSemaphore(env, aheadMax),
-			reading: newPool(env, env.NewPool(), "reading", readingMax)}
+		s := &Store{readAhead: rt.NewSemaphore(env, aheadMax),
+			reading: newBufferPool(env, env.NewPool(), "reading", readingMax)}
 		reserve := func(downloads int) (n int) {
 			for range downloads {
-				for own := 0; s.TryAhead(own); own++ {
+				for own := 0; s.TryReserveReadAhead(own); own++ {
 					n++
 				}
 			}
@@ -193,7 +193,7 @@ func TestReadAheadIsBounded(t *testing.T) {
 				t.Errorf("%d downloads reserve %d blocks, want %d", downloads, n, want)
 			}
 			for range n {
-				s.EndAhead()
+				s.ReleaseReadAhead()
 			}
 		}
 	})

@@ -19,7 +19,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Topology tells the block store where blocks belong and how to reach their replicas.
+// Topology is the view of the cluster that the block store needs: replica placement, node proximity and
+// membership.
 type Topology interface {
 	View(layout.Prefix) (migration.View, error)
 	// EachView calls f for every partition, in order, with its first and last prefix.
@@ -28,12 +29,14 @@ type Topology interface {
 	HedgeDelay([]rt.NodeID) time.Duration
 	SameZone(rt.NodeID) bool
 	Describe(rt.NodeID) string
-	// Holders are the members that may have blocks, under any layout: all that were not marked lost.
-	Holders() []rt.NodeID
-	Learn(context.Context, rt.NodeID) error
+	// DataHolders returns the members that may hold blocks under any layout: every member that is not marked
+	// lost.
+	DataHolders() []rt.NodeID
+	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config has the parts of a node's block store. Jobs, RemoveDelay, Compress and Room are optional.
+// Config holds the dependencies and settings of a Store. Jobs, RemoveDelay, Compress and CheckSpace are
+// optional.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -44,64 +47,66 @@ type Config struct {
 	Topology Topology
 	Quorum   *quorum.Engine
 	Endpoint *rpc.Endpoint
-	Group    *rt.Group // of the node
-	// Jobs shows and controls the background work. nil: a registry of its own.
+	Group    *rt.Group // the node's task group, which runs background work
+	// Jobs is the registry in which the background jobs are reported and controlled. If nil, a private
+	// registry is used.
 	Jobs *job.Registry
-	// RemoveDelay is how long a block stays after its last reference was deleted. An upload of the same
-	// content in that time needs no copy. 0: ten minutes.
+	// RemoveDelay is how long a block is kept after its last reference is deleted. An upload of the same
+	// content within that time reuses the file. Zero means ten minutes.
 	RemoveDelay time.Duration
-	// Compress turns compression on. Blocks that it does not make smaller stay plain.
+	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
-	// Spool makes the files for content of slow clients.
+	// Spool creates the temporary files that hold the content of slow clients.
 	Spool Spool
-	// Room returns an error that wraps ErrDiskFull when the node may take no more blocks. It must not wait.
-	// nil: only the disk limits them.
-	Room func() error
+	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
+	// block. If nil, only the disk's capacity applies.
+	CheckSpace func() error
 }
 
-// Store holds one node's blocks, and reads and writes those of other nodes. Safe for concurrent use.
+// Store is a node's block store. It keeps the blocks for which the node is a replica, and coordinates reads
+// and writes of any block with that block's replicas. It is safe for concurrent use.
 type Store struct {
-	env      rt.Env
-	kv       kv.Store
-	clock    *hlc.Clock
-	disk     Disk
-	tables   *table.Tables
-	rows     *Rows
-	topology Topology
-	quorum   *quorum.Engine
-	endpoint *rpc.Endpoint
-	group    *rt.Group
-	codecs   *codecs
-	writing  *pool // of uploads that this node coordinates
-	reading  *pool // of downloads
-	inbound  *pool // blocks that other nodes store here
-	serving  *pool // blocks on their way to other nodes
-	checking *pool // stored blocks being verified
-	healing  *pool // blocks that resync fetches
-	helping  *pool // blocks on their way to other nodes' resync
-	resync   *resync
-	removal  *removal
-	scrub    *scrub
+	env           rt.Env
+	kv            kv.Store
+	clock         *hlc.Clock
+	disk          Disk
+	tables        *table.Tables
+	rows          *Rows
+	topology      Topology
+	quorum        *quorum.Engine
+	endpoint      *rpc.Endpoint
+	group         *rt.Group
+	codecs        *codecs
+	writing       *bufferPool // uploads that this node coordinates
+	reading       *bufferPool // downloads that this node coordinates
+	inbound       *bufferPool // blocks being received from other nodes
+	serving       *bufferPool // blocks being sent to other nodes
+	checking      *bufferPool // stored blocks being verified
+	resyncing     *bufferPool // blocks that resync fetches
+	resyncServing *bufferPool // blocks being sent for other nodes' resync
+	resync        *resyncJob
+	removal       *removalJob
+	scrub         *scrubJob
 
 	removeDelay time.Duration
-	room        func() error
+	checkSpace  func() error
 	used        usedBytes
 
 	spool      Spool
-	filling    *limit.Semaphore // buffers being filled by clients
-	delivering *rt.Semaphore    // buffers being emptied by clients
-	ahead      *rt.Semaphore    // blocks that downloads fetch ahead
+	filling    *limit.Semaphore // buffers being filled by uploads
+	delivering *rt.Semaphore    // buffers being drained by downloads
+	readAhead  *rt.Semaphore    // buffers reserved for read-ahead
 
 	lock   rt.Locker
 	hashes map[Hash]*hashLock
 
-	arrivals  map[Hash]*arrivals // under lock
+	waiters   map[Hash]*blockWaiters // guarded by lock
 	heldCalls *rt.Semaphore
 
-	transfers    map[transferID]*transfer
+	transfers    map[transferID]*stripedWrite
 	stripedReads map[transferID]*stripedRead
-	sources      map[rt.NodeID]*source
-	targets      map[rt.NodeID]*target
+	sources      map[rt.NodeID]*sourceStats
+	targets      map[rt.NodeID]*targetState
 }
 
 type putRequest struct {
@@ -114,39 +119,37 @@ type putResponse struct{}
 
 type getRequest struct {
 	Hash Hash `cbor:"1,keyasint"`
-	// Heal says that no client waits for the block.
-	Heal bool `cbor:"2,keyasint,omitempty"`
+	// Resync marks a background request for which no client is waiting.
+	Resync bool `cbor:"2,keyasint,omitempty"`
 }
 
 type getResponse struct{}
 
 var (
-	// methodPut goes from a coordinator or a replica to a replica of a block: it stores a block and its
-	// reference, both durable when it answers.
+	// methodPut sends a block and its reference to a replica, which responds once both are durable.
 	methodPut = rpc.NewMethod[putRequest, putResponse]("block.put", rpc.Bulk)
-	// methodRefer goes from a coordinator to a replica of a block: it stores a reference to a block that is
-	// already there, without its bytes.
+	// methodRefer sends only a reference, without the content, to a replica that already has the block.
 	methodRefer = rpc.NewMethod[putRequest, putResponse]("block.refer", rpc.Meta)
-	// methodGet goes from a reader or a replica to a replica of a block: it returns the stored form of a
-	// block; the receiver verifies its hash.
+	// methodGet fetches a block's stored form from a replica, for a read or for resync. The caller verifies
+	// the hash.
 	methodGet = rpc.NewMethod[getRequest, getResponse]("block.get", rpc.Bulk)
 )
 
-// New returns a node's block store and registers its methods with the endpoint.
+// New returns a node's block store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
 	free := c.Env.NewPool()
-	buffers := func(name string, limit int64) *pool { return newPool(c.Env, free, name, limit) }
+	buffers := func(name string, limit int64) *bufferPool { return newBufferPool(c.Env, free, name, limit) }
 	s := &Store{env: c.Env, kv: c.KV, clock: c.Clock, disk: c.Disk, tables: c.Tables, rows: c.Rows,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, codecs: newCodecs(c.Env, c.Compress),
 		spool: c.Spool, filling: limit.NewSemaphore(c.Env, fillingMax),
-		delivering: rt.NewSemaphore(c.Env, deliveringMax), ahead: rt.NewSemaphore(c.Env, aheadMax),
+		delivering: rt.NewSemaphore(c.Env, deliveringMax), readAhead: rt.NewSemaphore(c.Env, aheadMax),
 		writing: buffers("writing", writingMax), reading: buffers("reading", readingMax),
 		inbound: buffers("inbound", inboundMax), serving: buffers("serving", servingMax),
-		checking: buffers("checking", checkingMax), healing: buffers("healing", resyncTasks),
-		helping: buffers("helping", helpingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
-		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
-		sources: map[rt.NodeID]*source{}, targets: map[rt.NodeID]*target{}, arrivals: map[Hash]*arrivals{},
-		heldCalls: rt.NewSemaphore(c.Env, heldMax)}
+		checking: buffers("checking", checkingMax), resyncing: buffers("healing", resyncTasks),
+		resyncServing: buffers("helping", resyncServingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
+		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
+		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*targetState{}, waiters: map[Hash]*blockWaiters{},
+		heldCalls: rt.NewSemaphore(c.Env, heldCallsMax)}
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
 	rpc.Handle(c.Endpoint, methodStripe, s.handleStripe)
@@ -158,24 +161,25 @@ func New(c Config) *Store {
 	c.Tables.HandleSpeculative(s.awaitPending)
 	rpc.Handle(c.Endpoint, methodSeek, s.handleSeek)
 	rpc.Handle(c.Endpoint, methodMarkLost, s.handleMarkLost)
-	if s.room = c.Room; s.room == nil {
-		s.room = func() error { return nil }
+	if s.checkSpace = c.CheckSpace; s.checkSpace == nil {
+		s.checkSpace = func() error { return nil }
 	}
 	if c.Jobs == nil {
 		c.Jobs = job.NewRegistry(c.Env)
 	}
 	if s.removeDelay = c.RemoveDelay; s.removeDelay == 0 {
-		s.removeDelay = removeDelay
+		s.removeDelay = defaultRemoveDelay
 	}
-	s.resync, s.removal = newResync(s, c.Jobs), newRemoval(s, c.Jobs)
-	s.scrub = newScrub(s, c.Jobs)
+	s.resync, s.removal = newResyncJob(s, c.Jobs), newRemovalJob(s, c.Jobs)
+	s.scrub = newScrubJob(s, c.Jobs)
 	c.Rows.store = s
 	return s
 }
 
-// Prepare loads the queues of the previous incarnation. It is called once, before anything else.
+// Prepare loads the queue lengths and scrub state persisted before the last restart. It must be called once,
+// before any other method.
 //
-// Errors: those of the store. Cost: a scan of the queues.
+// Errors: any error from the metadata store. Cost: a scan of the queues.
 func (s *Store) Prepare() error {
 	missing, err := s.countKeys(keyRepair, kv.PrefixEnd(keyRepair), nil)
 	if err != nil {
@@ -185,25 +189,26 @@ func (s *Store) Prepare() error {
 	if err != nil {
 		return err
 	}
-	s.resync.found(missing)
-	s.removal.found(removals)
-	return s.scrub.load()
+	s.resync.setInitialLength(missing)
+	s.removal.setInitialLength(removals)
+	return s.scrub.loadState()
 }
 
-// Start begins the background work: resync, removal and scrub.
+// Start launches the background jobs: resync, removal and scrub.
 func (s *Store) Start() {
 	if d, ok := s.disk.(MultiDisk); ok {
 		d.Watch(s.scrub.job.Wake)
 	}
-	s.resync.job.Start(s.group, s.resync.step)
-	s.removal.job.Start(s.group, s.removal.step)
-	s.scrub.job.Start(s.group, s.scrub.next)
+	s.resync.job.Start(s.group, s.resync.runStep)
+	s.removal.job.Start(s.group, s.removal.removeDue)
+	s.scrub.job.Start(s.group, s.scrub.runStep)
 }
 
-// TryAhead reserves memory for one more block that a download fetches ahead, besides the n that it has
-// reserved. The share of one download shrinks as the pool for reading fills, and all together reserve half of
-// it at most: slow clients must not starve the others. EndAhead ends the reservation.
-func (s *Store) TryAhead(n int) bool {
+// TryReserveReadAhead tries to reserve a buffer for one more read-ahead block of a download that already has
+// n reservations. A download's share shrinks as the read pool fills, and all downloads together reserve at
+// most half of the pool, so that slow clients cannot starve others. Each successful call must be matched by
+// ReleaseReadAhead.
+func (s *Store) TryReserveReadAhead(n int) bool {
 	share := 0
 	switch used := s.readingUsed(); {
 	case used < readingMax/4:
@@ -213,20 +218,21 @@ func (s *Store) TryAhead(n int) bool {
 	case used < readingMax/2:
 		share = 1
 	}
-	return n < share && s.ahead.TryAcquire(1)
+	return n < share && s.readAhead.TryAcquire(1)
 }
 
-// EndAhead ends a reservation: the block is being delivered, or was given up.
-func (s *Store) EndAhead() { s.ahead.Release(1) }
+// ReleaseReadAhead ends a read-ahead reservation, once the block is being delivered or has been discarded.
+func (s *Store) ReleaseReadAhead() { s.readAhead.Release(1) }
 
-// Put stores a block and its reference on the replicas of its hash. It returns at a write quorum; the other
-// replicas are written in the background. Put overwrites the content of buf, but the caller still releases
-// buf. pending, if not nil, is called once the block lacks only one copy, and all candidates are far.
+// Put stores a block and its reference on the replicas of hash h. It returns once a write quorum has both,
+// and writes to the remaining replicas in the background. Put overwrites the content of buf, which the caller
+// must still release. pending, if not nil, is called when the block is one copy short of its quorum and all
+// outstanding replicas are distant, so that the caller can commit speculatively.
 //
-// Errors: *quorum.Error, whose outcome is never unknown, since nothing refers to the block yet. It wraps the
-// errors of the replicas, such as ErrDiskFull and ErrReferenceDeleted.
+// Errors: *quorum.Error, wrapping replica errors such as ErrDiskFull and ErrReferenceDeleted. Its outcome is
+// never unknown, because no object uses the block yet.
 func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending func(Pending)) error {
-	raw, err := s.codecs.form(ctx, buf)
+	raw, err := s.codecs.encodeStored(ctx, buf)
 	if err != nil {
 		return err
 	}
@@ -234,18 +240,18 @@ func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending f
 	if err != nil {
 		return err
 	}
-	return s.replicate(ctx, &replication{hash: h, owner: ref.Owner, row: row, raw: raw, held: buf,
+	return s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row, raw: raw, buf: buf,
 		pending: pending})
 }
 
-// Refer adds a reference to a block that replicas hold already, without sending the block. If too few of them
-// hold it, Refer reads the block and sends it to all.
+// Refer adds a reference to a block that is already stored, without sending its content. If too few replicas
+// have the block, Refer reads it and writes it to all of them.
 func (s *Store) Refer(ctx context.Context, h Hash, ref Ref) error {
 	row, err := s.newRefRow(ctx, ref)
 	if err != nil {
 		return err
 	}
-	err = s.replicate(ctx, &replication{hash: h, owner: ref.Owner, row: row})
+	err = s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row})
 	if !errors.Is(err, ErrNeedBody) {
 		return err
 	}
@@ -258,28 +264,28 @@ func (s *Store) Refer(ctx context.Context, h Hash, ref Ref) error {
 	return s.Put(ctx, h, buf, ref, nil)
 }
 
-// newRefRow returns the row of a reference that is made now.
+// newRefRow encodes a reference, timestamped with the current time.
 func (s *Store) newRefRow(ctx context.Context, ref Ref) (row replica.Row, err error) {
-	if ref.Made, err = s.clock.Now(ctx); err != nil {
+	if ref.Created, err = s.clock.Now(ctx); err != nil {
 		return row, err
 	}
-	return s.rows.row(ref)
+	return s.rows.encodeRef(ref)
 }
 
-// Near reports whether this node or another of its zone is a replica of h. Then a read needs no round trip to
-// another zone.
-func (s *Store) Near(h Hash) bool {
+// InLocalZone reports whether block h has a replica in this node's zone, so that reading it needs no round
+// trip to another zone.
+func (s *Store) InLocalZone(h Hash) bool {
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	return err == nil && slices.ContainsFunc(view.Targets(), s.topology.SameZone)
 }
 
-// BuffersUsed is how many buffers of all pools are in use, or reserved for blocks that downloads fetch ahead.
+// BuffersUsed returns the number of buffers, across all pools, that are in use or reserved for read-ahead.
 func (s *Store) BuffersUsed() int64 {
 	n := s.readingUsed()
-	for _, p := range []*pool{s.writing, s.inbound, s.serving, s.checking, s.healing, s.helping} {
+	for _, p := range []*bufferPool{s.writing, s.inbound, s.serving, s.checking, s.resyncing, s.resyncServing} {
 		n += p.limit.InUse()
 	}
 	return n
 }
 
-func (s *Store) readingUsed() int64 { return max(s.reading.limit.InUse(), s.ahead.InUse()) }
+func (s *Store) readingUsed() int64 { return max(s.reading.limit.InUse(), s.readAhead.InUse()) }

@@ -28,8 +28,8 @@ func caught(t *testing.T, mutant string, bad func(t *testing.T, o sched.Options)
 	}
 }
 
-// Another upload of a block while it is being removed: the file that was found, or written, under the mutex
-// stays.
+// A block is uploaded again while it is being removed. The file that the upload found or wrote under the hash
+// lock must survive.
 func TestStoryRemovalAndUpload(t *testing.T) {
 	caught(t, "block: removal without the mutex", func(t *testing.T, o sched.Options) (bad int) {
 		c := newTestCluster(t, 1, o)
@@ -72,7 +72,7 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 	})
 }
 
-// A copy refers to a block whose last reference was just deleted: it stays.
+// A copy references a block whose last reference was just deleted. The block must survive.
 func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 	caught(t, "block: references not checked again", func(t *testing.T, o sched.Options) (bad int) {
 		c := newTestCluster(t, 3, o)
@@ -97,7 +97,7 @@ func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 	})
 }
 
-// A copy comes too late: the block is gone, so the reference is refused.
+// A copy arrives after the block has been removed, so its reference is refused.
 func TestStoryReferenceWithoutBody(t *testing.T) {
 	caught(t, "block: reference without content acknowledged", func(t *testing.T, o sched.Options) (bad int) {
 		c := newTestCluster(t, 3, o)
@@ -119,8 +119,8 @@ func TestStoryReferenceWithoutBody(t *testing.T) {
 	})
 }
 
-// The sync of a new file's folder fails, so the upload does. Another upload of the same finds the file in the
-// page cache, whole: it must not be taken for durable.
+// An upload fails because syncing the new file's directory fails. A second upload of the same block finds the
+// intact file in the page cache, and must not treat it as durable.
 func TestStoryUnsyncedFile(t *testing.T) {
 	caught(t, "block: a file counts as durable", func(t *testing.T, o sched.Options) (bad int) {
 		c := newTestCluster(t, 1, o)
@@ -142,7 +142,7 @@ func TestStoryUnsyncedFile(t *testing.T) {
 	})
 }
 
-// The power fails at any moment of a removal: what is known to be here is here.
+// After a power failure at any point of a removal, every block recorded as present has its file.
 func TestStoryCrashInRemoval(t *testing.T) {
 	caught(t, "block: file removed before its record", func(t *testing.T, o sched.Options) (bad int) {
 		for at := range 6 {
@@ -182,14 +182,14 @@ func TestStoryCrashInRemoval(t *testing.T) {
 	})
 }
 
-// A block is released by a node that does not know that the layout has changed: the fence of the replicas
-// sends it to the new set, a write quorum of which has the reference marked when Release returns.
+// A node with an outdated layout releases a block. The replicas' fence redirects it to the new replica set, a
+// write quorum of which has the deletion when Release returns.
 func TestStoryReleasePlannedWithAnOldLayout(t *testing.T) {
 	caught(t, "block: marked with an old layout", func(t *testing.T, o sched.Options) (bad int) {
 		c := newTestCluster(t, 4, o)
 		a, data := c.nodes[0], some(1, 4000)[0]
 		h := block.HashOf(data)
-		set := func(version uint64, of ...*testNode) layout.Set {
+		set := func(version uint64, of ...*testNode) layout.QuorumSet {
 			var ids []rt.NodeID
 			for _, n := range of {
 				ids = append(ids, n.ID)
@@ -197,12 +197,12 @@ func TestStoryReleasePlannedWithAnOldLayout(t *testing.T) {
 			return layout.Majority(version, ids)
 		}
 		old, next := set(1, c.nodes[:3]...), set(2, c.nodes[1:]...)
-		c.View = migration.View{Layout: 2, Live: []layout.Set{old, next}}
+		c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{old, next}}
 		if err := a.put(data, 1); err != nil {
 			t.Fatal(err)
 		}
 		c.Run(time.Minute)
-		a.stale = &migration.View{Layout: 1, Live: []layout.Set{old}}
+		a.stale = &migration.View{Layout: 1, Live: []layout.QuorumSet{old}}
 		for _, n := range c.nodes[1:] {
 			n.fence(migration.Guard{Newest: 2, Synced: 1})
 		}
@@ -223,8 +223,8 @@ func TestStoryReleasePlannedWithAnOldLayout(t *testing.T) {
 	})
 }
 
-// A block that was planned with an old layout is refused before its file is written.
-func TestKeepLooksAtTheFenceFirst(t *testing.T) {
+// A block sent under an outdated layout is refused before its file is written.
+func TestFenceIsCheckedBeforeWrite(t *testing.T) {
 	c := newTestCluster(t, 3, sched.Options{Seed: 1})
 	a := c.nodes[0]
 	wrote := 0
@@ -240,7 +240,7 @@ func TestKeepLooksAtTheFenceFirst(t *testing.T) {
 	}
 }
 
-// Release returns when a write quorum has answered: it does not wait for a replica that is silent.
+// Release returns once a write quorum has responded, without waiting for an unresponsive replica.
 func TestReleaseWaitsForAQuorumOnly(t *testing.T) {
 	c := newTestCluster(t, 3, sched.Options{Seed: 1})
 	a, data := c.nodes[0], some(1, 4000)[0]

@@ -12,44 +12,45 @@ import (
 )
 
 const (
-	// stripeBytes is how much of a block goes over one connection. With its envelope, and a key of any
-	// length, it fits the initial congestion window: 10 segments of 1460 bytes, TLS records of 1400.
+	// stripeBytes is the size of a stripe, the part of a block sent over one connection. With its envelope
+	// and an object key of any length, a stripe fits in TCP's initial congestion window: 10 segments of 1460
+	// bytes, in TLS records of 1400 bytes.
 	stripeBytes = 13 << 10
-	// farRTT is the least distance of a far node, to which blocks are sent in stripes. Below it, a few more
-	// round trips are cheap. A near node that is busy is not far.
+	// farRTT is the minimum round-trip time at which a node counts as distant and blocks are striped. Below
+	// it, extra round trips are cheap. It is compared with the lowest measured RTT, so a busy nearby node is
+	// not distant.
 	farRTT = 10 * time.Millisecond
-	// outboundMax is how many bytes of blocks may be on their way to a node for the next block to be sent in
-	// stripes: what a line of 200 Mbit/s carries in 100 ms. Stripes help on an idle line. On a busy one,
-	// objects of 64 MiB arrive sooner if most blocks are sent whole (experiments/latency/real).
+	// outboundMax is the maximum number of block bytes in flight to a node at which the next block is still
+	// striped. It is what a 200 Mbit/s link carries in 100 ms. Striping helps on an idle link; on a busy one,
+	// 64 MiB objects arrive sooner if most blocks are sent unstriped (experiments/latency/real).
 	outboundMax = 5 << 19
 )
 
-// stripeRequest carries a stripe of a block's stored form. All stripes of a transfer are sent at once, each
-// over a connection of its own, so they arrive in any order.
+// stripeRequest carries one stripe of a block's stored form. All stripes of a transfer are sent concurrently
+// over separate connections, so they may arrive in any order.
 type stripeRequest struct {
 	Hash     Hash           `cbor:"1,keyasint"`
-	Transfer uint64         `cbor:"2,keyasint"` // chosen by the sender
-	Size     int            `cbor:"3,keyasint"` // of the whole
+	Transfer uint64         `cbor:"2,keyasint"` // transfer ID, chosen by the sender
+	Size     int            `cbor:"3,keyasint"` // size of the whole stored block
 	Offset   int            `cbor:"4,keyasint"`
 	Data     []byte         `cbor:"5,keyasint"`
-	Ref      *replica.Row   `cbor:"6,keyasint,omitempty"` // with the first stripe
+	Ref      *replica.Row   `cbor:"6,keyasint,omitempty"` // set only in the first stripe
 	Plan     migration.Plan `cbor:"7,keyasint,omitzero"`
 }
 
-// methodStripe goes from a coordinator far away to a replica of a block: it brings one stripe of a block that
-// is sent over several connections.
+// methodStripe sends one stripe of a block from a coordinator to a distant replica.
 var methodStripe = rpc.NewMethod[stripeRequest, putResponse]("block.piece", rpc.Bulk)
 
-// stripes is the number of stripes of a stored form of that size.
-func stripes(size int) int { return (size + stripeBytes - 1) / stripeBytes }
+// stripeCount returns the number of stripes needed for size bytes.
+func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
 
-// useStripes reports whether to transfer a block in that many stripes. It opens missing connections in the
-// background.
+// useStripes reports whether a block should be transferred to or from peer in n stripes. It opens missing
+// connections in the background.
 func (s *Store) useStripes(peer rt.NodeID, n int) bool {
-	return n > 1 && s.far(peer) && s.endpoint.ParallelConns(peer, n) >= n
+	return n > 1 && s.isFar(peer) && s.endpoint.ParallelConns(peer, n) >= n
 }
 
-func (s *Store) far(peer rt.NodeID) bool {
+func (s *Store) isFar(peer rt.NodeID) bool {
 	rtt, ok := s.endpoint.RTT(peer)
 	return ok && rtt.Least >= farRTT
 }
@@ -65,35 +66,35 @@ func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, h Hash, raw []byt
 	reqs[0].Ref = &ref
 	s.env.Count("block_pieces_total", float64(len(reqs)))
 	s.env.Sometimes("block sent in pieces", true)
-	// The receiver answers once, for the whole block.
-	return methodStripe.CallWide(ctx, s.endpoint, to, reqs,
+	// The receiver responds once, for the whole block.
+	return methodStripe.CallParallel(ctx, s.endpoint, to, reqs,
 		func(int, *putResponse) (enough bool, err error) { return true, nil })
 }
 
-// transferID identifies a transfer at its receiver.
+// transferID identifies a striped transfer at the node that serves its calls.
 type transferID struct {
 	from rt.NodeID
 	id   uint64
 }
 
-// transfer is a block that arrives in stripes. The calls that bring them wait for the last one, which stores
-// the block and alone answers, for all. So the transfer lives as long as one of its calls, and its sender
-// cancels all or none.
-type transfer struct {
-	hash  Hash
-	size  int
-	users int // calls in progress; under Store.lock, like all below
-	seen  []bool
-	left  int // bytes that have not arrived
-	ref   replica.Row
+// stripedWrite is the receiver's state for a block that arrives in stripes. The call for each stripe waits
+// for the last one, which stores the block and responds on behalf of all. The state therefore lives as long
+// as any of its calls, and the sender cancels either all calls or none.
+type stripedWrite struct {
+	hash      Hash
+	size      int
+	users     int // calls in progress; this and the following fields are guarded by Store.lock
+	seen      []bool
+	remaining int // bytes not yet received
+	ref       replica.Row
 
 	buf    *rt.Future[*Buffer]
 	result *rt.Future[struct{}]
 }
 
-// handleStripe receives a stripe. The last one stores the block.
+// handleStripe receives one stripe. The call that completes the block verifies and stores it.
 func (s *Store) handleStripe(ctx context.Context, from rt.NodeID, req *stripeRequest) (*putResponse, error) {
-	if err := req.check(); err != nil {
+	if err := req.validate(); err != nil {
 		return nil, err
 	}
 	id := transferID{from, req.Transfer}
@@ -117,16 +118,16 @@ func (s *Store) handleStripe(ctx context.Context, from rt.NodeID, req *stripeReq
 		return nil, err
 	}
 	stored := buf.Data[:t.size]
-	if err = s.codecs.verify(ctx, stored, t.hash); err == nil {
-		err = s.keep(ctx, t.hash, stored, func() {}, t.ref, req.Plan)
+	if err = s.codecs.verifyStored(ctx, stored, t.hash); err == nil {
+		err = s.storeLocal(ctx, t.hash, stored, func() {}, t.ref, req.Plan)
 	}
 	t.result.Set(struct{}{}, err)
 	return nil, err
 }
 
-// check refuses a request that no correct sender makes.
-func (r *stripeRequest) check() error {
-	if r.Size <= 0 || r.Size > SizeMax+trailer || r.Offset < 0 || r.Offset%stripeBytes != 0 ||
+// validate rejects a request that a correct sender could not have made.
+func (r *stripeRequest) validate() error {
+	if r.Size <= 0 || r.Size > SizeMax+trailerLen || r.Offset < 0 || r.Offset%stripeBytes != 0 ||
 		r.Offset >= r.Size || len(r.Data) != min(stripeBytes, r.Size-r.Offset) ||
 		(r.Ref != nil) != (r.Offset == 0) {
 		return fmt.Errorf("stripe at %d of %d bytes, %d long: %w", r.Offset, r.Size, len(r.Data),
@@ -135,14 +136,14 @@ func (r *stripeRequest) check() error {
 	return nil
 }
 
-// joinTransfer adds a call to its transfer, and reports whether it is the first.
-func (s *Store) joinTransfer(id transferID, req *stripeRequest) (t *transfer, first bool) {
+// joinTransfer registers a call with its striped write, and reports whether it is the first call.
+func (s *Store) joinTransfer(id transferID, req *stripeRequest) (t *stripedWrite, first bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if t = s.transfers[id]; t == nil {
 		first = true
-		t = &transfer{hash: req.Hash, size: req.Size, left: req.Size,
-			seen: make([]bool, stripes(req.Size)),
+		t = &stripedWrite{hash: req.Hash, size: req.Size, remaining: req.Size,
+			seen: make([]bool, stripeCount(req.Size)),
 			buf:  rt.NewFuture[*Buffer](s.env), result: rt.NewFuture[struct{}](s.env)}
 		s.transfers[id] = t
 	}
@@ -150,8 +151,8 @@ func (s *Store) joinTransfer(id transferID, req *stripeRequest) (t *transfer, fi
 	return t, first
 }
 
-// addStripe copies a stripe into the buffer and reports whether it was the last one.
-func (s *Store) addStripe(t *transfer, buf *Buffer, req *stripeRequest) (last bool, err error) {
+// addStripe copies a stripe into the buffer and reports whether the block is now complete.
+func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *stripeRequest) (last bool, err error) {
 	s.lock.Lock()
 	i := req.Offset / stripeBytes
 	bad := t.hash != req.Hash || t.size != req.Size || t.seen[i]
@@ -166,14 +167,14 @@ func (s *Store) addStripe(t *transfer, buf *Buffer, req *stripeRequest) (last bo
 	copy(buf.Data[req.Offset:t.size], req.Data)
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if t.left -= len(req.Data); req.Ref != nil {
+	if t.remaining -= len(req.Data); req.Ref != nil {
 		t.ref = *req.Ref
 	}
-	return t.left == 0, nil
+	return t.remaining == 0, nil
 }
 
-// leaveTransfer removes a call from its transfer. The last one releases the memory.
-func (s *Store) leaveTransfer(id transferID, t *transfer) {
+// leaveTransfer unregisters a call from its striped write. The last call releases the buffer.
+func (s *Store) leaveTransfer(id transferID, t *stripedWrite) {
 	s.lock.Lock()
 	t.users--
 	last := t.users == 0

@@ -34,10 +34,10 @@ func stripeStore(env *sched.Env, d Disk) *Store {
 	return &Store{env: env, kv: memkv.Open(env, memkv.NewImage(), memkv.Options{}), lock: env.NewLock(),
 		codecs: newCodecs(env, false), disk: d,
 		group:     rt.NewGroup(env, env.Background()),
-		inbound:   newPool(env, env.NewPool(), "inbound", 2),
-		serving:   newPool(env, env.NewPool(), "serving", 2),
-		transfers: map[transferID]*transfer{}, stripedReads: map[transferID]*stripedRead{},
-		sources: map[rt.NodeID]*source{}, targets: map[rt.NodeID]*target{}}
+		inbound:   newBufferPool(env, env.NewPool(), "inbound", 2),
+		serving:   newBufferPool(env, env.NewPool(), "serving", 2),
+		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{},
+		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*targetState{}}
 }
 
 // stripeRequests makes the stripes of a block.
@@ -64,8 +64,8 @@ func together(ctx context.Context, env rt.Env, n int, f func(ctx context.Context
 	return errs
 }
 
-// A block whose stripes do not match its hash is refused, by one call for all, and its memory is released.
-func TestPiecesAreVerified(t *testing.T) {
+// A block whose stripes do not match its hash is refused by a single response, and its buffer is released.
+func TestStripesAreVerified(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := stripeStore(env, nil)
 		stored := append(pattern(5*stripeBytes+77), formPlain)
@@ -90,9 +90,9 @@ func TestPiecesAreVerified(t *testing.T) {
 	})
 }
 
-// A transfer lives as long as one of its calls: when they are cancelled nothing stays. Transfers of two
-// senders with one number are two.
-func TestPiecesAreForgottenWithTheirCalls(t *testing.T) {
+// A striped write lives only as long as its calls, so cancelling them frees all its state. Two senders may
+// use the same transfer ID independently.
+func TestCancelledStripesAreFreed(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := stripeStore(env, nil)
 		reqs := stripeRequests(Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)
@@ -112,11 +112,11 @@ func TestPiecesAreForgottenWithTheirCalls(t *testing.T) {
 	})
 }
 
-func TestStrangePiecesAreRefused(t *testing.T) {
+func TestMalformedStripesAreRefused(t *testing.T) {
 	good := stripeRequests(Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)[1]
 	for name, spoil := range map[string]func(*stripeRequest){
 		"empty block":            func(r *stripeRequest) { r.Size = 0 },
-		"block too large":        func(r *stripeRequest) { r.Size = SizeMax + trailer + 1 },
+		"block too large":        func(r *stripeRequest) { r.Size = SizeMax + trailerLen + 1 },
 		"before the block":       func(r *stripeRequest) { r.Offset = -stripeBytes },
 		"behind the block":       func(r *stripeRequest) { r.Offset = 4 * stripeBytes },
 		"between two stripes":    func(r *stripeRequest) { r.Offset++ },
@@ -126,11 +126,11 @@ func TestStrangePiecesAreRefused(t *testing.T) {
 	} {
 		bad := *good
 		spoil(&bad)
-		if err := bad.check(); !errors.Is(err, rpc.ErrMalformed) {
+		if err := bad.validate(); !errors.Is(err, rpc.ErrMalformed) {
 			t.Errorf("%s: %v, want ErrMalformed", name, err)
 		}
 	}
-	if err := good.check(); err != nil {
+	if err := good.validate(); err != nil {
 		t.Errorf("a good stripe: %v", err)
 	}
 	inSim(t, func(ctx context.Context, env *sched.Env) {
@@ -147,8 +147,8 @@ func TestStrangePiecesAreRefused(t *testing.T) {
 	})
 }
 
-// A block that is read in stripes is read from disk once, and held until all stripes were requested or a time
-// has passed.
+// A striped read reads the block from disk once, and holds it until all stripes have been requested or the
+// timeout expires.
 func TestStripedReads(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		stored := append(pattern(4*stripeBytes+5), formPlain)
@@ -182,11 +182,11 @@ func TestStripedReads(t *testing.T) {
 		if _, err := readStripe(0, 3); err != nil {
 			t.Error(err)
 		}
-		env.Sleep(ctx, stripedReadMax/2)
+		env.Sleep(ctx, stripedReadTimeout/2)
 		if n := s.serving.limit.InUse(); n != 1 {
 			t.Errorf("%d buffers are held for a striped read that was begun, want 1", n)
 		}
-		env.Sleep(ctx, stripedReadMax)
+		env.Sleep(ctx, stripedReadTimeout)
 		reads := d.reads
 		if _, err := readStripe(1, 3); !errors.Is(err, ErrNotFound) || d.reads != reads {
 			t.Errorf("a stripe that is asked for too late: %v, %d readings; want ErrNotFound and none", err,
@@ -207,7 +207,7 @@ func TestStripedReads(t *testing.T) {
 		if _, err := readStripe(0, 5); !errors.Is(err, ErrNotFound) {
 			t.Errorf("a block that is not here: %v, want ErrNotFound", err)
 		}
-		env.Sleep(ctx, getTimeout+stripedReadMax)
+		env.Sleep(ctx, getTimeout+stripedReadTimeout)
 		if len(s.stripedReads) != 0 {
 			t.Errorf("%d striped reads are left over when no request can come any more", len(s.stripedReads))
 		}
@@ -220,11 +220,11 @@ func TestStripedReads(t *testing.T) {
 	})
 }
 
-// Transfer times of a node's blocks are measured.
-func TestUsual(t *testing.T) {
+// The usual transfer time of a node is estimated from the blocks it delivers.
+func TestTransferTimeEstimate(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s, from := stripeStore(env, nil), rt.NodeID{1}
-		if _, d := s.arrivedFrom(from); d != 0 {
+		if _, d := s.transferStats(from); d != 0 {
 			t.Errorf("a node that delivered nothing usually takes %v", d)
 		}
 		for range 50 {
@@ -232,13 +232,13 @@ func TestUsual(t *testing.T) {
 			env.Sleep(ctx, 100*time.Millisecond)
 			s.endFetch(r, at, true)
 		}
-		if _, d := s.arrivedFrom(from); d < 100*time.Millisecond || d > 110*time.Millisecond {
+		if _, d := s.transferStats(from); d < 100*time.Millisecond || d > 110*time.Millisecond {
 			t.Errorf("after many blocks in 100 ms the usual time is %v", d)
 		}
 		r, at := s.beginFetch(from)
 		env.Sleep(ctx, time.Minute)
 		s.endFetch(r, at, false)
-		if _, d := s.arrivedFrom(from); d > 110*time.Millisecond || r.inFlight != 0 {
+		if _, d := s.transferStats(from); d > 110*time.Millisecond || r.inFlight != 0 {
 			t.Errorf("a block that was not delivered counts: %v, %d under way", d, r.inFlight)
 		}
 	})

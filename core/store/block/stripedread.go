@@ -11,40 +11,39 @@ import (
 	"granary/core/rt"
 )
 
-// readStripeRequest asks for a stripe of a block's stored form. All stripes are requested at once.
+// readStripeRequest asks for one stripe of a block's stored form. All stripes are requested concurrently.
 type readStripeRequest struct {
 	Hash     Hash   `cbor:"1,keyasint"`
-	Transfer uint64 `cbor:"2,keyasint"` // chosen by the reader
+	Transfer uint64 `cbor:"2,keyasint"` // transfer ID, chosen by the reader
 	Stripes  int    `cbor:"3,keyasint"` // number of stripes requested
 	Offset   int    `cbor:"4,keyasint"`
 }
 
 type readStripeResponse struct {
-	Size int    `cbor:"1,keyasint"` // of the whole
+	Size int    `cbor:"1,keyasint"` // size of the whole stored block
 	Data []byte `cbor:"2,keyasint,omitempty"`
 }
 
-// methodReadStripe goes from a reader far away to a replica of a block: it returns one stripe of a block that
-// is sent over several connections.
+// methodReadStripe fetches one stripe of a block from a distant replica.
 var methodReadStripe = rpc.NewMethod[readStripeRequest, readStripeResponse]("block.lend", rpc.Bulk)
 
-// stripedRead is a block that is sent in stripes. It is read once, and held until all stripes were requested
-// or stripedReadMax has passed.
+// stripedRead is a replica's state for a block that it serves in stripes. The block is read from disk once
+// and held until all stripes have been requested or stripedReadTimeout has passed.
 type stripedRead struct {
-	stored   *rt.Future[*Buffer] // Data is the stored form
-	served   *rt.Future[struct{}]
-	left     int  // stripes not requested yet; under Store.lock, like released
-	released bool // the buffer was released
+	stored    *rt.Future[*Buffer] // the buffer's Data is the stored form
+	served    *rt.Future[struct{}]
+	remaining int  // stripes not yet requested; guarded by Store.lock, as is released
+	released  bool // the buffer was released
 }
 
-// stripedReadMax bounds how long a block is held for requests of its stripes.
-const stripedReadMax = 5 * time.Second
+// stripedReadTimeout limits how long a replica holds a block in memory for stripe requests.
+const stripedReadTimeout = 5 * time.Second
 
 // handleReadStripe sends a stripe of a block. The receiver verifies the whole block.
 func (s *Store) handleReadStripe(ctx context.Context, from rt.NodeID,
 	req *readStripeRequest) (*readStripeResponse, error) {
 	if req.Offset < 0 || req.Offset%stripeBytes != 0 || req.Offset > SizeMax || req.Stripes < 1 ||
-		req.Stripes > stripes(SizeMax+trailer) {
+		req.Stripes > stripeCount(SizeMax+trailerLen) {
 		return nil, fmt.Errorf("stripe at %d of %d: %w", req.Offset, req.Stripes, rpc.ErrMalformed)
 	}
 	l := s.beginStripedRead(transferID{from, req.Transfer}, req)
@@ -65,33 +64,34 @@ func (s *Store) handleReadStripe(ctx context.Context, from rt.NodeID,
 	return resp, nil
 }
 
-// beginStripedRead returns the striped read of a request. The first request begins it.
+// beginStripedRead returns the striped read that a request belongs to, starting it on the first request.
 func (s *Store) beginStripedRead(id transferID, req *readStripeRequest) *stripedRead {
 	s.lock.Lock()
 	l := s.stripedReads[id]
 	known := l != nil
 	if !known {
 		l = &stripedRead{stored: rt.NewFuture[*Buffer](s.env), served: rt.NewFuture[struct{}](s.env),
-			left: req.Stripes}
+			remaining: req.Stripes}
 		s.stripedReads[id] = l
 	}
 	s.lock.Unlock()
 	if !known {
 		s.group.Go("striped read", func(ctx context.Context) error {
-			s.hold(ctx, id, l, req.Hash)
+			s.serveStripedRead(ctx, id, l, req.Hash)
 			return nil
 		})
 	}
 	return l
 }
 
-// hold reads a block and keeps it for its striped read. The entry stays until all stripes were requested, or
-// none can be any more. So a late request fails, and does not begin another striped read.
-func (s *Store) hold(ctx context.Context, id transferID, l *stripedRead, h Hash) {
+// serveStripedRead reads a block and holds it for a striped read. The map entry outlives the buffer until all
+// stripes have been requested or the reader has timed out, so that a late request fails instead of starting a
+// new read.
+func (s *Store) serveStripedRead(ctx context.Context, id transferID, l *stripedRead, h Hash) {
 	buf, err := s.readStriped(ctx, h)
 	l.stored.Set(buf, err)
 	if err == nil {
-		s.awaitServed(ctx, l, stripedReadMax)
+		s.awaitServed(ctx, l, stripedReadTimeout)
 	}
 	s.lock.Lock()
 	l.released = true
@@ -106,33 +106,33 @@ func (s *Store) hold(ctx context.Context, id transferID, l *stripedRead, h Hash)
 }
 
 func (s *Store) readStriped(ctx context.Context, h Hash) (*Buffer, error) {
-	ctx, cancel := s.env.WithTimeout(ctx, stripedReadMax)
+	ctx, cancel := s.env.WithTimeout(ctx, stripedReadTimeout)
 	defer cancel()
 	buf, err := s.serving.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
-	buf.Data, err = s.stored(ctx, h, buf.Data[:0])
+	buf.Data, err = s.readStored(ctx, h, buf.Data[:0])
 	s.reportUnreadable(h, err)
 	return buf, err
 }
 
-// awaitServed waits until all stripes were requested, at most for the given time.
-func (s *Store) awaitServed(ctx context.Context, l *stripedRead, most time.Duration) {
-	ctx, cancel := s.env.WithTimeout(ctx, most)
+// awaitServed waits until all stripes have been requested or the timeout expires.
+func (s *Store) awaitServed(ctx context.Context, l *stripedRead, timeout time.Duration) {
+	ctx, cancel := s.env.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, _ = l.served.Get(ctx)
 }
 
-// countStripe counts a requested stripe. It retains the buffer for it, unless that was released, and reports
-// whether it did.
+// countStripe records a stripe request. Unless the buffer has already been released, it retains the buffer
+// for the caller and returns true.
 func (s *Store) countStripe(l *stripedRead, buf *Buffer) (ok bool) {
 	s.lock.Lock()
 	if ok = buf != nil && !l.released; ok {
 		buf.Retain()
 	}
-	l.left--
-	last := l.left <= 0
+	l.remaining--
+	last := l.remaining <= 0
 	s.lock.Unlock()
 	if last {
 		l.served.Set(struct{}{}, nil)
@@ -140,24 +140,25 @@ func (s *Store) countStripe(l *stripedRead, buf *Buffer) (ok bool) {
 	return ok
 }
 
-// receiveStripes fetches all stripes of a block in parallel, up to most bytes, and assembles them in buf.
-func (s *Store) receiveStripes(ctx context.Context, h Hash, from rt.NodeID, most int, buf *Buffer,
+// receiveStripes fetches the stripes of a block of at most maxLen bytes in parallel and assembles them in
+// buf.
+func (s *Store) receiveStripes(ctx context.Context, h Hash, from rt.NodeID, maxLen int, buf *Buffer,
 	arrived *atomic.Int64) ([]byte, error) {
 	dst := buf.Data[:0]
-	n := stripes(most)
+	n := stripeCount(maxLen)
 	transfer := s.env.Rand("block/transfer").Uint64()
 	reqs := make([]*readStripeRequest, n)
 	for i := range reqs {
 		reqs[i] = &readStripeRequest{Hash: h, Transfer: transfer, Stripes: n, Offset: i * stripeBytes}
 	}
 	size := -1
-	err := methodReadStripe.CallWide(ctx, s.endpoint, from, reqs, func(i int, resp *readStripeResponse) (bool,
+	err := methodReadStripe.CallParallel(ctx, s.endpoint, from, reqs, func(i int, resp *readStripeResponse) (bool,
 		error) {
 		if size < 0 {
 			size = resp.Size
 		}
 		off := i * stripeBytes
-		if resp.Size != size || size > min(most, cap(dst)) ||
+		if resp.Size != size || size > min(maxLen, cap(dst)) ||
 			len(resp.Data) != max(min(stripeBytes, size-off), 0) {
 			return false, fmt.Errorf("block %v: stripe at %d of %d bytes, %d long: %w", h, off, resp.Size,
 				len(resp.Data), ErrCorrupt)

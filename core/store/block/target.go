@@ -9,68 +9,69 @@ import (
 )
 
 const (
-	// nearWindow is how many bytes of blocks may be on their way to a near node. More would only wait in its
-	// memory, for its disk.
-	nearWindow = 6 * (SizeMax + trailer)
-	// probePause is the least time between two probes of a node.
-	probePause = 50 * time.Millisecond
+	// nearWindow is the maximum number of block bytes in flight to a nearby node. Any more would only queue
+	// in that node's memory, waiting for its disk.
+	nearWindow = 6 * (SizeMax + trailerLen)
+	// probeInterval is the minimum interval between liveness probes of a node.
+	probeInterval = 50 * time.Millisecond
 )
 
-// target is what this node knows of a node that it sends blocks to. Under Store.lock.
-type target struct {
-	// window counts the bytes of blocks on their way there. Only blocks to a near node wait for room in it.
+// targetState holds the flow control and liveness state of a node to which this node sends blocks. It is
+// guarded by Store.lock.
+type targetState struct {
+	// window counts the block bytes in flight to the node. Only sends to a nearby node block on it.
 	window *rt.Semaphore
-	// unanswered is when the first probe since the node's last answer was sent; 0 if there is none.
-	unanswered time.Duration
+	// unansweredSince is when the first probe after the node's last response was sent, or 0 if there is none.
+	unansweredSince time.Duration
 	// probeAt is the earliest time of the next probe.
 	probeAt time.Duration
 }
 
-func (s *Store) target(id rt.NodeID) *target {
+func (s *Store) targetFor(id rt.NodeID) *targetState {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if s.targets[id] == nil {
-		s.targets[id] = &target{window: rt.NewSemaphore(s.env, nearWindow)}
+		s.targets[id] = &targetState{window: rt.NewSemaphore(s.env, nearWindow)}
 	}
 	return s.targets[id]
 }
 
-// answered notes that a node has answered a probe, or stored a block.
-func (s *Store) answered(t *target) {
+// markResponsive records that a node has responded to a probe or stored a block.
+func (s *Store) markResponsive(t *targetState) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	t.unanswered = 0
+	t.unansweredSince = 0
 }
 
-// silent reports whether a node has left a probe unanswered for as long as a read waits before it is hedged.
-// It sends the probes, so callers ask again and again. A node with a slow disk or a full line is not silent:
-// a probe needs no disk, and does not queue behind blocks.
-func (s *Store) silent(id rt.NodeID) bool {
+// isUnresponsive reports whether a node has left a probe unanswered for longer than the hedge delay. It also
+// sends the probes, so callers must poll it. A node with a slow disk or a saturated link still counts as
+// responsive, because probes need no disk access and do not queue behind blocks.
+func (s *Store) isUnresponsive(id rt.NodeID) bool {
 	if id == s.env.Self() {
 		return false
 	}
-	t, now := s.target(id), s.env.Now()
+	t, now := s.targetFor(id), s.env.Now()
 	s.lock.Lock()
 	due := now >= t.probeAt
 	if due {
-		t.probeAt, t.unanswered = now+haveTimeout, cmp.Or(t.unanswered, now)
+		t.probeAt, t.unansweredSince = now+haveTimeout, cmp.Or(t.unansweredSince, now)
 	}
-	since := t.unanswered
+	since := t.unansweredSince
 	s.lock.Unlock()
 	if due {
-		s.group.Go("probe", func(ctx context.Context) error { s.probe(ctx, id, t); return nil })
+		s.group.Go("probe", func(ctx context.Context) error { s.sendProbe(ctx, id, t); return nil })
 	}
-	return since != 0 && now-since >= s.topology.HedgeDelay([]rt.NodeID{id})+transferTime
+	return since != 0 && now-since >= s.topology.HedgeDelay([]rt.NodeID{id})+hedgeSlack
 }
 
-// probe asks a node which of no blocks it has.
-func (s *Store) probe(ctx context.Context, id rt.NodeID, t *target) {
+// sendProbe checks that a node is responsive by sending it an empty haveRequest.
+func (s *Store) sendProbe(ctx context.Context, id rt.NodeID, t *targetState) {
 	ctx, cancel := s.env.WithTimeout(ctx, haveTimeout)
 	defer cancel()
 	if _, err := methodHave.Call(ctx, s.endpoint, id, &haveRequest{}); err == nil {
-		s.answered(t)
+		s.markResponsive(t)
 	}
-	next := s.env.Now() + probePause
+	next := s.env.Now() + probeInterval
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	t.probeAt = next

@@ -10,27 +10,30 @@ import (
 	"granary/core/lib/kv"
 )
 
-// usedBytes is the size of the present blocks. It is in memory alone, so that no write pays for it. A change
-// that is counted twice, or for a transaction that fails, is wrong until the next Recount.
+// usedBytes tracks the total stored size of the present blocks. It is kept only in memory so that it adds no
+// cost to writes. A change that is counted twice, or whose transaction fails, leaves it inaccurate until the
+// next Recount.
 type usedBytes struct {
 	total atomic.Int64
-	// parts are by the first byte of the hash. Each is counted in so short a time that little changes.
-	parts [256]atomic.Int64
+	// shards splits the total by the first byte of the hash, so that each shard can be recounted quickly,
+	// with few concurrent changes.
+	shards [256]atomic.Int64
 }
 
 func (u *usedBytes) add(h Hash, size int64) {
-	u.parts[h[0]].Add(size)
+	u.shards[h[0]].Add(size)
 	u.total.Add(size)
 }
 
-// Used returns the size of the blocks on this node, in stored form. It is too low before the first Recount.
-func (s *Store) Used() int64 { return max(0, s.used.total.Load()) }
+// UsedBytes returns the total stored size of the blocks on this node. It is too low until the first Recount.
+func (s *Store) UsedBytes() int64 { return max(0, s.used.total.Load()) }
 
-// Recount computes Used from the records.
+// Recount recomputes UsedBytes from the presence records.
 //
-// Errors: those of the store and of ctx. Cost: a scan of the records of all blocks, in short transactions.
+// Errors: errors of the metadata store and the context.
+// Cost: a scan of all presence records, in short transactions.
 func (s *Store) Recount(ctx context.Context) error {
-	for i := range s.used.parts {
+	for i := range s.used.shards {
 		lo, size := append(slices.Clone(keyPresent), byte(i)), int64(0)
 		_, err := s.countKeys(lo, kv.PrefixEnd(lo), func(record []byte) bool {
 			size += sizeOf(record)
@@ -39,7 +42,7 @@ func (s *Store) Recount(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.used.total.Add(size - s.used.parts[i].Swap(size))
+		s.used.total.Add(size - s.used.shards[i].Swap(size))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -47,36 +50,39 @@ func (s *Store) Recount(ctx context.Context) error {
 	return nil
 }
 
-// fits reports whether a queued block may be stored. A damaged one always may: it had its room.
-func (s *Store) fits(r kv.Reader, h Hash) bool {
+// hasSpaceFor reports whether a queued block may be stored. Replacing a corrupt or vanished block is always
+// allowed, since its space was already allocated.
+func (s *Store) hasSpaceFor(r kv.Reader, h Hash) bool {
 	why, _ := repairReason(r, h)
-	return why == reasonLost || s.room() == nil
+	return why == reasonLost || s.checkSpace() == nil
 }
 
-// postpone leaves a queued block to the next retry if it does not fit, and reports whether it did so.
-func (s *Store) postpone(ctx context.Context, h Hash) (full bool, err error) {
-	if err := s.kv.View(func(r kv.Reader) error { full = !s.fits(r, h); return nil }); err != nil || !full {
+// postponeIfFull defers a queued block to the next retry if the node has no space for it, and reports whether
+// it did.
+func (s *Store) postponeIfFull(ctx context.Context, h Hash) (full bool, err error) {
+	if err := s.kv.View(func(r kv.Reader) error { full = !s.hasSpaceFor(r, h); return nil }); err != nil || !full {
 		return false, err
 	}
-	return true, s.kv.Update(ctx, func(w kv.Writer) error { rerank(w, h, rankNoRoom); return nil })
+	return true, s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rankNoSpace); return nil })
 }
 
-// Lacks reports whether Missing would count any block, and whether Awaited would. It stops when both would.
-func (s *Store) Lacks(first, last layout.Prefix) (lacks, awaits bool, err error) {
+// HasMissing reports whether Missing and Recoverable would be nonzero for a range of hash prefixes. It stops
+// scanning as soon as both are true.
+func (s *Store) HasMissing(first, last layout.Prefix) (missing, recoverable bool, err error) {
 	lo, hi := repairRange(first, last)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(_, record []byte) bool {
-			if at := rank(record[0]); at != rankMarkedLost {
-				lacks, awaits = true, at != rankConfirmedMissing
+			if at := repairRank(record[0]); at != rankMarkedLost {
+				missing, recoverable = true, at != rankConfirmedMissing
 			}
-			return !awaits
+			return !recoverable
 		})
 		return nil
 	})
-	return lacks, awaits, err
+	return missing, recoverable, err
 }
 
-// repairRange returns the keys of the repair queue for hash prefixes from first to last.
+// repairRange returns the repair queue's key range for hash prefixes from first to last.
 func repairRange(first, last layout.Prefix) (lo, hi []byte) {
 	return binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(first)),
 		kv.PrefixEnd(binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(last)))

@@ -2,31 +2,31 @@ package bucket
 
 import "granary/core/s3/policy"
 
-// Decision says whether a request is allowed, and by which rule.
+// Decision is the result of an authorization check.
 type Decision struct {
 	Allowed bool
-	// Rule ends the sentence "allowed by …" or "refused: …".
+	// Rule describes the deciding rule. It is worded to follow "allowed by" or "refused:".
 	Rule string
 }
 
-// Decide decides whether a request is allowed in the bucket; it sets r.Bucket. All access is decided here,
-// except for K2V, which knows only grants.
+// Decide authorizes a request against the bucket's grants and policy. It overrides r.Bucket with the bucket's
+// name. All bucket access is decided here, except for K2V, which uses only grants.
 //
-// A request is allowed if a grant or the policy allows it and the policy does not deny it. There are three
-// exceptions. A key with the owner permission may always read, replace and delete the policy. A statement for
-// everybody never allows an action that needs the owner permission. Under RestrictPublicBuckets, a public
-// policy allows requests only to the keys that it names.
+// A request is allowed if a grant or the policy allows it and the policy does not deny it, with three
+// exceptions. A key with the owner permission may always read, replace and delete the policy. A statement
+// with a wildcard principal never allows an action that requires the owner permission. Under
+// RestrictPublicBuckets, a public policy allows requests only from the keys that it names.
 func (b *Bucket) Decide(r policy.Request) Decision {
 	r.Bucket = b.Name
 	if r.Action.Permissions() == 0 {
 		return Decision{false, string(r.Action) + " is no action on a bucket or an object"}
 	}
 	g, _ := b.Grant(KeyID(r.Key))
-	has := policy.Permission(g.bits()) & r.Action.Permissions()
-	if has != 0 && aboutPolicy(r.Action) {
+	has := policy.Permission(g.permissionBits()) & r.Action.Permissions()
+	if has != 0 && isPolicyAction(r.Action) {
 		return Decision{true, "the owner permission: no policy takes it away for the policy itself"}
 	}
-	effect, by := b.Policy.Judge(&r)
+	effect, by := b.Policy.Evaluate(&r)
 	switch {
 	case effect == policy.Deny:
 		return Decision{false, by + " of the policy denies it"}
@@ -39,19 +39,19 @@ func (b *Bucket) Decide(r policy.Request) Decision {
 	switch {
 	case r.Action.Permissions() == policy.Owner:
 		restriction = by + " of the policy is for everybody, and only named keys can get owner actions"
-	case b.Block != nil && b.Block.RestrictPublicBuckets && b.Policy.Public():
+	case b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets && b.Policy.IsPublic():
 		restriction = "the public access block (RestrictPublicBuckets) disables statements for everybody"
 	}
 	if restriction != "" {
 		r.NamedOnly = true
-		if effect, by = b.Policy.Judge(&r); effect != policy.Allow {
+		if effect, by = b.Policy.Evaluate(&r); effect != policy.Allow {
 			return Decision{false, restriction}
 		}
 	}
 	return Decision{true, by + " of the policy"}
 }
 
-// aboutPolicy reports whether an action reads or changes the policy itself.
-func aboutPolicy(a policy.Action) bool {
+// isPolicyAction reports whether an action reads or changes the bucket policy.
+func isPolicyAction(a policy.Action) bool {
 	return a == policy.GetBucketPolicy || a == policy.PutBucketPolicy || a == policy.DeleteBucketPolicy
 }

@@ -10,8 +10,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestPolicy: every node sees a policy and a public access block, and their replacement and removal. A policy
-// that names an unknown key is refused, and so is a public one where that is blocked.
+// Every node sees a bucket policy and a public access block being set, replaced and removed. A policy that
+// names an unknown key is rejected, as is a public policy when public policies are blocked.
 func TestPolicy(t *testing.T) {
 	w := newTown(t, 11)
 	b, err := w.create(0, "photos", "me")
@@ -32,7 +32,10 @@ func TestPolicy(t *testing.T) {
 	}
 	block := func(block *policy.PublicAccessBlock) {
 		t.Helper()
-		err := w.on(1, func(ctx context.Context, s *bucket.Store) error { return s.SetBlock(ctx, b, block) })
+		err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
+			return s.SetPublicAccessBlock(ctx, b,
+				block)
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,13 +66,13 @@ func TestPolicy(t *testing.T) {
 		t.Errorf("blocked: %v", err)
 	}
 	block(&policy.PublicAccessBlock{})
-	if b.Block == nil {
+	if b.PublicAccessBlock == nil {
 		t.Error("a block of nothing is none")
 	}
 	expect("a block of nothing", true)
 	block(nil)
-	if b.Block != nil {
-		t.Errorf("a block that was taken away: %+v", b.Block)
+	if b.PublicAccessBlock != nil {
+		t.Errorf("a block that was taken away: %+v", b.PublicAccessBlock)
 	}
 	if err := set(parse(`{"AWS":"GKNOBODY"}`)); !errors.Is(err, policy.ErrMalformed) {
 		t.Errorf("an unknown key: %v", err)
@@ -80,8 +83,8 @@ func TestPolicy(t *testing.T) {
 	expect("taken away", false)
 }
 
-// TestDecide: what the owner permission opens no policy closes for the policy itself, and what a grant allows
-// a policy may deny.
+// A policy cannot deny an owner the management of the policy itself, but it can deny other actions that a
+// grant allows.
 func TestDecide(t *testing.T) {
 	denial, err := policy.Parse("b",
 		`{"Statement":{"Sid":"none","Effect":"Deny","Principal":"*","Action":"s3:*",`+
@@ -117,9 +120,9 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// TestStatementsForEverybody: they never allow owner actions, and nothing at all under RestrictPublicBuckets,
-// whether or not the request is signed. Statements that name the key still count.
-func TestStatementsForEverybody(t *testing.T) {
+// Statements with a wildcard principal never allow owner actions, and allow no action under
+// RestrictPublicBuckets, whether or not the request is signed. Statements that name the key still apply.
+func TestWildcardPrincipal(t *testing.T) {
 	const resources = `"Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]`
 	p, err := policy.Parse("b", `{"Statement":[
 		{"Effect":"Allow","Principal":"*","Action":"s3:*",`+resources+`},
@@ -145,7 +148,7 @@ func TestStatementsForEverybody(t *testing.T) {
 		{"named", "s3:PutBucketPolicy", false, true},
 	} {
 		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
-			Block: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
+			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
 		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action}); got.Allowed != tt.want {
 			t.Errorf("%+v: %+v", tt, got)
 		}

@@ -11,35 +11,35 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Saved is an access key with its secrets, or a bucket with its settings and grants, for a backup. One of Key
-// and Bucket is set.
-type Saved struct {
+// BackupEntry is an entry of a configuration backup: an access key with its secrets, or a bucket with its
+// settings and grants. Exactly one of Key and Bucket is set.
+type BackupEntry struct {
 	Key    KeyID
 	Bucket string
-	Row    []byte // as it is stored
+	Row    []byte // the encoded table row
 }
 
-// ErrKeyExists means that there is an access key of that id, with another secret.
+// ErrKeyExists means that an access key with the same ID but a different secret already exists.
 var ErrKeyExists = errors.New("access key exists with another secret")
 
-// Save returns all access keys, and then all buckets, as this node knows them.
-func (s *Store) Save(ctx context.Context) (all []Saved, err error) {
-	if err := s.tables.Fresh(ctx); err != nil {
+// Backup returns all access keys, followed by all buckets, from this node's copy of the global tables.
+func (s *Store) Backup(ctx context.Context) (all []BackupEntry, err error) {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
-		add := func(one Saved, kind codec.Kind, row any) bool {
+		add := func(one BackupEntry, kind codec.Kind, row any) bool {
 			one.Row, failed = codec.Seal(kind, 1, row)
 			all = append(all, one)
 			return failed == nil
 		}
 		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			return !row.State.Value.Live || add(Saved{Key: KeyID(id)}, kindKey, row)
+			return !row.State.Value.Live || add(BackupEntry{Key: KeyID(id)}, kindKey, row)
 		})
 		if err == nil && failed == nil {
 			err = s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
-				return !row.Incarnation.Value.Live || add(Saved{Bucket: string(name)}, kindBucket, row)
+				return !row.Incarnation.Value.Live || add(BackupEntry{Bucket: string(name)}, kindBucket, row)
 			})
 		}
 		return errors.Join(err, failed)
@@ -47,20 +47,22 @@ func (s *Store) Save(ctx context.Context) (all []Saved, err error) {
 	return all, err
 }
 
-// Load brings back an access key or a bucket, without its content. A bucket of the same name and owner gets
-// the settings. It is copied to no other store, so that an empty bucket deletes nothing there. was is where
-// it was copied to, or nil. Load may be repeated.
+// Restore recreates an access key or a bucket from a backup, without the bucket's objects. If the bucket
+// already exists with the same owner, its settings are updated. Bucket replication is not restored, because
+// an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
+// Restore is idempotent.
 //
-// Errors: ErrKeyExists; ErrBucketExists if it has another owner; those of codec.Load; *quorum.Error.
-func (s *Store) Load(ctx context.Context, one Saved) (was *CopyTo, err error) {
-	if one.Bucket == "" {
-		return nil, s.loadKey(ctx, one)
+// Errors: ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
+// *quorum.Error.
+func (s *Store) Restore(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+	if entry.Bucket == "" {
+		return nil, s.restoreKey(ctx, entry)
 	}
-	row, err := codec.Load[bucketRow](one.Row, kindBucket)
+	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
 	if err != nil {
 		return nil, err
 	}
-	b, err := s.Create(ctx, one.Bucket, row.Incarnation.Value.Owner)
+	b, err := s.Create(ctx, entry.Bucket, row.Incarnation.Value.Owner)
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
 	}
@@ -82,7 +84,7 @@ func (s *Store) Load(ctx context.Context, one Saved) (was *CopyTo, err error) {
 			return nil, err
 		}
 	}
-	return row.CopyTo.Value, nil
+	return row.Replication.Value, nil
 }
 
 // restoreInto copies the grants and the plain settings into delta, with a new timestamp.
@@ -95,21 +97,21 @@ func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	}
 }
 
-func (s *Store) loadKey(ctx context.Context, one Saved) error {
-	row, err := codec.Load[keyRow](one.Row, kindKey)
+func (s *Store) restoreKey(ctx context.Context, entry BackupEntry) error {
+	row, err := codec.Load[keyRow](entry.Row, kindKey)
 	if err != nil {
 		return err
 	}
-	k, ok := row.key(one.Key)
+	k, ok := row.toKey(entry.Key)
 	if !ok {
-		return fmt.Errorf("access key %.40q: %w", one.Key, ErrNoSuchKey)
+		return fmt.Errorf("access key %.40q: %w", entry.Key, ErrNoSuchKey)
 	}
-	now, err := readQuorum(ctx, s, s.rows.keys, "key", string(one.Key))
+	now, err := readQuorum(ctx, s, s.rows.keys, "key", string(entry.Key))
 	if err != nil {
 		return err
 	}
-	if there, ok := now.key(one.Key); ok && there.Secret != k.Secret {
-		return fmt.Errorf("access key %.40q: %w", one.Key, ErrKeyExists)
+	if existing, ok := now.toKey(entry.Key); ok && existing.Secret != k.Secret {
+		return fmt.Errorf("access key %.40q: %w", entry.Key, ErrKeyExists)
 	}
 	_, err = s.PutKey(ctx, k)
 	return err

@@ -16,11 +16,11 @@ import (
 	"granary/core/store/table"
 )
 
-// TestBackup: buckets and access keys come back in another cluster as they were, but copied to no other
-// store. A key that has another secret there stays.
+// Buckets and access keys are restored unchanged in another cluster, except that replication stays disabled.
+// An existing key with a different secret is not overwritten.
 func TestBackup(t *testing.T) {
 	before, after := newTown(t, 1), newTown(t, 2)
-	var saved []bucket.Saved
+	var saved []bucket.BackupEntry
 	var want bucket.Bucket
 	var key bucket.Key
 	err := before.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
@@ -36,7 +36,7 @@ func TestBackup(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, grant := s.Change(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
+		_, grant := s.ChangeGrant(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
 		_, hook := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
 			return &bucket.Notification{URL: "http://hook/"}
@@ -46,14 +46,15 @@ func TestBackup(t *testing.T) {
 			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual), s.SetMaxRetention(ctx, b, 30),
 			s.SetTags(ctx, b, tagging.Set{{Key: "a", Value: "b"}}),
 			s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}),
-			s.SetCopyTo(ctx, b, &bucket.CopyTo{Endpoint: "http://far", Bucket: "c", Key: "k", Secret: "s"}))
+			s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://far", Bucket: "c", Key: "k",
+				Secret: "s"}))
 		if err != nil {
 			return err
 		}
 		if want, err = s.ByName(ctx, "photos"); err != nil {
 			return err
 		}
-		saved, err = s.Save(ctx)
+		saved, err = s.Backup(ctx)
 		return err
 	})
 	if err != nil {
@@ -62,7 +63,7 @@ func TestBackup(t *testing.T) {
 	for range 2 { // it may be repeated
 		if err := after.on(1, func(ctx context.Context, s *bucket.Store) error {
 			for _, one := range saved {
-				was, err := s.Load(ctx, one)
+				was, err := s.Restore(ctx, one)
 				if err != nil {
 					return err
 				}
@@ -78,7 +79,7 @@ func TestBackup(t *testing.T) {
 	after.run(time.Second)
 	err = after.on(2, func(ctx context.Context, s *bucket.Store) error {
 		got, err := s.ByName(ctx, "photos")
-		want.CopyTo = nil
+		want.Replication = nil
 		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Created", "Policy"),
 			cmpopts.EquateEmpty()); diff != "" || got.Policy.Document() != want.Policy.Document() {
 			t.Errorf("(-want +got)\n%s%s", diff, got.Policy.Document())
@@ -90,7 +91,7 @@ func TestBackup(t *testing.T) {
 		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {
 			return err
 		}
-		if _, err := s.Load(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
+		if _, err := s.Restore(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
 			t.Errorf("a key that was rotated: %v", err)
 		}
 		return errors.Join(err, failed)

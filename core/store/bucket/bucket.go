@@ -1,28 +1,28 @@
-// Package bucket keeps buckets with their CORS rules, access keys, grants and the tokens of operators in
-// global tables. Every node has them all, so looking one up needs no round trip.
+// Package bucket stores buckets and their settings, access keys, grants and admin tokens. They live in global
+// tables, which are replicated to every node, so a lookup normally needs no round trip.
 //
-// A positive answer comes from the local copy, while a lease proves that it has all writes acknowledged until
-// shortly before (table.Fresh). So a revocation soon holds on every node; a node without a lease answers
-// nothing, and ends the requests that are running. A negative answer needs a quorum of the voters, so that a
-// bucket or key that another node has just created is found. For requests that prove no identity, a rate
-// limiter bounds these confirmations.
+// A successful lookup is served from the local copy, under a lease that bounds the copy's staleness (see
+// table.Tables.AwaitLease). A revocation therefore takes effect on every node within the lease duration. A
+// node without a lease fails lookups and aborts its running requests. A miss is confirmed with a quorum of
+// the voters, so that a bucket or key that another node has just created is found. These confirmations are
+// rate limited for unauthenticated requests.
 //
-// A Paxos register decides who owns a bucket name, so one of two concurrent creations wins. The bucket's row
-// is published from the register's decision.
+// A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
+// succeeds. The decision is then published to the bucket's row.
 //
-// A bucket is deleted behind its write lock. That is a row which every replica of objects and items checks in
-// the transaction of every write. The steps:
+// Deleting a bucket uses its write lock, a row that every replica checks in the transaction of each object or
+// K2V write:
 //
-//  1. The register decides to lock the bucket.
+//  1. The name's register decides to lock the bucket.
 //  2. The lock is written to a write quorum of every partition.
-//  3. The bucket is checked to be empty.
+//  3. The bucket is verified to be empty.
 //  4. The register decides the deletion, unless the lock has changed since step 1.
 //
-// So of a concurrent write and deletion, one fails. A lock that an interrupted deletion left is released by
-// any node after some minutes.
+// A write and a concurrent deletion therefore cannot both succeed. If a deletion is interrupted, any node
+// releases the lock after a few minutes.
 //
-// The certificates of the endpoints are here too: small files that every node has, and locks, so that one
-// node at a time requests a new certificate.
+// The package also provides small replicated files and cluster-wide locks, which are used, for example, to
+// share the endpoints' TLS certificates and to let one node at a time renew them.
 package bucket
 
 import (
@@ -39,7 +39,8 @@ import (
 	"granary/core/store/table"
 )
 
-// BucketID names a bucket for ever; it is the partition key of everything in the bucket.
+// BucketID is the permanent identifier of a bucket; a recreated bucket gets a new ID. It is the partition key
+// of the bucket's content.
 type BucketID [16]byte
 
 // String returns the id in hexadecimal.
@@ -50,71 +51,72 @@ type Bucket struct {
 	ID      BucketID
 	Name    string
 	Owner   KeyID
-	Created time.Time // UTC, ms
-	Grants  []Grant   // ordered by Key
-	// Consistency is the default consistency of requests to its objects.
+	Created time.Time // UTC, with millisecond precision
+	Grants  []Grant   // sorted by Key
+	// Consistency is the default consistency level of requests for the bucket's objects.
 	Consistency table.Consistency
-	// CORS are the rules for pages of other origins; nil for none.
+	// CORS holds the cross-origin resource sharing rules, or nil.
 	CORS cors.Rules
-	// Policy grants or denies access beside Grants; nil for none.
+	// Policy is the bucket policy, which allows or denies access in addition to Grants, or nil.
 	Policy *policy.Policy
-	// Block is the public access block; nil if it was never set.
-	Block *policy.PublicAccessBlock
-	// Site configures the bucket as a web site; nil: it is none.
-	Site *website.Site
-	// Tags are the client's own notes; nothing here depends on them.
+	// PublicAccessBlock is the S3 Block Public Access configuration, or nil.
+	PublicAccessBlock *policy.PublicAccessBlock
+	// Website is the static website hosting configuration, or nil if hosting is disabled.
+	Website *website.Config
+	// Tags holds the bucket's tags. They do not affect the behavior of this package.
 	Tags tagging.Set
-	// Lifecycle are the rules by which objects expire; nil for none.
+	// Lifecycle holds the lifecycle expiration rules, or nil.
 	Lifecycle lifecycle.Rules
-	// Versioning says what becomes of replaced objects.
+	// Versioning is the bucket's versioning state.
 	Versioning Versioning
-	// ObjectLock is nil if the bucket has none.
+	// ObjectLock is the object lock configuration, or nil if object lock is not enabled.
 	ObjectLock *ObjectLock
-	// MaxRetentionDays limits new retentions; 0 means that only the cluster's maximum applies.
+	// MaxRetentionDays limits the length of new retention periods. Zero means that only the cluster's maximum
+	// applies.
 	MaxRetentionDays int
-	// Notification says which webhook is told of changes; nil: none is.
+	// Notification is the event notification configuration, or nil if notifications are disabled.
 	Notification *Notification
-	// Quota bounds its content.
+	// Quota limits the bucket's size and object count.
 	Quota Quota
-	// CopyTo is where the bucket is copied to; nil: nowhere.
-	CopyTo *CopyTo
-	// Source has the objects that an import has not brought yet; nil: there are none.
+	// Replication is the destination of bucket replication, or nil if replication is disabled.
+	Replication *ReplicationTarget
+	// Source is the remote bucket that serves objects not yet imported (read-through), or nil.
 	Source *Source
 }
 
-// Quota bounds content. 0: no bound.
+// Quota limits the total size and the number of objects. A zero field means no limit.
 type Quota struct {
 	Bytes   int64 `cbor:"1,keyasint,omitempty"`
 	Objects int64 `cbor:"2,keyasint,omitempty"`
 }
 
-// KeyID is the public half of an access key, as in the Authorization header.
+// KeyID is an access key ID, the public part of a key that appears in the Authorization header.
 type KeyID string
 
-// Compare orders ids by their bytes.
+// Compare orders key IDs bytewise.
 func (k KeyID) Compare(o KeyID) int { return cmp.Compare(k, o) }
 
-// Grant is the permissions of a key in a bucket.
+// Grant holds the permissions of an access key on a bucket.
 type Grant struct {
 	Key   KeyID
 	Read  bool // get, head, list
 	Write bool // put, delete, multipart
-	Owner bool // delete the bucket, change its grants; implies nothing else
+	Owner bool // delete the bucket and change its grants; does not imply Read or Write
 }
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors, for use with errors.Is.
 var (
-	ErrNoSuchBucket      = errors.New("no such bucket")
-	ErrBucketExists      = errors.New("bucket already exists")
-	ErrBucketOwned       = errors.New("bucket already owned by you")
-	ErrBucketNotEmpty    = errors.New("bucket is not empty")
-	ErrInvalidName       = errors.New("invalid bucket name")
-	ErrNoSuchKey         = errors.New("no such access key")
-	ErrKeyEnded          = errors.New("the access key has expired")
-	ErrInvalidKey        = errors.New("invalid access key")
-	ErrDenied            = errors.New("access denied")
-	ErrInvalidQuota      = errors.New("invalid quota")
-	ErrInvalidVersioning = errors.New("invalid versioning")
-	ErrInvalidCopy       = errors.New("invalid copy")
-	ErrPublicBlocked     = errors.New("the public access block (BlockPublicPolicy) refuses a public policy")
+	ErrNoSuchBucket       = errors.New("no such bucket")
+	ErrBucketExists       = errors.New("bucket already exists")
+	ErrBucketOwned        = errors.New("bucket already owned by you")
+	ErrBucketNotEmpty     = errors.New("bucket is not empty")
+	ErrInvalidName        = errors.New("invalid bucket name")
+	ErrNoSuchKey          = errors.New("no such access key")
+	ErrKeyExpired         = errors.New("the access key has expired")
+	ErrInvalidKey         = errors.New("invalid access key")
+	ErrDenied             = errors.New("access denied")
+	ErrInvalidQuota       = errors.New("invalid quota")
+	ErrInvalidVersioning  = errors.New("invalid versioning")
+	ErrInvalidReplication = errors.New("invalid copy")
+	ErrPublicBlocked      = errors.New("the public access block (BlockPublicPolicy) refuses a public policy")
 )

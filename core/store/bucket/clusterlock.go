@@ -12,73 +12,74 @@ import (
 
 const (
 	lockPrefix = "lock/"
-	// lockEvery is how often the holder of a lock renews it. lockFor is how long others wait for a renewal
-	// before they take the lock over.
-	lockEvery = 5 * time.Second
-	lockFor   = 30 * time.Second
-	// lockAsk is the time between two attempts to get a held lock.
-	lockAsk = time.Second
+	// lockRenewInterval is how often the holder of a cluster lock renews it. lockTimeout is how long other
+	// nodes wait for a renewal before they take the lock over.
+	lockRenewInterval = 5 * time.Second
+	lockTimeout       = 30 * time.Second
+	// lockRetryInterval is the time between attempts to acquire a lock that is held.
+	lockRetryInterval = time.Second
 )
 
 var kindLock = codec.Register(0x55, 1, "lock")
 
-// lockState is what the register of a lock holds.
+// lockState is the value of a cluster lock's Paxos register.
 type lockState struct {
-	Holder []byte `cbor:"1,keyasint,omitempty"` // random, for each call of Lock; empty: the lock is free
-	Beat   uint64 `cbor:"2,keyasint"`           // counts the changes
+	Holder  []byte `cbor:"1,keyasint,omitempty"` // random ID of the Lock call; empty if the lock is free
+	Version uint64 `cbor:"2,keyasint"`           // incremented on every change, including renewals
 }
 
-// errHeld means that another node holds a lock.
-var errHeld = errors.New("the lock is held by another node")
+// errLockHeld means that another node holds a cluster lock.
+var errLockHeld = errors.New("the lock is held by another node")
 
-// Lock waits until a lock is free in the cluster, and acquires it. A holder that does not renew it for half a
-// minute loses it, so two nodes may hold it at once for a while: the lock saves work, and protects no data.
-// No clocks are compared. Release may be called once, also after ctx has ended.
+// Lock blocks until it acquires the named cluster-wide lock. A holder that fails to renew the lock for 30
+// seconds loses it, so two nodes may briefly hold it at the same time: use it to avoid duplicate work, not to
+// protect data. The timeout does not depend on synchronized clocks. release must be called at most once, and
+// may be called after ctx has ended.
 func (s *Store) Lock(ctx context.Context, name string) (release func(), err error) {
 	id, last, since := s.env.Secret(16), []byte(nil), s.env.Now()
 	for {
 		var seen []byte
-		stale := last != nil && s.env.Now()-since >= lockFor
+		stale := last != nil && s.env.Now()-since >= lockTimeout
 		err := s.changeLock(ctx, name, func(now lockState, raw []byte) (lockState, error) {
 			free := len(now.Holder) == 0 || bytes.Equal(now.Holder, id) || stale && bytes.Equal(raw, last)
 			if seen = raw; !free {
-				return now, errHeld
+				return now, errLockHeld
 			}
 			return lockState{Holder: id}, nil
 		})
 		if err == nil {
 			return s.holdLock(name, id), nil
 		}
-		// After an unknown outcome the lock may be this call's already: the next attempt sees that.
-		if !errors.Is(err, errHeld) && !errors.Is(err, quorum.ErrUnknown) {
+		// After an unknown outcome this call may already hold the lock, which the next attempt detects.
+		if !errors.Is(err, errLockHeld) && !errors.Is(err, quorum.ErrUnknown) {
 			return nil, err
 		}
 		if !bytes.Equal(seen, last) {
 			last, since = seen, s.env.Now()
 		}
-		if err := s.env.Sleep(ctx, lockAsk); err != nil {
+		if err := s.env.Sleep(ctx, lockRetryInterval); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// holdLock renews a lock until release is called.
+// holdLock renews a cluster lock in the background until release is called.
 func (s *Store) holdLock(name string, id []byte) (release func()) {
 	ctx, cancel := s.env.WithCancel(s.env.Background())
 	s.group.Go("hold lock", func(node context.Context) error {
 		to := lockState{Holder: id}
 		for to.Holder != nil && node.Err() == nil {
-			if s.env.Sleep(ctx, lockEvery) != nil {
-				to = lockState{} // released
+			if s.env.Sleep(ctx, lockRenewInterval) != nil {
+				to = lockState{} // release was called
 			}
 			err := s.changeLock(node, name, func(now lockState, _ []byte) (lockState, error) {
 				if !bytes.Equal(now.Holder, id) {
-					return now, errHeld
+					return now, errLockHeld
 				}
 				return to, nil
 			})
-			if errors.Is(err, errHeld) {
-				break // it was taken over
+			if errors.Is(err, errLockHeld) {
+				break // another node has taken the lock over
 			}
 		}
 		return nil
@@ -86,7 +87,7 @@ func (s *Store) holdLock(name string, id []byte) (release func()) {
 	return cancel
 }
 
-// changeLock changes a lock in its register.
+// changeLock atomically applies f to the Paxos register of a cluster lock.
 func (s *Store) changeLock(ctx context.Context, name string,
 	f func(now lockState, raw []byte) (lockState, error)) error {
 	_, err := s.registers.Change(ctx, lockPrefix+name, func(raw []byte) ([]byte, error) {
@@ -101,7 +102,7 @@ func (s *Store) changeLock(ctx context.Context, name string,
 		if err != nil {
 			return nil, err
 		}
-		to.Beat = now.Beat + 1
+		to.Version = now.Version + 1
 		return codec.Seal(kindLock, 1, to)
 	})
 	return err

@@ -6,24 +6,26 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Consumer is a set of those who take the changes of a bucket's objects, see object.Store.Changes.
+// Consumer is a bit set of the background services that consume a bucket's object changes; see
+// object.Store.Changes.
 type Consumer uint8
 
-// The consumers.
+// The consumers of object changes.
 const (
-	// Notifier tells a webhook.
+	// Notifier delivers event notifications to a webhook.
 	Notifier Consumer = 1 << iota
-	// Copier repeats the changes in another cluster.
-	Copier
+	// Replicator performs bucket replication to another object store.
+	Replicator
 )
 
-// SetConsumers says who takes the changes of a bucket. When it returns, no write that begins is left out.
-// What a former consumer has not taken is deleted within days.
+// SetConsumers changes the set of services that consume a bucket's object changes. Every write that starts
+// after it returns is recorded for them. Changes that a removed consumer has not acknowledged are deleted
+// within days.
 //
 // Errors: ErrNoSuchBucket; quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error.
-// Cost: as that of SetVersioning.
+// Cost: the same as SetVersioning.
 func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(Consumer) Consumer) error {
-	n, err := s.changeOpen(ctx, b, func(now *nameRecord) error {
+	n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
 		now.Consumers = change(now.Consumers)
 		return nil
 	})
@@ -33,20 +35,20 @@ func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(Consumer
 	return s.publishWriteRules(ctx, b, n)
 }
 
-// ConsumersOf returns who takes the changes of a bucket, as this node knows it.
+// ConsumersOf returns the consumers of a bucket's object changes, according to this node's copy.
 func (s *Store) ConsumersOf(b BucketID) (all Consumer, err error) {
-	failed := s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	failed := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		all, err = s.rows.Consumers(r, b)
 		return err
 	})
 	return all, failed
 }
 
-// Consumers returns who takes the changes of a bucket, as this replica knows it. reader reads the transaction
-// of a write.
+// Consumers returns the consumers of a bucket's object changes, according to this replica. reader must belong
+// to the transaction of the object write.
 func (r *Rows) Consumers(reader *replica.Reader, b BucketID) (Consumer, error) {
-	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
-	if err != nil || g.State == bucketGone {
+	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
+	if err != nil || g.State == bucketDeleted {
 		return 0, err
 	}
 	return g.Consumers, nil

@@ -12,12 +12,12 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestCORS: every node sees the rules, and their replacement and removal, whatever the clocks of the writers.
-// A bucket that is created again has none, and rules for the former one are refused.
+// Every node sees CORS rules being set, replaced and removed, despite clock skew. A recreated bucket has no
+// rules, and updates addressed to the deleted bucket are rejected.
 func TestCORS(t *testing.T) {
 	w := newTown(t, 9)
-	w.Machines[1].SetWall(10 * time.Minute)
-	w.Machines[2].SetWall(-10 * time.Minute)
+	w.Machines[1].SetWallOffset(10 * time.Minute)
+	w.Machines[2].SetWallOffset(-10 * time.Minute)
 	old, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestCORS(t *testing.T) {
 	}
 }
 
-// TestUnknownBucketsAreLimited: unsigned requests for buckets that do not exist cost the cluster few rounds.
+// Anonymous requests for nonexistent buckets cause only a few quorum rounds.
 func TestUnknownBucketsAreLimited(t *testing.T) {
 	w := newTown(t, 10)
 	denied, refused := 0, 0
@@ -97,12 +97,12 @@ func TestUnknownBucketsAreLimited(t *testing.T) {
 	}
 }
 
-// TestConfirmationsAreShared: an address that uses up its confirmations leaves some to another address.
-// Files of one folder leave some to another folder.
+// One client address cannot exhaust the confirmation rate limit for another address, nor one directory of
+// files for another directory.
 func TestConfirmationsAreShared(t *testing.T) {
 	w, asked := newTown(t, 10), 0
 	w.both(make([]int, 102), func(ctx context.Context, s *bucket.Store) error {
-		from := func(a string) context.Context { return limit.With(ctx, limit.Client{Address: a}) }
+		from := func(a string) context.Context { return limit.WithClient(ctx, limit.Client{Address: a}) }
 		switch asked++; asked {
 		case 101:
 			if _, err := s.CORS(from("b"), "nowhere"); !errors.Is(err, bucket.ErrNoSuchBucket) {

@@ -8,33 +8,35 @@ import (
 	"granary/core/lib/codec"
 )
 
-// delayedFolder is the prefix of the files that hold delayed requests.
-const delayedFolder = "object-lock/requests/"
+// delayedRequestPrefix is the name prefix of the files that store delayed requests.
+const delayedRequestPrefix = "object-lock/requests/"
 
-// DelayedRequest is a request to the admin API that could destroy locked data, and must therefore be repeated
-// after a waiting period. Every node stores it, so that every node can warn about it.
+// DelayedRequest is an admin API request that could destroy data under object lock, and takes effect only if
+// it is repeated after a waiting period. It is replicated to every node, so that every node can warn about
+// it.
 type DelayedRequest struct {
-	// ID is a hash of the token and of the operation with all its arguments.
+	// ID is a hash of the admin token, the operation and all its arguments.
 	ID        string `cbor:"1,keyasint"`
-	Token     string `cbor:"2,keyasint"` // its name
-	Operation string `cbor:"3,keyasint"` // for people
-	// Ready and Expires bound the time in which the request can be repeated, in ms since the Unix epoch.
+	Token     string `cbor:"2,keyasint"` // name of the admin token
+	Operation string `cbor:"3,keyasint"` // human-readable description
+	// Ready and Expires delimit the period in which the request can be repeated, in Unix milliseconds.
 	Ready   int64 `cbor:"4,keyasint"`
 	Expires int64 `cbor:"5,keyasint"`
-	// Reading is the compliance clock at Ready. Like a retention, the wait ends only when both have passed.
+	// Reading is the compliance clock's value at Ready. As with a retention, the waiting period ends only
+	// when both the wall clock and the compliance clock have passed it.
 	Reading time.Duration `cbor:"6,keyasint"`
 }
 
-// DelayedRequests lists the requests that this node knows and that have not expired, ordered by ID.
+// DelayedRequests returns the unexpired delayed requests in this node's copy, sorted by ID.
 func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
-	names, err := s.Files(delayedFolder)
+	names, err := s.Files(delayedRequestPrefix)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
 		var r DelayedRequest
 		raw, err := s.LocalFile(name)
-		if err == nil && raw != nil { // nil: it was just deleted
+		if err == nil && raw != nil { // raw is nil if the file was just deleted
 			err = codec.Unmarshal(raw, &r)
 		}
 		if err != nil {
@@ -47,7 +49,8 @@ func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
 	return all, nil
 }
 
-// PutDelayedRequest stores a request, in place of an earlier one with its ID. Rounds: 2.
+// PutDelayedRequest stores a delayed request, replacing any earlier request with the same ID. Cost: two round
+// trips.
 //
 // Errors: *quorum.Error.
 func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
@@ -55,23 +58,24 @@ func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
 	if err != nil {
 		return err
 	}
-	return s.WriteFile(ctx, delayedFolder+r.ID, raw)
+	return s.WriteFile(ctx, delayedRequestPrefix+r.ID, raw)
 }
 
-// ClaimDelayedRequest takes a cluster-wide lock for carrying out a request, and confirms at a quorum that the
-// request has not been used or cancelled. The caller deletes the request before it releases the lock.
+// ClaimDelayedRequest acquires the cluster-wide lock for executing a delayed request, and confirms with a
+// quorum that the request has not been used or cancelled. The caller must delete the request before releasing
+// the lock.
 //
-// Errors: ErrNoSuchFile if the request is gone; *quorum.Error.
+// Errors: ErrNoSuchFile if the request no longer exists; *quorum.Error.
 func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (release func(), err error) {
-	if release, err = s.Lock(ctx, delayedFolder); err != nil {
+	if release, err = s.Lock(ctx, delayedRequestPrefix); err != nil {
 		return nil, err
 	}
 	var stored DelayedRequest
-	row, err := readQuorum(ctx, s, s.rows.files, "file", delayedFolder+r.ID)
+	row, err := readQuorum(ctx, s, s.rows.files, "file", delayedRequestPrefix+r.ID)
 	if err == nil && row.State.Value.Live {
 		err = codec.Unmarshal(row.State.Value.Data, &stored)
 	}
-	if err == nil && stored != r { // a new waiting period has the same ID
+	if err == nil && stored != r { // a resubmitted request has the same ID but a new waiting period
 		err = fmt.Errorf("delayed request %.12s: %w", r.ID, ErrNoSuchFile)
 	}
 	if err != nil {
@@ -81,9 +85,9 @@ func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (rele
 	return release, nil
 }
 
-// DeleteDelayedRequest removes a request. Rounds: 2.
+// DeleteDelayedRequest removes a delayed request. Cost: two round trips.
 //
 // Errors: *quorum.Error.
 func (s *Store) DeleteDelayedRequest(ctx context.Context, id string) error {
-	return s.WriteFile(ctx, delayedFolder+id, nil)
+	return s.WriteFile(ctx, delayedRequestPrefix+id, nil)
 }

@@ -14,20 +14,20 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Limits of the files that every node has, in bytes.
+// Size limits of replicated files, in bytes.
 const (
 	fileNameMax = 1 << 10
 	fileMax     = 256 << 10
 )
 
-// File is a small file that every node has: a certificate of the endpoints, its key, or the proof to the
-// certificate authority that a name is ours; or the report of a verification. Its data may be secret.
+// File is a small file that is replicated to every node, such as a TLS certificate, its private key, the
+// response to a certificate authority's challenge, or a verification report. Its data may be secret.
 type File struct {
 	Data     []byte
-	Modified time.Time // UTC, ms
+	Modified time.Time // UTC, with millisecond precision
 }
 
-// ErrNoSuchFile means that no file has the name.
+// ErrNoSuchFile means that a replicated file does not exist.
 var ErrNoSuchFile = errors.New("no such file")
 
 var kindFile = codec.Register(0x54, 1, "file row")
@@ -39,7 +39,7 @@ type fileState struct {
 	Modified int64  `cbor:"3,keyasint,omitempty"`
 }
 
-// fileRow is stored under the file's name.
+// fileRow is a row of the file table. Its sort key is the file name.
 type fileRow struct {
 	State crdt.LWW[fileState] `cbor:"1,keyasint"`
 }
@@ -47,15 +47,15 @@ type fileRow struct {
 // Join implements crdt.Lattice.
 func (f fileRow) Join(o fileRow) fileRow { return fileRow{State: f.State.Join(o.State)} }
 
-func (f fileRow) stamp() hlc.Stamp { return f.State.Stamp }
+func (f fileRow) maxStamp() hlc.Stamp { return f.State.Stamp }
 
-// ReadFile returns a file. A quorum confirms that a file does not exist; the rate limiter bounds that
-// for each folder, since unknown clients may have caused the request.
+// ReadFile returns a replicated file. A miss is confirmed with a quorum. These confirmations are rate limited
+// per directory, because unauthenticated clients can trigger them.
 func (s *Store) ReadFile(ctx context.Context, name string) (File, error) {
-	if err := s.tables.Fresh(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return File{}, fmt.Errorf("file %.80q: %w", name, err)
 	}
-	row, err := local(s, s.rows.files, name)
+	row, err := readLocal(s, s.rows.files, name)
 	if err == nil && !row.State.Value.Live {
 		if err := s.limitConfirmation(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
 			return File{}, err
@@ -71,15 +71,16 @@ func (s *Store) ReadFile(ctx context.Context, name string) (File, error) {
 	return File{}, err
 }
 
-// LocalFile returns the data of a file as this node knows it, nil if it knows none.
+// LocalFile returns the data of a file from this node's copy, or nil if the file is not there.
 func (s *Store) LocalFile(name string) ([]byte, error) {
-	row, err := local(s, s.rows.files, name)
+	row, err := readLocal(s, s.rows.files, name)
 	return row.State.Value.Data, err
 }
 
-// WriteFile replaces a file; nil data deletes it. Of two concurrent changes one wins. Rounds: 2.
+// WriteFile creates or replaces a replicated file, or deletes it if data is nil. Concurrent updates are
+// resolved by last writer wins. Cost: two round trips.
 //
-// Errors: *quorum.Error; ones for names and data beyond the limits.
+// Errors: *quorum.Error; an error if the name or the data exceeds its size limit.
 func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 	if name == "" || len(name) > fileNameMax || len(data) > fileMax {
 		return fmt.Errorf("file %.80q of %d bytes: want a name of 1 to %d bytes and at most %d bytes of data",
@@ -91,14 +92,14 @@ func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 	}
 	row := fileRow{State: crdt.LWW[fileState]{Stamp: stamp}}
 	if data != nil {
-		row.State.Value = fileState{Live: true, Data: data, Modified: ms(stamp)}
+		row.State.Value = fileState{Live: true, Data: data, Modified: stampMillis(stamp)}
 	}
-	return write(ctx, s, s.rows.files, name, row)
+	return writeRow(ctx, s, s.rows.files, name, row)
 }
 
-// Files returns the names of the files that this node knows whose names begin with prefix, in order.
+// Files returns the sorted names of the files in this node's copy that start with prefix.
 func (s *Store) Files(prefix string) (names []string, err error) {
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
 			if !strings.HasPrefix(string(name), prefix) {
 				return false

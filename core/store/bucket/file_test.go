@@ -10,8 +10,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestFiles: a file is on every node as soon as it is written, also on one that has not received it yet,
-// until it is deleted.
+// A file is readable on every node from its write until its deletion, even on a node that has not received it
+// yet.
 func TestFiles(t *testing.T) {
 	w := newTown(t, 12)
 	write := func(node int, name string, data []byte) {
@@ -59,7 +59,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// TestLock: one node at a time has a lock. When it releases it, or crashes, another one gets it.
+// Only one node holds a cluster lock at a time. Another node acquires it after the holder releases it or
+// crashes.
 func TestLock(t *testing.T) {
 	w := newTown(t, 13)
 	holders, most := 0, 0

@@ -15,65 +15,66 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Key is an access key. Grants, policies and owners of buckets name its id, so the id stays when the secret
-// is rotated.
+// Key is an access key. Grants, policies and bucket ownership refer to its ID, which does not change when the
+// secret is rotated.
 type Key struct {
 	ID            KeyID
 	Secret        string
-	Name          string // for people
-	CreateBuckets bool   // may create buckets
+	Name          string // human-readable description
+	CreateBuckets bool   // permission to create buckets
 	Created       time.Time
-	Expires       time.Time // zero: never
-	// Former is the secret before the last rotation, which is valid until FormerUntil. Empty: none.
-	Former      string
-	FormerUntil time.Time
-	// QuotaBytes bounds the content of all buckets that it owns together; 0: nothing does.
+	Expires       time.Time // zero means no expiry
+	// PreviousSecret is the secret from before the last rotation, or empty. It stays valid until
+	// PreviousSecretUntil.
+	PreviousSecret      string
+	PreviousSecretUntil time.Time
+	// QuotaBytes limits the total size of all buckets that the key owns. Zero means no limit.
 	QuotaBytes int64
-	// EnableObjectLock is the right to enable object lock in a bucket, which cannot be undone.
+	// EnableObjectLock is the permission to enable object lock on a bucket, which is irreversible.
 	EnableObjectLock bool
 }
 
-// String returns the id, so that a Key in a log line does not reveal its secret.
+// String returns the key ID, so that logging a Key does not reveal its secret.
 func (k Key) String() string { return string(k.ID) }
 
-// GoString returns the id, as String does.
+// GoString returns the same as String, to keep the secret out of logs.
 func (k Key) GoString() string { return string(k.ID) }
 
-// secrets returns the secrets that are valid at a time, the newest first.
-func (k Key) secrets(now time.Time) []string {
+// validSecrets returns the secrets that are valid at the given time, newest first.
+func (k Key) validSecrets(now time.Time) []string {
 	switch {
-	case ended(k.Expires, now):
+	case hasExpired(k.Expires, now):
 		return nil
-	case k.Former != "" && now.Before(k.FormerUntil):
-		return []string{k.Secret, k.Former}
+	case k.PreviousSecret != "" && now.Before(k.PreviousSecretUntil):
+		return []string{k.Secret, k.PreviousSecret}
 	}
 	return []string{k.Secret}
 }
 
-// ended reports whether something that expires has done so. Zero never does.
-func ended(expires, now time.Time) bool { return !expires.IsZero() && !now.Before(expires) }
+// hasExpired reports whether an expiry time has been reached. The zero time never expires.
+func hasExpired(expires, now time.Time) bool { return !expires.IsZero() && !now.Before(expires) }
 
 var kindKey = codec.Register(0x51, 1, "access key row")
 
 // keyState is the state of an access key after its latest change. Times are in ms since the Unix epoch.
 type keyState struct {
-	Live          bool   `cbor:"1,keyasint,omitempty"`
-	Secret        string `cbor:"2,keyasint,omitempty"`
-	Name          string `cbor:"3,keyasint,omitempty"`
-	CreateBuckets bool   `cbor:"4,keyasint,omitempty"`
-	Created       int64  `cbor:"5,keyasint,omitempty"`
-	Expires       int64  `cbor:"6,keyasint,omitempty"`
-	Former        string `cbor:"7,keyasint,omitempty"`
-	FormerUntil   int64  `cbor:"8,keyasint,omitempty"`
-	QuotaBytes    int64  `cbor:"9,keyasint,omitempty"`
-	ObjectLock    bool   `cbor:"10,keyasint,omitempty"`
+	Live                bool   `cbor:"1,keyasint,omitempty"`
+	Secret              string `cbor:"2,keyasint,omitempty"`
+	Name                string `cbor:"3,keyasint,omitempty"`
+	CreateBuckets       bool   `cbor:"4,keyasint,omitempty"`
+	Created             int64  `cbor:"5,keyasint,omitempty"`
+	Expires             int64  `cbor:"6,keyasint,omitempty"`
+	PreviousSecret      string `cbor:"7,keyasint,omitempty"`
+	PreviousSecretUntil int64  `cbor:"8,keyasint,omitempty"`
+	QuotaBytes          int64  `cbor:"9,keyasint,omitempty"`
+	ObjectLock          bool   `cbor:"10,keyasint,omitempty"`
 }
 
-// keyRow is stored under the key's id.
+// keyRow is a row of the access key table. Its sort key is the key ID.
 type keyRow struct {
 	State crdt.LWW[keyState] `cbor:"1,keyasint"`
-	// Generation counts the deletions of the key. Every other change keeps the generation that it read, so it
-	// loses against a concurrent deletion whatever its stamp.
+	// Generation counts the deletions of the key. Every other update keeps the generation that it read, and
+	// so loses against a concurrent deletion regardless of timestamps.
 	Generation uint64 `cbor:"2,keyasint,omitempty"`
 }
 
@@ -88,20 +89,21 @@ func (k keyRow) Join(o keyRow) keyRow {
 	return keyRow{State: k.State.Join(o.State), Generation: k.Generation}
 }
 
-func (k keyRow) stamp() hlc.Stamp { return k.State.Stamp }
+func (k keyRow) maxStamp() hlc.Stamp { return k.State.Stamp }
 
-func (k keyRow) key(id KeyID) (Key, bool) {
+func (k keyRow) toKey(id KeyID) (Key, bool) {
 	s := k.State.Value
 	if !s.Live {
 		return Key{}, false
 	}
 	return Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
-		Former: s.Former, FormerUntil: fromMillis(s.FormerUntil), QuotaBytes: s.QuotaBytes,
+		PreviousSecret: s.PreviousSecret, PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
+		QuotaBytes:       s.QuotaBytes,
 		EnableObjectLock: s.ObjectLock}, true
 }
 
-// fromMillis returns a time from a row; 0 is the zero time.
+// fromMillis converts Unix milliseconds to a time, mapping 0 to the zero time.
 func fromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -117,19 +119,19 @@ func toMillis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// Key finds an access key. For an unknown id the rate limiter bounds the confirmations, since the request has
-// proved no identity.
+// Key looks up an access key. The quorum confirmation of an unknown ID is rate limited, because the request
+// is not authenticated yet.
 //
-// Errors: ErrKeyEnded, with the key; ErrNoSuchKey; *quorum.Error.
+// Errors: ErrKeyExpired, returned together with the key; ErrNoSuchKey; *quorum.Error.
 func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
-	if err := s.tables.Fresh(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, err)
 	}
-	row, err := s.keys.local(s, s.rows.keys, string(id))
+	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
 	if err != nil {
 		return Key{}, err
 	}
-	k, ok := row.key(id)
+	k, ok := row.toKey(id)
 	if !ok {
 		if err := s.limitConfirmation(ctx, "access key", string(id)); err != nil {
 			return Key{}, err
@@ -137,26 +139,26 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 		if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err != nil {
 			return Key{}, err
 		}
-		k, ok = row.key(id)
+		k, ok = row.toKey(id)
 	}
 	switch {
 	case !ok:
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
-	case ended(k.Expires, s.env.Wall()):
-		return k, fmt.Errorf("access key %.40q: %w", id, ErrKeyEnded)
+	case hasExpired(k.Expires, s.env.Wall()):
+		return k, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
 	}
 	return k, nil
 }
 
-// Secrets finds an access key, and returns the secrets that may sign for it now, the newest first.
+// Secrets looks up an access key, and also returns its currently valid secrets, newest first.
 //
-// Errors: as Key.
+// Errors: the same as Store.Key.
 func (s *Store) Secrets(ctx context.Context, id KeyID) (Key, []string, error) {
 	k, err := s.Key(ctx, id)
 	if err != nil {
 		return Key{}, nil, err
 	}
-	return k, k.secrets(s.env.Wall()), nil
+	return k, k.validSecrets(s.env.Wall()), nil
 }
 
 // CreateKey creates an access key with a random id and secret.
@@ -164,11 +166,11 @@ func (s *Store) CreateKey(ctx context.Context, name string, createBuckets bool) 
 	return s.PutKey(ctx, Key{Name: name, CreateBuckets: createBuckets})
 }
 
-// newSecret returns a random secret of an access key.
+// newSecret generates a random secret for an access key or a webhook.
 func (s *Store) newSecret() string { return base64.RawURLEncoding.EncodeToString(s.env.Secret(30)) }
 
-// PutKey writes an access key as given: an imported one, or one that was agreed on beforehand. A key without
-// an id gets a random id and secret.
+// PutKey creates or replaces an access key with the given ID and secret, for imported or preconfigured keys.
+// If the ID is empty, a random ID and secret are generated.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.ID == "" {
 		k.ID, k.Secret = KeyID("GK"+hex.EncodeToString(s.env.Secret(12))), s.newSecret()
@@ -186,11 +188,12 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	return s.writeKey(ctx, k, row.Generation, stamp)
 }
 
-// readKeyForChange is readForChange for an access key. Its stamp leaves room below it for those of
-// SetKeyQuota, also if the row's stamp is ahead of the clock.
+// readKeyForChange is like readForChange, but for an access key. The returned timestamp is at least a
+// millisecond above the row's, even if the row is ahead of the clock, which leaves a gap for the timestamps
+// of SetKeyQuota.
 func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, stamp hlc.Stamp, err error) {
 	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil {
-		stamp, err = s.clock.After(ctx, row.stamp().Add(time.Millisecond))
+		stamp, err = s.clock.After(ctx, row.maxStamp().AddVersion(time.Millisecond))
 	}
 	return row, stamp, err
 }
@@ -198,60 +201,64 @@ func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, sta
 func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hlc.Stamp) (Key, error) {
 	row := keyRow{State: crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
 		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
-		Expires: toMillis(k.Expires), Former: k.Former, FormerUntil: toMillis(k.FormerUntil),
-		QuotaBytes: k.QuotaBytes, ObjectLock: k.EnableObjectLock}}}
+		Expires: toMillis(k.Expires), PreviousSecret: k.PreviousSecret,
+		PreviousSecretUntil: toMillis(k.PreviousSecretUntil),
+		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock}}}
 	row.Generation = generation
-	k, _ = row.key(k.ID)
-	return k, write(ctx, s, s.rows.keys, string(k.ID), row)
+	k, _ = row.toKey(k.ID)
+	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)
 }
 
-// ErrRotating refuses a rotation with an overlap during another overlap. It would end the oldest secret,
-// which programs may still use: perhaps nobody has seen the answer of the first rotation.
+// ErrRotating rejects a rotation with an overlap while the overlap of a previous rotation is still in effect.
+// Such a rotation would invalidate the oldest secret, which clients may still be using, for example if the
+// response to the first rotation was lost.
 var ErrRotating = errors.New("its former secret is still valid")
 
-// RotateKey gives an access key a new secret. The former one stays valid for overlap. Without an overlap, one
-// from an earlier rotation ends too. Of two concurrent rotations one wins. A concurrent deletion always wins.
+// RotateKey gives an access key a new secret. The previous secret stays valid for overlap. A zero overlap
+// also invalidates the secret left from an earlier rotation. Only one of two concurrent rotations takes
+// effect, and a concurrent deletion always wins.
 //
-// Errors: ErrNoSuchKey, ErrKeyEnded, ErrRotating; *quorum.Error.
+// Errors: ErrNoSuchKey, ErrKeyExpired, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
-	k, ok := row.key(id)
+	k, ok := row.toKey(id)
 	switch {
 	case !ok:
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
-	case ended(k.Expires, s.env.Wall()):
-		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyEnded)
-	case overlap > 0 && len(k.secrets(s.env.Wall())) > 1:
+	case hasExpired(k.Expires, s.env.Wall()):
+		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
+	case overlap > 0 && len(k.validSecrets(s.env.Wall())) > 1:
 		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
-			k.FormerUntil.Format(time.RFC3339))
+			k.PreviousSecretUntil.Format(time.RFC3339))
 	}
-	k.Former, k.FormerUntil, k.Secret = "", time.Time{}, s.newSecret()
+	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, s.newSecret()
 	if overlap > 0 {
-		k.Former, k.FormerUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
+		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	}
 	return s.writeKey(ctx, k, row.Generation, stamp)
 }
 
-// forgetTasks is how many buckets forget a deleted key at a time.
-const forgetTasks = 8
+// keyCleanupConcurrency is the number of buckets from which a deleted key's permissions are removed in
+// parallel.
+const keyCleanupConcurrency = 8
 
-// DeleteKey revokes an access key, and removes its grants and the statements of policies that are about it
-// alone. No node accepts the key for longer than table.LeaseFor after that.
+// DeleteKey revokes an access key, and removes its grants and the policy statements that apply only to it.
+// Every node stops accepting the key within table.LeaseDuration.
 //
-// Errors: ErrNoSuchKey, after it has removed what an interrupted call left; *quorum.Error. After the last,
-// the key may be revoked while some of its grants are left: repeat the call.
+// Errors: ErrNoSuchKey, after cleaning up anything left by an interrupted call; *quorum.Error, in which case
+// the key may be revoked while some grants remain, and the call should be repeated.
 func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
-	_, found := row.key(id)
+	_, found := row.toKey(id)
 	if found {
 		revoked := keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
-		if err := write(ctx, s, s.rows.keys, string(id), revoked); err != nil {
+		if err := writeRow(ctx, s, s.rows.keys, string(id), revoked); err != nil {
 			return err
 		}
 	}
@@ -259,24 +266,25 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 	if err != nil {
 		return err
 	}
-	err = rt.Each(ctx, s.env, "forget key", forgetTasks, len(buckets),
-		func(ctx context.Context, i int) error { return s.forget(ctx, buckets[i].Name, id) })
+	err = rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
+		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id) })
 	if err == nil && !found {
 		err = fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 	}
 	return err
 }
 
-// forget removes the permissions of a key in a bucket. It goes by the row that a quorum of the voters knows.
-func (s *Store) forget(ctx context.Context, name string, id KeyID) error {
+// removeKeyAccess removes a key's grant and policy statements from a bucket, based on a quorum read of the
+// bucket's row.
+func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID) error {
 	row, stamp, err := s.readBucketForChange(ctx, name)
 	if errors.Is(err, ErrNoSuchBucket) {
-		return nil // it was deleted meanwhile
+		return nil // the bucket was deleted concurrently
 	}
 	if err != nil {
 		return err
 	}
-	b, _ := row.bucket(name, s.policies)
+	b, _ := row.toBucket(name, s.policies)
 	p, err := b.Policy.WithoutKey(name, string(id))
 	if err != nil {
 		return err
@@ -288,14 +296,14 @@ func (s *Store) forget(ctx context.Context, name string, id KeyID) error {
 	if p != b.Policy {
 		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
 	}
-	return write(ctx, s, s.rows.buckets, name, delta)
+	return writeRow(ctx, s, s.rows.buckets, name, delta)
 }
 
-// Keys lists the access keys this node knows, ordered by id.
+// Keys returns the access keys in this node's copy, sorted by ID.
 func (s *Store) Keys() (keys []Key, err error) {
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			if k, ok := row.key(KeyID(id)); ok {
+			if k, ok := row.toKey(KeyID(id)); ok {
 				keys = append(keys, k)
 			}
 			return true

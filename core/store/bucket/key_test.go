@@ -46,7 +46,7 @@ func (w *town) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
 	}
 }
 
-// TestRotation: after a rotation both secrets are valid on every node, until the overlap is over.
+// After a rotation, both secrets are valid on every node until the overlap ends.
 func TestRotation(t *testing.T) {
 	const overlap = 20 * time.Second
 	w := newTown(t, 11)
@@ -78,8 +78,8 @@ func TestRotation(t *testing.T) {
 	w.must(2, again)
 }
 
-// TestQuotaUndoesNoRevocation: a quota is set while another node rotates the key. The old secret stays ended.
-func TestQuotaUndoesNoRevocation(t *testing.T) {
+// Setting a key's quota while another node rotates the key does not make the old secret valid again.
+func TestQuotaChangeDoesNotRestoreSecret(t *testing.T) {
 	w := newTown(t, 16)
 	old := w.key(0, 0)
 	w.run(time.Second)
@@ -100,8 +100,8 @@ func TestQuotaUndoesNoRevocation(t *testing.T) {
 	}
 }
 
-// TestQuotaUndoesNoLateRevocation: nor does it if the key has a stamp that is ahead of all clocks.
-func TestQuotaUndoesNoLateRevocation(t *testing.T) {
+// A quota change does not restore a rotated secret even if the key's timestamp is ahead of all clocks.
+func TestQuotaChangeDoesNotRestoreSecretAheadOfClock(t *testing.T) {
 	w := newTown(t, 16)
 	k := w.key(0, 0)
 	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.StampKey(ctx, k, time.Hour) })
@@ -123,7 +123,7 @@ func TestQuotaUndoesNoLateRevocation(t *testing.T) {
 	}
 }
 
-// TestKeysExpire: a key ends by itself on every node, also where the clock is wrong. It is still listed.
+// A key expires on every node, even on one with a wrong clock, and is still listed afterwards.
 func TestKeysExpire(t *testing.T) {
 	const valid = 30 * time.Second
 	w := newTown(t, 12)
@@ -138,7 +138,7 @@ func TestKeysExpire(t *testing.T) {
 	}
 	w.run(valid)
 	for i := range 3 {
-		if _, err := w.secrets(i, k.ID); !errors.Is(err, bucket.ErrKeyEnded) {
+		if _, err := w.secrets(i, k.ID); !errors.Is(err, bucket.ErrKeyExpired) {
 			t.Errorf("node %d, after the end: %v", i, err)
 		}
 	}
@@ -151,7 +151,7 @@ func TestKeysExpire(t *testing.T) {
 	})
 }
 
-// TestDeletedKeyLeavesNoGrant: a key that is imported again under the id of a deleted one may use nothing.
+// A key imported under the ID of a deleted key inherits no permissions.
 func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 	w := newTown(t, 13)
 	k := w.key(0, 0)
@@ -161,8 +161,8 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 			return err
 		}
 		p, err := (*policy.Policy)(nil).With("photos",
-			policy.Folder("photos", "a/", string(k.ID), policy.Reads),
-			policy.Folder("photos", "web/", "", policy.Reads))
+			policy.FolderStatement("photos", "a/", string(k.ID), policy.AccessRead),
+			policy.FolderStatement("photos", "web/", "", policy.AccessRead))
 		if err != nil {
 			return err
 		}
@@ -170,10 +170,10 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 			return err
 		}
 		// The policy, which is public, stays.
-		if err := s.SetBlock(ctx, b, &policy.PublicAccessBlock{BlockPublicPolicy: true}); err != nil {
+		if err := s.SetPublicAccessBlock(ctx, b, &policy.PublicAccessBlock{BlockPublicPolicy: true}); err != nil {
 			return err
 		}
-		_, err = s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
+		_, err = s.ChangeGrant(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
 		return err
 	})
 	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
@@ -182,25 +182,25 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if g, ok := b.Grant(k.ID); ok || b.Policy.Names(string(k.ID)) {
+	if g, ok := b.Grant(k.ID); ok || b.Policy.NamesKey(string(k.ID)) {
 		t.Errorf("left: %+v, %s", g, b.Policy.Document())
 	}
-	if _, ok := b.Grant("me"); !ok || !b.Policy.Public() {
+	if _, ok := b.Grant("me"); !ok || !b.Policy.IsPublic() {
 		t.Errorf("what others may is gone: %+v, %s", b.Grants, b.Policy.Document())
 	}
 }
 
-// TestDeletedKeyAndNewPolicy: a node that deletes a key does not bring back the policy that it knew before.
+// Deleting a key does not restore a stale bucket policy from the deleting node's copy.
 func TestDeletedKeyAndNewPolicy(t *testing.T) {
 	w := newTown(t, 16)
 	k := w.key(0, 0)
 	both, err := (*policy.Policy)(nil).With("photos",
-		policy.Folder("photos", "a/", string(k.ID), policy.Reads),
-		policy.Folder("photos", "web/", "", policy.Reads))
+		policy.FolderStatement("photos", "a/", string(k.ID), policy.AccessRead),
+		policy.FolderStatement("photos", "web/", "", policy.AccessRead))
 	if err != nil {
 		t.Fatal(err)
 	}
-	private, err := both.Private("photos")
+	private, err := both.WithoutPublic("photos")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func TestDeletedKeyAndNewPolicy(t *testing.T) {
 	}
 }
 
-// TestTokens: a token is valid on every node until it is deleted or ends; the nodes know no secret.
+// A token is valid on every node until it is revoked or expires, and no node stores its secret.
 func TestTokens(t *testing.T) {
 	w := newTown(t, 14)
 	create := func(name string, valid time.Duration) (secret string) {
@@ -280,9 +280,8 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestRunningRequestsEnd: what revokes a permission also ends the requests that it allowed, on all nodes, and
-// on one that is cut off.
-func TestRunningRequestsEnd(t *testing.T) {
+// Revoking a permission aborts the requests that it allowed on all nodes, including a partitioned node.
+func TestRevocationAbortsRunningRequests(t *testing.T) {
 	deleteKey := func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
 		return s.DeleteKey(ctx, k.ID)
 	}
@@ -293,7 +292,7 @@ func TestRunningRequestsEnd(t *testing.T) {
 	}{
 		"nothing": {change: func(context.Context, *bucket.Store, bucket.Key) error { return nil }},
 		"another key": {change: func(ctx context.Context, s *bucket.Store, _ bucket.Key) error {
-			_, err := s.Change(ctx, "photos", "other", func(g *bucket.Grant) { g.Read = true })
+			_, err := s.ChangeGrant(ctx, "photos", "other", func(g *bucket.Grant) { g.Read = true })
 			return err
 		}},
 		"rotated, with overlap": {change: func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
@@ -309,7 +308,7 @@ func TestRunningRequestsEnd(t *testing.T) {
 			change: deleteKey},
 		"grant removed": {want: bucket.ErrRevoked,
 			change: func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
-				_, err := s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = false })
+				_, err := s.ChangeGrant(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = false })
 				return err
 			}},
 		"cut off": {cutOff: true, want: quorum.ErrUnavailable,
@@ -322,7 +321,7 @@ func TestRunningRequestsEnd(t *testing.T) {
 				if _, err := s.Create(ctx, "photos", "me"); err != nil {
 					return err
 				}
-				_, err := s.Change(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
+				_, err := s.ChangeGrant(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
 				return err
 			})
 			w.run(time.Second)
@@ -332,17 +331,17 @@ func TestRunningRequestsEnd(t *testing.T) {
 			}
 			m, over := w.Machines[2], false
 			m.Env.Go("request", func() {
-				err = m.Node.Buckets().Run(m.Env.Background(), bucket.Use{Key: k.ID, Secret: k.Secret,
+				err = m.Node.Buckets().Run(m.Env.Background(), bucket.Authorization{Key: k.ID, Secret: k.Secret,
 					Bucket: b, Allowed: func(b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }},
 					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
 				over = true
 			})
-			w.run(2 * table.LeaseFor)
+			w.run(2 * table.LeaseDuration)
 			if c.cutOff {
 				w.isolate(2)
 			}
 			w.must(0, func(ctx context.Context, s *bucket.Store) error { return c.change(ctx, s, k) })
-			w.run(table.LeaseFor)
+			w.run(table.LeaseDuration)
 			if over != (c.want != nil) || !errors.Is(err, c.want) {
 				t.Errorf("the request has ended: %v, with %v; want %v", over, err, c.want)
 			}
@@ -350,7 +349,7 @@ func TestRunningRequestsEnd(t *testing.T) {
 	}
 }
 
-// TestTokensMax: there are TokensMax tokens at most. A deleted one makes room.
+// At most TokensMax tokens can exist. Deleted tokens do not count.
 func TestTokensMax(t *testing.T) {
 	w := newTown(t, 15)
 	create := func(name string) error {
@@ -373,9 +372,9 @@ func TestTokensMax(t *testing.T) {
 	}
 }
 
-// TestRotationUndoesNoDeletion: a rotation that read the key before it was deleted, and has the later stamp,
-// does not bring it back. An import after the deletion does.
-func TestRotationUndoesNoDeletion(t *testing.T) {
+// A rotation that read the key before its deletion does not restore the key, even with a later timestamp. An
+// import after the deletion does.
+func TestRotationDoesNotRestoreDeletedKey(t *testing.T) {
 	w := newTown(t, 16)
 	k := w.key(0, 0)
 	w.run(time.Second)

@@ -11,28 +11,29 @@ import (
 )
 
 const (
-	// DefaultMaxRetentionDays is the cluster's maximum retention until an operator sets one: 100 years.
+	// DefaultMaxRetentionDays is the cluster's default maximum retention period: 100 years.
 	DefaultMaxRetentionDays = 36_525
-	// maxRetentionLimit is the highest maximum, 200 years. The compliance clock overflows after 292.
+	// maxRetentionLimit is the highest configurable maximum retention, 200 years. The compliance clock
+	// overflows after 292 years.
 	maxRetentionLimit = 2 * DefaultMaxRetentionDays
-	// maxRetentionFile holds the cluster's maximum.
+	// maxRetentionFile is the replicated file that stores the cluster's maximum retention.
 	maxRetentionFile = "object-lock/max-retention-days"
 )
 
-// Errors of maximum retentions.
+// Errors related to the maximum retention period.
 var (
 	ErrRetentionTooLong    = errors.New("the retention exceeds the maximum")
 	ErrInvalidMaxRetention = errors.New("invalid maximum retention")
 )
 
-// days returns the length of the default retention, with years of 365 days. It clamps both fields, since
-// those of a backup file may be large enough to overflow.
-func (l ObjectLock) days() int64 {
+// retentionDays returns the length of the default retention in days, counting 365 days per year. It clamps
+// Days and Years, because values from a backup file could be large enough to overflow.
+func (l ObjectLock) retentionDays() int64 {
 	clamp := func(n int) int64 { return int64(min(max(n, 0), maxRetentionLimit+1)) }
 	return 365*clamp(l.Years) + clamp(l.Days)
 }
 
-// ClusterMaxRetention returns the cluster's maximum retention in days, as this node knows it.
+// ClusterMaxRetention returns the cluster's maximum retention in days, according to this node's copy.
 func (s *Store) ClusterMaxRetention() (days int, err error) {
 	raw, err := s.LocalFile(maxRetentionFile)
 	if err == nil && raw != nil {
@@ -41,7 +42,8 @@ func (s *Store) ClusterMaxRetention() (days int, err error) {
 	return cmp.Or(days, DefaultMaxRetentionDays), err
 }
 
-// CheckRetention checks the end of a new retention against the maximums of the bucket and of the cluster.
+// CheckRetention checks a new retain-until date against the maximum retention of the bucket and of the
+// cluster.
 //
 // Errors: ErrRetentionTooLong. Cost: no round trip.
 func (s *Store) CheckRetention(b *Bucket, until time.Time) error {
@@ -64,8 +66,9 @@ func (s *Store) checkRetentionDays(b *Bucket, days int64) error {
 	return nil
 }
 
-// CheckMaxRetention validates a new maximum for some buckets; 0 stands for none. It must not be lower than a
-// default retention. Shortening that instead would silently weaken the protection of new versions.
+// CheckMaxRetention validates a new maximum retention for the given buckets; 0 means no maximum. The maximum
+// must not be below any bucket's default retention, because shortening that default instead would silently
+// weaken the protection of new versions.
 //
 // Errors: ErrInvalidMaxRetention, ErrRetentionTooLong.
 func CheckMaxRetention(days int, buckets ...Bucket) error {
@@ -73,18 +76,18 @@ func CheckMaxRetention(days int, buckets ...Bucket) error {
 		return fmt.Errorf("%w: %d days, want 0 to %d", ErrInvalidMaxRetention, days, maxRetentionLimit)
 	}
 	for _, b := range buckets {
-		if days > 0 && b.ObjectLock != nil && b.ObjectLock.days() > int64(days) {
+		if days > 0 && b.ObjectLock != nil && b.ObjectLock.retentionDays() > int64(days) {
 			return fmt.Errorf("%w: bucket %s has a default retention of %d days, more than %d",
-				ErrRetentionTooLong, b.Name, b.ObjectLock.days(), days)
+				ErrRetentionTooLong, b.Name, b.ObjectLock.retentionDays(), days)
 		}
 	}
 	return nil
 }
 
 // SetMaxRetention sets the maximum retention of a bucket; 0 removes it. Existing retentions are unaffected.
-// Of two concurrent changes one wins. Rounds: 2.
+// Concurrent updates are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: those of CheckMaxRetention; ErrNoSuchBucket; *quorum.Error.
+// Errors: errors from CheckMaxRetention; ErrNoSuchBucket; *quorum.Error.
 func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {
 	if err := CheckMaxRetention(days, b); err != nil {
 		return err
@@ -92,7 +95,8 @@ func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {
 	return maxRetentionSetting.set(ctx, s, b, days)
 }
 
-// SetClusterMaxRetention is SetMaxRetention for all buckets; 0 restores DefaultMaxRetentionDays.
+// SetClusterMaxRetention is like SetMaxRetention, but applies to all buckets. Zero restores
+// DefaultMaxRetentionDays.
 func (s *Store) SetClusterMaxRetention(ctx context.Context, days int) error {
 	all, err := s.All()
 	if err != nil {

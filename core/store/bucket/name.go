@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// CheckName checks a bucket name: 3 to 63 lower-case letters, digits, hyphens and dots. It begins and ends
-// with a letter or digit, has no two dots in a row, and is no IPv4 address.
+// CheckName validates a bucket name. The name must consist of 3 to 63 lower-case letters, digits, hyphens and
+// dots, start and end with a letter or digit, and have no consecutive dots. It must not be an IPv4 address or
+// start with a prefix that S3 reserves.
 func CheckName(name string) error {
 	bad := func(why string) error {
 		return fmt.Errorf("bucket name %.80q: %w: %s", name, ErrInvalidName, why)
@@ -37,21 +38,21 @@ func CheckName(name string) error {
 	return nil
 }
 
-// MailKey is the id of the access key that owns the buckets of mail.
+// MailKey is the ID of the access key that owns the mail server's buckets.
 const MailKey = "granary-mail"
 
-// MailDirectory is the bucket with the addresses of mail. Only MailKey may create it: another owner could
-// keep mail from being set up, or route it to buckets of their own.
+// MailDirectory is the name of the bucket that holds the mail addresses. Only MailKey may create it, because
+// another owner could block the setup of mail or route mail to their own buckets.
 const MailDirectory = "mail"
 
-// Limits of an access key, in bytes.
+// Length limits of the fields of an access key, in bytes.
 const (
 	KeyIDMax     = 128
 	KeySecretMax = 128
 	KeyNameMax   = 128
 )
 
-// Validate reports every fault of k.
+// Validate checks the ID, secret and name of k, and reports all violations together.
 //
 // Errors: ErrInvalidKey.
 func (k Key) Validate() error {
@@ -61,16 +62,16 @@ func (k Key) Validate() error {
 			faults = append(faults, fmt.Errorf("access key %.40q: %w: %s %d", k.ID, ErrInvalidKey, why, most))
 		}
 	}
-	check(printable(string(k.ID)) && !strings.ContainsAny(string(k.ID), "/,= ") && len(k.ID) <= KeyIDMax,
+	check(isPrintable(string(k.ID)) && !strings.ContainsAny(string(k.ID), "/,= ") && len(k.ID) <= KeyIDMax,
 		"the id must have letters, digits and signs, not / , or =, 1 to", KeyIDMax)
-	check(printable(k.Secret) && len(k.Secret) <= KeySecretMax,
+	check(isPrintable(k.Secret) && len(k.Secret) <= KeySecretMax,
 		"the secret must have printable characters, 1 to", KeySecretMax)
 	check(len(k.Name) <= KeyNameMax, "the bytes of the name must be at most", KeyNameMax)
 	return errors.Join(faults...)
 }
 
-// printable reports whether s is not empty and has only visible ASCII characters and spaces.
-func printable(s string) bool {
+// isPrintable reports whether s is non-empty and consists only of visible ASCII characters and spaces.
+func isPrintable(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {
 			return false

@@ -17,36 +17,39 @@ import (
 )
 
 const (
-	// namePrefix is the key prefix of the registers of names.
+	// namePrefix is the key prefix of the Paxos registers for bucket names.
 	namePrefix = "bucket/"
-	// sweepEvery is the mean time between two searches for names that were decided and not published.
-	sweepEvery = time.Minute
-	// sweepMax bounds the names that one search publishes.
+	// sweepInterval is the mean time between sweeps for unpublished bucket names and abandoned write locks.
+	sweepInterval = time.Minute
+	// sweepMax limits the number of bucket names or write locks that one sweep handles.
 	sweepMax = 100
 )
 
 var kindNameRecord = codec.Register(0x52, 1, "bucket name")
 
-// nameRecord is the value of a name's register: the latest creation or deletion. Zero: there was none.
+// nameRecord is the value of a bucket name's Paxos register: the name's latest creation or deletion, and the
+// settings that govern writes. It is zero if the name was never used.
 type nameRecord struct {
 	Stamp       hlc.Stamp         `cbor:"1,keyasint"`
 	Incarnation bucketIncarnation `cbor:"2,keyasint"`
-	// WriteLock counts the changes of the bucket's write lock. Locked is its current state.
+	// WriteLock is the version of the bucket's write lock row, incremented on every change. Locked is set
+	// while writes are blocked.
 	WriteLock uint64 `cbor:"3,keyasint,omitempty"`
 	Locked    bool   `cbor:"4,keyasint,omitempty"`
-	// Versioning is that of the bucket. WriteLock counts its changes, too.
+	// Versioning is the bucket's versioning state. Changing it increments WriteLock.
 	Versioning Versioning `cbor:"5,keyasint,omitempty"`
-	// ObjectLock says that the bucket must keep versions for ever.
+	// ObjectLock is set once object lock is enabled, after which versioning cannot be suspended.
 	ObjectLock bool `cbor:"6,keyasint,omitempty"`
-	// Consumers take the changes of the bucket. WriteLock counts their changes, too.
+	// Consumers is the set of consumers of the bucket's object changes. Changing it increments WriteLock.
 	Consumers Consumer `cbor:"7,keyasint,omitempty"`
 }
 
-// row is the name record as a bucket row. A creation gives the owner all permissions.
-func (n nameRecord) row() bucketRow {
+// toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all
+// permissions.
+func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
 	if n.Incarnation.Live {
-		row.Grants = row.Grants.With(n.Incarnation.Owner, allOf(n.Stamp))
+		row.Grants = row.Grants.With(n.Incarnation.Owner, fullGrant(n.Stamp))
 	}
 	return row
 }
@@ -55,39 +58,40 @@ func (n nameRecord) equal(o nameRecord) bool {
 	return n.Stamp == o.Stamp && n.Incarnation.equal(o.Incarnation)
 }
 
-func openNameRecord(value []byte) (nameRecord, error) {
+func decodeNameRecord(value []byte) (nameRecord, error) {
 	if value == nil {
 		return nameRecord{}, nil
 	}
 	return codec.Load[nameRecord](value, kindNameRecord)
 }
 
-// StampOf returns what a later value of a register of this package must exceed: a timestamp, or a number of
-// changes. See register.Config.Stamp.
+// StampOf returns the timestamp or change count in a register value of this package that any later value must
+// exceed. See paxos.Config.Stamp.
 func StampOf(key string, value []byte) hlc.Stamp {
 	if !strings.HasPrefix(key, namePrefix) {
 		return 0
 	}
-	n, err := openNameRecord(value)
+	n, err := decodeNameRecord(value)
 	if err != nil {
 		return 0
 	}
 	return max(n.Stamp, hlc.Stamp(n.WriteLock))
 }
 
-// errEarly means that a name record has a timestamp that the present change would not exceed.
-var errEarly = errors.New("timestamp too early")
+// errStampTooOld means that a change's timestamp does not exceed the name record's, so the change must be
+// retried with a newer timestamp.
+var errStampTooOld = errors.New("timestamp too early")
 
-// changeName changes a name record in its register, and publishes the decision. f returns the next
-// incarnation, or an error to refuse the change; it may return the current one unchanged. decided is the
-// record in the register, also when f refuses.
+// changeName atomically updates the register of a bucket name and publishes the result. f returns the next
+// incarnation, which may equal the current one, or an error to reject the change. decided is the record in
+// the register, even if f rejects the change.
 func (s *Store) changeName(ctx context.Context, name string,
 	f func(now nameRecord) (bucketIncarnation, error)) (decided nameRecord, err error) {
-	row, err := local(s, s.rows.buckets, name)
+	row, err := readLocal(s, s.rows.buckets, name)
 	if err != nil {
 		return nameRecord{}, err
 	}
-	// used if the register was never set
+	// the fallback if the register has never been written
 	before := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
 	decided = before
 	for refused := false; ; {
@@ -96,7 +100,7 @@ func (s *Store) changeName(ctx context.Context, name string,
 			return nameRecord{}, err
 		}
 		_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
-			now, err := openNameRecord(value)
+			now, err := decodeNameRecord(value)
 			if value == nil {
 				now = before
 			}
@@ -113,47 +117,48 @@ func (s *Store) changeName(ctx context.Context, name string,
 			case next.equal(now):
 				return value, nil
 			case now.Stamp >= stamp:
-				return nil, errEarly
+				return nil, errStampTooOld
 			}
 			next.Stamp = stamp
 			if incarnation.Live {
-				next.Incarnation.Created = ms(stamp)
+				next.Incarnation.Created = stampMillis(stamp)
 			}
 			decided = next
 			return codec.Seal(kindNameRecord, 1, next)
 		})
-		if errors.Is(err, errEarly) {
+		if errors.Is(err, errStampTooOld) {
 			continue
 		}
 		if err == nil || refused && !errors.Is(err, quorum.ErrUnavailable) {
-			unpublished := s.publish(ctx, name, decided)
+			unpublished := s.publishName(ctx, name, decided)
 			err = cmp.Or(err, quorum.Incomplete(fmt.Sprintf("bucket %q", name), unpublished))
 		}
 		return decided, err
 	}
 }
 
-// decided returns the record of a name from its register, and publishes it if this node did not know it.
-func (s *Store) decided(ctx context.Context, name string) (nameRecord, error) {
+// readNameRecord reads the record of a bucket name from its Paxos register, and publishes it if this node's
+// copy is out of date.
+func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, error) {
 	value, err := s.registers.Read(ctx, namePrefix+name)
 	if err != nil {
 		return nameRecord{}, err
 	}
-	n, err := openNameRecord(value)
+	n, err := decodeNameRecord(value)
 	if err != nil || n.Stamp == 0 {
 		return nameRecord{}, err
 	}
-	return n, s.publish(ctx, name, n)
+	return n, s.publishName(ctx, name, n)
 }
 
-// publish writes a decided name record to the bucket's row: here before it returns, on other nodes in the
-// background. If that fails, a sweep of the nodes that accepted the record publishes it.
-func (s *Store) publish(ctx context.Context, name string, n nameRecord) error {
-	known, err := local(s, s.rows.buckets, name)
+// publishName writes a decided name record to the bucket's row: locally before it returns, and to the other
+// nodes in the background. If that fails, the sweep on a node that accepted the record publishes it later.
+func (s *Store) publishName(ctx context.Context, name string, n nameRecord) error {
+	known, err := readLocal(s, s.rows.buckets, name)
 	if err != nil || known.Incarnation.Stamp >= n.Stamp {
 		return err
 	}
-	row, err := s.rows.buckets.Row([]byte(name), n.row())
+	row, err := s.rows.buckets.Row([]byte(name), n.toBucketRow())
 	if err != nil {
 		return err
 	}
@@ -169,16 +174,17 @@ func (s *Store) publish(ctx context.Context, name string, n nameRecord) error {
 	return nil
 }
 
-// Start begins the background work: it publishes names whose coordinators stopped before they could, releases
-// write locks that interrupted deletions left, and ends running requests that are no longer allowed.
+// Start starts the background work: publishing bucket names whose coordinator failed before doing so,
+// releasing write locks left by interrupted deletions, and aborting running requests that are no longer
+// authorized.
 func (s *Store) Start() {
 	s.group.Keep("check running requests", s.checkRunning)
 	s.group.Keep("sweep names", func(ctx context.Context) error {
 		for {
-			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepEvery)) != nil {
+			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepInterval)) != nil {
 				return nil
 			}
-			if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
+			if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
 				s.env.Warn("names of buckets could not be published", "err", err)
 			}
 			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
@@ -188,12 +194,13 @@ func (s *Store) Start() {
 	})
 }
 
-// sweep publishes names that this node accepted as a voter and that its rows lack.
-func (s *Store) sweep(ctx context.Context) error {
+// sweepNames publishes the name records that this node accepted as a Paxos voter but that are missing from
+// its bucket rows.
+func (s *Store) sweepNames(ctx context.Context) error {
 	accepted := map[string]nameRecord{}
 	var names []string
 	err := s.registers.Accepted(namePrefix, func(key string, value []byte) bool {
-		n, err := openNameRecord(value)
+		n, err := decodeNameRecord(value)
 		if err == nil {
 			name := strings.TrimPrefix(key, namePrefix)
 			names, accepted[name] = append(names, name), n
@@ -205,14 +212,14 @@ func (s *Store) sweep(ctx context.Context) error {
 	}
 	published := 0
 	for _, name := range names {
-		known, err := local(s, s.rows.buckets, name)
+		known, err := readLocal(s, s.rows.buckets, name)
 		if err != nil {
 			return err
 		}
 		if known.Incarnation.Stamp >= accepted[name].Stamp {
 			continue
 		}
-		if _, err := s.decided(ctx, name); err != nil {
+		if _, err := s.readNameRecord(ctx, name); err != nil {
 			return fmt.Errorf("bucket %q: %w", name, err)
 		}
 		if published++; published == sweepMax {

@@ -10,8 +10,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestOneCreatorWins: of two concurrent creations of a bucket one succeeds, and the other fails with the
-// reason.
+// One of two concurrent creations of a bucket succeeds, and the other fails with the appropriate error.
 func TestOneCreatorWins(t *testing.T) {
 	contended := 0
 	for seed := range uint64(20) {
@@ -53,8 +52,8 @@ func TestOneCreatorWins(t *testing.T) {
 	}
 }
 
-// TestNewBucketIsEmpty: a bucket that is made again has another id, so that what is written late into the
-// old one does not appear in it; and the old one cannot be deleted any more.
+// A recreated bucket has a new ID, so delayed writes to the old bucket do not appear in it. Deleting the old
+// bucket again fails.
 func TestNewBucketIsEmpty(t *testing.T) {
 	w := newTown(t, 9)
 	old, err := w.create(0, "photos", "me")
@@ -77,7 +76,7 @@ func TestNewBucketIsEmpty(t *testing.T) {
 	}
 }
 
-// TestCreateTakesTwoRounds counts them by virtual time, on connections that are open.
+// TestCreateTakesTwoRounds counts round trips in virtual time, on established connections.
 func TestCreateTakesTwoRounds(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
 	w := newTown(t, 10)
@@ -97,7 +96,7 @@ func TestCreateTakesTwoRounds(t *testing.T) {
 	}
 }
 
-// TestSweep: the voters publish a name whose creator stopped before it could.
+// The voters publish a bucket name whose creator stopped before publishing it.
 func TestSweep(t *testing.T) {
 	w := newTown(t, 11)
 	made := false

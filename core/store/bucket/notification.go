@@ -11,7 +11,7 @@ import (
 	"granary/core/rt/outbound"
 )
 
-// Events of which a webhook is told, by the names that S3 gives them.
+// Event types for notifications, with their S3 names.
 const (
 	EventPut       = "ObjectCreated:Put"
 	EventCompleted = "ObjectCreated:CompleteMultipartUpload"
@@ -20,49 +20,50 @@ const (
 	EventTagging   = "ObjectTagging:Put"
 )
 
-// events are all of them, and the patterns of a notification that names none.
+// events lists all event types. defaultEvents is used for a Notification that specifies none.
 var (
 	events        = []string{EventPut, EventCompleted, EventDeleted, EventMarker, EventTagging}
 	defaultEvents = []string{"ObjectCreated:*", "ObjectRemoved:*"}
 )
 
-// ErrInvalidNotification means that a Notification cannot be used.
+// ErrInvalidNotification means that a notification configuration is invalid.
 var ErrInvalidNotification = errors.New("invalid notification")
 
-// Notification says what a webhook is told of a bucket.
+// Notification is a bucket's event notification configuration: a webhook and the events to send to it.
 type Notification struct {
 	URL string `cbor:"1,keyasint"`
-	// Events are names of events. At the end of one, * stands for anything.
+	// Events lists the event types to send. A trailing * matches any suffix.
 	Events []string `cbor:"2,keyasint"`
-	// Prefix and Suffix are those of the keys that it is about.
+	// Prefix and Suffix restrict notifications to matching object keys.
 	Prefix string `cbor:"3,keyasint,omitempty"`
 	Suffix string `cbor:"4,keyasint,omitempty"`
-	// Secret signs what is sent.
+	// Secret is the key with which deliveries are signed.
 	Secret string `cbor:"5,keyasint"`
 }
 
-// String returns the address, so that a log line does not reveal the secret.
+// String returns the webhook's URL, so that logging a Notification does not reveal its secret.
 func (n Notification) String() string { return n.URL }
 
-// GoString returns the address, as String does.
+// GoString returns the same as String, to keep the secret out of logs.
 func (n Notification) GoString() string { return n.URL }
 
-// Wants reports whether the webhook is told of an event of a key.
-func (n *Notification) Wants(event, key string) bool {
+// Matches reports whether an event on an object key passes the notification's filters.
+func (n *Notification) Matches(event, key string) bool {
 	return strings.HasPrefix(key, n.Prefix) && strings.HasSuffix(key, n.Suffix) &&
-		slices.ContainsFunc(n.Events, func(pattern string) bool { return matches(pattern, event) })
+		slices.ContainsFunc(n.Events, func(pattern string) bool { return matchesEvent(pattern, event) })
 }
 
-func matches(pattern, event string) bool {
+func matchesEvent(pattern, event string) bool {
 	start, open := strings.CutSuffix(pattern, "*")
 	return event == pattern || open && strings.HasPrefix(event, start)
 }
 
-// keyMax bounds the prefix and the suffix, in bytes, as keys are.
+// keyMax limits the length of the prefix and suffix filters in bytes. It equals the maximum length of an
+// object key.
 const keyMax = 1024
 
-// check completes a notification, and validates it.
-func (n *Notification) check() error {
+// normalize fills in the default events and validates the configuration.
+func (n *Notification) normalize() error {
 	if len(n.Events) == 0 {
 		n.Events = defaultEvents
 	}
@@ -74,7 +75,7 @@ func (n *Notification) check() error {
 			len(events), keyMax)
 	}
 	for _, pattern := range n.Events {
-		if !slices.ContainsFunc(events, func(event string) bool { return matches(pattern, event) }) {
+		if !slices.ContainsFunc(events, func(event string) bool { return matchesEvent(pattern, event) }) {
 			return fmt.Errorf("%w: no event is named %.80q: want some of %s, or the first part and *",
 				ErrInvalidNotification, pattern, strings.Join(events, ", "))
 		}
@@ -82,13 +83,14 @@ func (n *Notification) check() error {
 	return nil
 }
 
-// SetNotification changes which webhook is told of a bucket's changes, as a quorum of the voters knows it,
-// and returns it; nil: none is. One without a secret gets a random one. The webhook is told of every write
-// that begins after SetNotification has returned. Of two concurrent changes one wins.
+// SetNotification applies change to a bucket's event notification configuration, as read from a quorum, and
+// returns the result. A nil result disables notifications. A configuration without a secret is given a random
+// one. Every write that starts after SetNotification returns produces its events. Concurrent updates are
+// resolved by last writer wins.
 //
-// Errors: ErrInvalidNotification; ErrNoSuchBucket, also if the name now belongs to another bucket;
-// quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error. After the last two it may have
-// changed in part: repeat the call.
+// Errors: ErrInvalidNotification; ErrNoSuchBucket, including when the bucket was recreated;
+// quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error. After either of the last two, the
+// change may be partially applied and the call should be repeated.
 func (s *Store) SetNotification(ctx context.Context, b Bucket,
 	change func(now *Notification) *Notification) (*Notification, error) {
 	row, stamp, err := s.readSameForChange(ctx, b)
@@ -97,22 +99,22 @@ func (s *Store) SetNotification(ctx context.Context, b Bucket,
 	}
 	n := change(row.Notification.Value)
 	if n != nil {
-		if err := n.check(); err != nil {
+		if err := n.normalize(); err != nil {
 			return nil, err
 		}
 		if n.Secret == "" {
 			n.Secret = s.newSecret()
 		}
 	}
-	if err := write(ctx, s, s.rows.buckets, b.Name, notificationSetting.delta(row, stamp, n)); err != nil {
+	if err := writeRow(ctx, s, s.rows.buckets, b.Name, notificationSetting.delta(row, stamp, n)); err != nil {
 		return nil, err
 	}
 	err = s.setNotifier(ctx, b, n != nil)
 	return n, quorum.Incomplete(fmt.Sprintf("notification of bucket %q", b.Name), err)
 }
 
-// setNotifier has changes kept for the notifier, or not. Then it looks at the bucket's row again, so that the
-// last one of several concurrent changes is followed.
+// setNotifier adds or removes Notifier as a consumer of the bucket's changes. It then rereads the bucket's
+// row and repeats if necessary, so that the consumer set matches the winner of concurrent updates.
 func (s *Store) setNotifier(ctx context.Context, b Bucket, on bool) error {
 	for {
 		err := s.SetConsumers(ctx, b, func(c Consumer) Consumer {

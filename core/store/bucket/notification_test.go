@@ -11,7 +11,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Every node learns which webhook is told of a bucket, with the secret that signs. Printing it shows none.
+// Every node sees a bucket's notification configuration, including the signing secret, which is never
+// printed.
 func TestNotification(t *testing.T) {
 	w := newTown(t, 17)
 	photos, err := w.create(0, "photos", "me")
@@ -39,8 +40,8 @@ func TestNotification(t *testing.T) {
 	if err != nil || len(n.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", n, *n), n.Secret) {
 		t.Fatalf("%+v: %v", n, err)
 	}
-	if !n.Wants(bucket.EventPut, "a") || !n.Wants(bucket.EventMarker, "") ||
-		n.Wants(bucket.EventTagging, "a") {
+	if !n.Matches(bucket.EventPut, "a") || !n.Matches(bucket.EventMarker, "") ||
+		n.Matches(bucket.EventTagging, "a") {
 		t.Errorf("it is about %q", n.Events)
 	}
 	known := func(want string) {
@@ -64,7 +65,7 @@ func TestNotification(t *testing.T) {
 	known("<nil>")
 }
 
-func TestWants(t *testing.T) {
+func TestNotificationMatches(t *testing.T) {
 	n := bucket.Notification{Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"}, Prefix: "in/",
 		Suffix: ".jpg"}
 	for _, c := range []struct {
@@ -75,14 +76,14 @@ func TestWants(t *testing.T) {
 		{bucket.EventMarker, "in/a.jpg", false}, {bucket.EventPut, "a.jpg", false},
 		{bucket.EventPut, "in/a.png", false},
 	} {
-		if n.Wants(c.event, c.key) != c.want {
+		if n.Matches(c.event, c.key) != c.want {
 			t.Errorf("%s of %s: %v", c.event, c.key, !c.want)
 		}
 	}
 }
 
-// TestNotificationRace: one node names a webhook while another one takes it away. Afterwards changes wait for
-// the webhook if there is one, and only then.
+// One node enables notifications while another disables them. Afterwards, changes are recorded for the
+// notifier if and only if a webhook is configured.
 func TestNotificationRace(t *testing.T) {
 	w := newTown(t, 18)
 	photos, err := w.create(0, "photos", "me")

@@ -9,24 +9,24 @@ import (
 	"granary/core/cluster/quorum"
 )
 
-// RetentionMode says how strictly a version is retained. A greater one is stricter.
+// RetentionMode is the S3 object lock retention mode. Greater values are stricter.
 type RetentionMode uint8
 
-// The modes of retention.
+// The retention modes.
 const (
 	NoRetention RetentionMode = 0
-	// Governance: those who may bypass it can delete the version.
+	// Governance mode lets users with the bypass permission delete a retained version.
 	Governance RetentionMode = 1
-	// Compliance: nobody can, and the retention can only be made longer.
+	// Compliance mode lets no user delete a retained version, and the retention can only be extended.
 	Compliance RetentionMode = 2
 )
 
 var retentionModes = [...]string{"", "GOVERNANCE", "COMPLIANCE"}
 
-// String returns the mode as S3 names it.
+// String returns the S3 name of the mode.
 func (m RetentionMode) String() string { return retentionModes[min(int(m), len(retentionModes)-1)] }
 
-// ParseRetentionMode returns the mode that S3 gives a name; ok is false if there is none.
+// ParseRetentionMode returns the mode with the given S3 name. ok is false if the name is unknown.
 func ParseRetentionMode(name string) (m RetentionMode, ok bool) {
 	for _, m := range []RetentionMode{Governance, Compliance} {
 		if name == m.String() {
@@ -36,39 +36,42 @@ func ParseRetentionMode(name string) (m RetentionMode, ok bool) {
 	return NoRetention, false
 }
 
-// ObjectLock is the object lock of a bucket: its versions may have retentions and legal holds.
+// ObjectLock is the object lock configuration of a bucket. With object lock enabled, versions can have
+// retention periods and legal holds.
 type ObjectLock struct {
-	// Mode is that of the default retention, which new versions get unless their writer names one.
+	// Mode is the mode of the default retention, which applies to new versions that are written without an
+	// explicit retention.
 	Mode RetentionMode `cbor:"1,keyasint,omitempty"`
-	// Days or Years is how long it lasts. The other one is 0.
+	// Days or Years gives the length of the default retention. The other field is 0.
 	Days  int `cbor:"2,keyasint,omitempty"`
 	Years int `cbor:"3,keyasint,omitempty"`
 }
 
-// Until returns the end of the default retention of a version that is written now.
+// Until returns the default retain-until date of a version written at now.
 func (l ObjectLock) Until(now time.Time) time.Time { return now.AddDate(l.Years, 0, l.Days) }
 
-// ErrVersionsNeeded means that a bucket must keep versions, because of its object lock.
-var ErrVersionsNeeded = errors.New("object lock needs versions")
+// ErrVersioningRequired means that an operation would leave a bucket with object lock but without versioning.
+var ErrVersioningRequired = errors.New("object lock needs versions")
 
-// SetObjectLock enables the object lock of a bucket, for good, and replaces its default retention. Of two
-// concurrent changes of that one wins. Rounds: 2. To enable it costs as much as SetVersioning.
+// SetObjectLock permanently enables object lock on a bucket and replaces its default retention. Concurrent
+// updates of the default retention are resolved by last writer wins.
 //
-// Errors: ErrVersionsNeeded if the bucket does not keep versions; ErrRetentionTooLong; ErrNoSuchBucket;
+// Errors: ErrVersioningRequired if versioning is not enabled; ErrRetentionTooLong; ErrNoSuchBucket;
 // *quorum.Error.
+// Cost: two round trips. Enabling object lock costs as much as SetVersioning.
 func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error {
-	if err := s.checkRetentionDays(&b, l.days()); err != nil {
+	if err := s.checkRetentionDays(&b, l.retentionDays()); err != nil {
 		return err
 	}
 	if b.ObjectLock == nil {
-		n, err := s.changeOpen(ctx, b, func(now *nameRecord) error {
+		n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {
-				return fmt.Errorf("bucket %q: %w: enable them first", b.Name, ErrVersionsNeeded)
+				return fmt.Errorf("bucket %q: %w: enable them first", b.Name, ErrVersioningRequired)
 			}
 			now.ObjectLock = true
 			return nil
 		})
-		if err == nil { // whoever enabled versions may have been interrupted
+		if err == nil { // the call that enabled versioning may have been interrupted
 			err = s.publishWriteRules(ctx, b, n)
 		}
 		if err != nil {
@@ -76,7 +79,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 		}
 	}
 	err := objectLockSetting.set(ctx, s, b, &l)
-	if b.ObjectLock == nil { // the bucket can no longer suspend its versions
+	if b.ObjectLock == nil { // the register has changed: versioning can no longer be suspended
 		return quorum.Incomplete(fmt.Sprintf("object lock of bucket %q", b.Name), err)
 	}
 	return err

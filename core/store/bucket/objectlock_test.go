@@ -9,9 +9,9 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestObjectLockNeedsVersions: whenever the change to versions is interrupted, a bucket with object lock
-// keeps versions.
-func TestObjectLockNeedsVersions(t *testing.T) {
+// A bucket with object lock has versioning enabled, wherever the change of the versioning state is
+// interrupted.
+func TestObjectLockRequiresVersioning(t *testing.T) {
 	w := newTown(t, 14)
 	locked := 0
 	for after := time.Duration(0); after < 200*time.Millisecond; after += 5 * time.Millisecond {

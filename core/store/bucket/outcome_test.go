@@ -11,8 +11,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestInterruptedChanges: changes of a bucket that take several steps run out of time at each of them. An
-// error that does not say that the outcome is unknown means that nothing has changed.
+// Multi-step bucket changes time out at each step in turn. Unless the error reports an unknown outcome, the
+// bucket must be unchanged.
 func TestInterruptedChanges(t *testing.T) {
 	type store = *bucket.Store
 	w := newTown(t, 16)
@@ -25,7 +25,7 @@ func TestInterruptedChanges(t *testing.T) {
 				return s.SetObjectLock(ctx, b, bucket.ObjectLock{})
 			},
 			func(ctx context.Context, s store, b bucket.Bucket) bool {
-				return errors.Is(s.SetVersioning(ctx, b, bucket.Suspended), bucket.ErrVersionsNeeded)
+				return errors.Is(s.SetVersioning(ctx, b, bucket.Suspended), bucket.ErrVersioningRequired)
 			}},
 		"webhook": {
 			func(ctx context.Context, s store, b bucket.Bucket) error {

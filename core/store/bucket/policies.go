@@ -5,26 +5,28 @@ import (
 	"granary/core/s3/policy"
 )
 
-// policiesMax bounds how many parsed policies a node caches; each needs some multiples of policy.SizeMax.
+// policiesMax limits the number of parsed policies that a node caches. Each takes a small multiple of
+// policy.SizeMax bytes.
 const policiesMax = 256
 
-// policies is a cache of parsed policies, since every request in a bucket needs its own. Nil caches none.
-type policies struct {
+// policyCache caches parsed bucket policies, because every request needs its bucket's policy. A nil cache is
+// valid and caches no entries.
+type policyCache struct {
 	lock   rt.Locker
-	parsed map[policyText]*policy.Policy
+	parsed map[policyCacheKey]*policy.Policy
 }
 
-// policyText is all that a parsed policy depends on.
-type policyText struct{ bucket, document string }
+// policyCacheKey holds the inputs that determine a parsed policy.
+type policyCacheKey struct{ bucket, document string }
 
-// load is policy.Load with the cache.
-func (c *policies) load(bucket, document string) *policy.Policy {
+// load returns the result of policy.Load, from the cache if possible.
+func (c *policyCache) load(bucket, document string) *policy.Policy {
 	if c == nil || document == "" {
 		return policy.Load(bucket, document)
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	text := policyText{bucket, document}
+	text := policyCacheKey{bucket, document}
 	p := c.parsed[text]
 	if p == nil {
 		if len(c.parsed) == policiesMax {

@@ -9,19 +9,18 @@ import (
 	"granary/sim/sched"
 )
 
-// TestPoliciesKept: a policy is parsed once for a bucket, is not taken for that of another one, and few are
-// kept.
-func TestPoliciesKept(t *testing.T) {
+// A policy is parsed once per bucket and never confused with another bucket's, and the cache is bounded.
+func TestPolicyCache(t *testing.T) {
 	s := sched.New(sched.Options{})
 	t.Cleanup(s.Stop)
-	c := &policies{lock: s.NewEnv(rt.NodeID{1}, "node").NewLock(), parsed: map[policyText]*policy.Policy{}}
+	c := &policyCache{lock: s.NewEnv(rt.NodeID{1}, "node").NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
 	const document = `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",` +
 		`"Resource":"arn:aws:s3:::a/*"}}`
 	p := c.load("a", document)
-	if c.load("a", document) != p || !p.Public() {
+	if c.load("a", document) != p || !p.IsPublic() {
 		t.Errorf("%+v", p)
 	}
-	if other := c.load("b", document); other.Public() || c.load("b", "") != nil {
+	if other := c.load("b", document); other.IsPublic() || c.load("b", "") != nil {
 		t.Errorf("of another bucket: %+v", other)
 	}
 	for i := range 3 * policiesMax {

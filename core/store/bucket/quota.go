@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-func (q Quota) check() error {
+func (q Quota) validate() error {
 	if q.Bytes < 0 || q.Objects < 0 {
 		return fmt.Errorf("%w: %d bytes and %d objects, want no negative numbers", ErrInvalidQuota, q.Bytes,
 			q.Objects)
@@ -13,48 +13,48 @@ func (q Quota) check() error {
 	return nil
 }
 
-// SetQuota changes a bucket's quota, as a quorum of the voters knows it, and returns it. A zero one is none.
-// Of two concurrent changes one wins. Rounds: 2.
+// SetQuota applies change to a bucket's quota, as read from a quorum, and returns the result. A zero Quota
+// means no limits. Concurrent updates are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: ErrInvalidQuota; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
+// Errors: ErrInvalidQuota; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Quota, error) {
 	row, stamp, err := s.readSameForChange(ctx, b)
 	if err != nil {
 		return Quota{}, err
 	}
 	q := row.Quota.Value
-	if change(&q); q.check() != nil {
-		return Quota{}, q.check()
+	if change(&q); q.validate() != nil {
+		return Quota{}, q.validate()
 	}
-	return q, write(ctx, s, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
+	return q, writeRow(ctx, s, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
 }
 
-// SetKeyQuota replaces the quota of an access key, for all buckets that it owns together; 0 removes it. It
-// takes the lowest stamp that it can, and so loses against a concurrent rotation or deletion: it must not
-// bring back a secret.
+// SetKeyQuota sets the limit on the total size of all buckets that an access key owns; 0 removes it. The
+// update uses the lowest possible timestamp, so that it loses against a concurrent rotation or deletion and
+// cannot restore a revoked secret.
 //
 // Errors: ErrInvalidQuota, ErrNoSuchKey, *quorum.Error.
 func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, error) {
-	if err := (Quota{Bytes: bytes}).check(); err != nil {
+	if err := (Quota{Bytes: bytes}).validate(); err != nil {
 		return Key{}, err
 	}
 	row, err := readQuorum(ctx, s, s.rows.keys, "key", string(id))
 	if err != nil {
 		return Key{}, err
 	}
-	k, ok := row.key(id)
+	k, ok := row.toKey(id)
 	if !ok {
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 	}
 	k.QuotaBytes = bytes
-	return s.writeKey(ctx, k, row.Generation, row.stamp()+1)
+	return s.writeKey(ctx, k, row.Generation, row.maxStamp()+1)
 }
 
-// QuotaOf returns the quota of an access key, and if it has one, the buckets that the key owns. They are
-// those that this node knows.
+// QuotaOf returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
+// this node's copy.
 func (s *Store) QuotaOf(id KeyID) (q Quota, owned []BucketID, err error) {
-	row, err := local(s, s.rows.keys, string(id))
-	k, ok := row.key(id)
+	row, err := readLocal(s, s.rows.keys, string(id))
+	k, ok := row.toKey(id)
 	if err != nil || !ok || k.QuotaBytes == 0 {
 		return q, nil, err
 	}

@@ -10,8 +10,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Every node learns the quotas of buckets and keys. That of a key survives its rotation, and covers the
-// buckets that the key owns.
+// Every node sees the quotas of buckets and keys. A key's quota survives rotation and covers the buckets that
+// the key owns.
 func TestQuota(t *testing.T) {
 	w := newTown(t, 13)
 	var key bucket.Key

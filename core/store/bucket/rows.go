@@ -23,7 +23,7 @@ type bucketIncarnation struct {
 	Live    bool   `cbor:"1,keyasint,omitempty"`
 	ID      []byte `cbor:"2,keyasint,omitempty"`
 	Owner   KeyID  `cbor:"3,keyasint,omitempty"`
-	Created int64  `cbor:"4,keyasint,omitempty"` // ms since the Unix epoch
+	Created int64  `cbor:"4,keyasint,omitempty"` // Unix milliseconds
 }
 
 func (l bucketIncarnation) equal(o bucketIncarnation) bool {
@@ -37,34 +37,34 @@ const (
 	grantOwner = uint8(policy.Owner)
 )
 
-// bucketRow is stored under the bucket's name. Grants and settings belong to the latest incarnation: they are
-// deleted with it, whatever the clocks of the writers.
+// bucketRow is a row of the bucket table. Its sort key is the bucket name. Grants and settings belong to the
+// latest incarnation and are discarded with it, regardless of their timestamps.
 type bucketRow struct {
 	Incarnation crdt.LWW[bucketIncarnation]      `cbor:"1,keyasint"`
 	Grants      crdt.Map[KeyID, crdt.LWW[uint8]] `cbor:"2,keyasint"`
 	CORS        crdt.LWW[cors.Rules]             `cbor:"3,keyasint,omitzero"`
-	// Level is the default consistency of requests.
-	Level crdt.LWW[table.Consistency] `cbor:"4,keyasint,omitzero"`
-	// Policy is the JSON document as it was written, empty for none.
-	Policy crdt.LWW[string]                    `cbor:"5,keyasint,omitzero"`
-	Block  crdt.LWW[*policy.PublicAccessBlock] `cbor:"6,keyasint,omitzero"`
-	// Site configures the bucket as a web site; nil: it is none.
-	Site  crdt.LWW[*website.Site] `cbor:"7,keyasint,omitzero"`
-	Quota crdt.LWW[Quota]         `cbor:"8,keyasint,omitzero"`
-	Tags  crdt.LWW[tagging.Set]   `cbor:"10,keyasint,omitzero"`
-	// Lifecycle says what goes of the bucket's objects.
+	// Consistency is the default consistency level of requests.
+	Consistency crdt.LWW[table.Consistency] `cbor:"4,keyasint,omitzero"`
+	// Policy is the bucket policy's original JSON document, or empty.
+	Policy            crdt.LWW[string]                    `cbor:"5,keyasint,omitzero"`
+	PublicAccessBlock crdt.LWW[*policy.PublicAccessBlock] `cbor:"6,keyasint,omitzero"`
+	// Website is the static website hosting configuration, or nil if hosting is disabled.
+	Website crdt.LWW[*website.Config] `cbor:"7,keyasint,omitzero"`
+	Quota   crdt.LWW[Quota]           `cbor:"8,keyasint,omitzero"`
+	Tags    crdt.LWW[tagging.Set]     `cbor:"10,keyasint,omitzero"`
+	// Lifecycle holds the lifecycle expiration rules.
 	Lifecycle crdt.LWW[lifecycle.Rules] `cbor:"11,keyasint,omitzero"`
-	// Versioning has the count of the change as its stamp, see nameRecord.WriteLock.
+	// Versioning uses the version number nameRecord.WriteLock in place of a timestamp.
 	Versioning crdt.LWW[Versioning] `cbor:"9,keyasint,omitzero"`
-	// ObjectLock is nil if the bucket has none.
+	// ObjectLock is the object lock configuration, or nil if object lock is not enabled.
 	ObjectLock crdt.LWW[*ObjectLock] `cbor:"12,keyasint,omitzero"`
-	// Notification is nil if no webhook is told of changes.
+	// Notification is nil if event notifications are disabled.
 	Notification crdt.LWW[*Notification] `cbor:"13,keyasint,omitzero"`
-	// CopyTo is nil if the bucket is not copied.
-	CopyTo crdt.LWW[*CopyTo] `cbor:"14,keyasint,omitzero"`
-	// Source is nil if the bucket has no read-through.
+	// Replication is nil if bucket replication is disabled.
+	Replication crdt.LWW[*ReplicationTarget] `cbor:"14,keyasint,omitzero"`
+	// Source is nil if read-through is disabled.
 	Source crdt.LWW[*Source] `cbor:"15,keyasint,omitzero"`
-	// MaxRetention is in days; 0 if the bucket has no maximum of its own.
+	// MaxRetention is the bucket's maximum retention in days, or 0 if only the cluster's maximum applies.
 	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
 }
 
@@ -82,8 +82,8 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 	return out
 }
 
-// stamp is the newest timestamp in the row. A change of the row needs a later one.
-func (b bucketRow) stamp() hlc.Stamp {
+// maxStamp returns the newest timestamp in the row, which an update must exceed.
+func (b bucketRow) maxStamp() hlc.Stamp {
 	newest := b.Incarnation.Stamp
 	for _, s := range allSettings {
 		newest = max(newest, s.stamp(&b))
@@ -94,17 +94,18 @@ func (b bucketRow) stamp() hlc.Stamp {
 	return newest
 }
 
-func (b bucketRow) bucket(name string, of *policies) (Bucket, bool) {
+func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
 	incarnation := b.Incarnation.Value
 	if !incarnation.Live || len(incarnation.ID) != len(BucketID{}) {
 		return Bucket{}, false
 	}
 	out := Bucket{ID: BucketID(incarnation.ID), Name: name, Owner: incarnation.Owner,
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
-		Consistency: b.Level.Value, Policy: of.load(name, b.Policy.Value), Block: b.Block.Value,
-		Site: b.Site.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
+		Consistency: b.Consistency.Value, Policy: cache.load(name, b.Policy.Value),
+		PublicAccessBlock: b.PublicAccessBlock.Value,
+		Website:           b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
-		Notification: b.Notification.Value, CopyTo: b.CopyTo.Value, Source: b.Source.Value}
+		Notification: b.Notification.Value, Replication: b.Replication.Value, Source: b.Source.Value}
 	for key, g := range b.Grants.All() {
 		if g.Value == 0 {
 			continue
@@ -116,7 +117,7 @@ func (b bucketRow) bucket(name string, of *policies) (Bucket, bool) {
 	return out, true
 }
 
-func (g Grant) bits() (b uint8) {
+func (g Grant) permissionBits() (b uint8) {
 	if g.Read {
 		b |= grantRead
 	}
@@ -129,7 +130,7 @@ func (g Grant) bits() (b uint8) {
 	return b
 }
 
-// Rows are the registered tables of this package.
+// Rows holds the registered tables of this package.
 type Rows struct {
 	buckets    *replica.Table[bucketRow]
 	keys       *replica.Table[keyRow]
@@ -143,19 +144,19 @@ func RegisterTables(r *replica.Registry) *Rows {
 	return &Rows{
 		buckets: replica.Register(r, replica.Def[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
-			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.stamp}),
+			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.maxStamp}),
 		keys: replica.Register(r, replica.Def[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
-			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.stamp}),
+			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.maxStamp}),
 		writeLocks: replica.Register(r, replica.Def[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
 			PKLen: 1, Global: true, Join: writeLockRow.Join}),
 		files: replica.Register(r, replica.Def[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
-			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.stamp}),
+			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.maxStamp}),
 		tokens: replica.Register(r, replica.Def[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
 			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
 			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
 	}
 }
 
-// ms is a timestamp as the rows store it, in milliseconds.
-func ms(s hlc.Stamp) int64 { return s.Time().UnixMilli() }
+// stampMillis converts an HLC timestamp to Unix milliseconds, the unit in which rows store times.
+func stampMillis(s hlc.Stamp) int64 { return s.Time().UnixMilli() }

@@ -49,9 +49,9 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 		}
 	}
 	if rapid.Bool().Draw(t, "site") {
-		row.Site = crdt.LWW[*website.Site]{Stamp: drawStamp(t)}
+		row.Website = crdt.LWW[*website.Config]{Stamp: drawStamp(t)}
 		if index := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "index"); index != "" {
-			row.Site.Value = &website.Site{Index: index}
+			row.Website.Value = &website.Config{Index: index}
 		}
 	}
 	if rapid.Bool().Draw(t, "tags") {
@@ -99,18 +99,17 @@ func TestWriteLockRowLaws(t *testing.T) {
 	}))
 }
 
-// TestFormerIncarnation: grants and rules of a deleted bucket do not return with a new bucket of its name,
-// even if their timestamps are later. No grant without permissions is shown, and grants are in the order of
-// keys.
+// The grants and rules of a deleted bucket do not carry over to a new bucket with the same name, even if
+// their timestamps are later. Grants are sorted by key, and grants without permissions are omitted.
 func TestFormerIncarnation(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawBucketRow(t), drawBucketRow(t)
 		row := a.Join(b)
-		shown, ok := row.bucket("name", nil)
+		shown, ok := row.toBucket("name", nil)
 		if ok != row.Incarnation.Value.Live {
 			t.Fatalf("live %v: %v", ok, row)
 		}
-		if s := row.stamp(); row.Incarnation.Stamp > s || row.CORS.Stamp > s {
+		if s := row.maxStamp(); row.Incarnation.Stamp > s || row.CORS.Stamp > s {
 			t.Fatalf("stamp %d of %+v", s, row)
 		}
 		if !ok {
@@ -126,7 +125,8 @@ func TestFormerIncarnation(t *testing.T) {
 		}
 		last := KeyID("")
 		for _, g := range shown.Grants {
-			if lww, _ := want.Grants.Get(g.Key); g.bits() == 0 || g.bits() != lww.Value || g.Key <= last {
+			if lww, _ := want.Grants.Get(g.Key); g.permissionBits() == 0 || g.permissionBits() != lww.Value ||
+				g.Key <= last {
 				t.Fatalf("grant %+v of %+v", g, want)
 			}
 			last = g.Key

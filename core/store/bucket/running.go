@@ -11,47 +11,47 @@ import (
 	"granary/core/rt"
 )
 
-// checkEvery is the time between two checks of the running requests.
-const checkEvery = time.Second
+// revocationCheckInterval is how often running requests are checked for revoked authorization.
+const revocationCheckInterval = time.Second
 
-// ErrRevoked means that a running request is no longer allowed.
+// ErrRevoked means that a request was aborted because its authorization was revoked.
 var ErrRevoked = errors.New("what allowed the request was revoked while it ran")
 
-// Use is what allowed a request that is running.
-type Use struct {
-	Key    KeyID // that signed it; empty: none
+// Authorization records the credentials and the bucket under which a running request was allowed.
+type Authorization struct {
+	Key    KeyID // access key that signed the request; empty if anonymous
 	Secret string
 	Bucket Bucket
 	Writes bool
-	// Allowed reports whether the bucket still allows the request, after its grants or policy changed.
+	// Allowed reports whether the request is still allowed under the bucket's current grants and policy.
 	Allowed func(*Bucket) bool
-	// Cut ends what the request exchanges with its client. It may be called several times. Nil: nothing is
-	// cut.
-	Cut func()
+	// Abort, if not nil, interrupts the request's I/O with its client. It may be called more than once.
+	Abort func()
 }
 
-// running has the running requests, in the order of their start.
-type running struct {
+// runningRequests tracks the requests in progress, in the order in which they started.
+type runningRequests struct {
 	lock rt.Locker
-	list list.List // of *request
+	list list.List // of *runningRequest
 }
 
-// request is one running request.
-type request struct {
-	Use
-	cancel context.CancelFunc
-	ended  error // why it was cancelled; nil: it was not
-	over   bool
+// runningRequest is a request in progress that is subject to revocation checks.
+type runningRequest struct {
+	Authorization
+	cancel   context.CancelFunc
+	abortErr error // reason for the cancellation, or nil
+	done     bool
 }
 
-// Run calls f for a request that may take long. The context of f ends when the request is no longer allowed:
-// its key was revoked or has expired, or the bucket was changed. That takes at most table.LeaseFor. It also
-// ends when this node is cut off, and cannot know that.
+// Run calls f for a potentially long request, and cancels f's context if the request loses its authorization
+// because its key is revoked or expires, or the bucket's permissions change. That happens within
+// table.LeaseDuration. The context is also cancelled if this node is partitioned from the voters and cannot
+// verify the authorization.
 //
-// Errors: those of f. If its context ended so, they are replaced by ErrRevoked, or for a node that is cut off
-// by quorum.ErrUnavailable. An error that says that a write may have happened stays.
-func (s *Store) Run(ctx context.Context, u Use, f func(context.Context) error) (err error) {
-	r := &request{Use: u}
+// Errors: the error from f. After such a cancellation it is replaced by ErrRevoked or, on a partitioned node,
+// by quorum.ErrUnavailable, unless it indicates that a write may have taken effect.
+func (s *Store) Run(ctx context.Context, u Authorization, f func(context.Context) error) (err error) {
+	r := &runningRequest{Authorization: u}
 	ctx, r.cancel = s.env.WithCancel(ctx)
 	s.running.lock.Lock()
 	at := s.running.list.PushBack(r)
@@ -59,69 +59,71 @@ func (s *Store) Run(ctx context.Context, u Use, f func(context.Context) error) (
 	defer func() {
 		s.running.lock.Lock()
 		s.running.list.Remove(at)
-		r.over = true
+		r.done = true
 		s.running.lock.Unlock()
 		r.cancel()
 		unknown := u.Writes && (errors.Is(err, quorum.ErrUnknown) || errors.Is(err, context.Canceled))
-		if r.ended != nil && err != nil && !unknown {
-			err = r.ended
+		if r.abortErr != nil && err != nil && !unknown {
+			err = r.abortErr
 		}
 	}()
 	return f(ctx)
 }
 
-// checkRunning ends the running requests that are no longer allowed. A node counts as cut off when two checks
-// in a row see the end of the lease near. So a node that was paused can renew its lease first.
+// checkRunning periodically aborts running requests that are no longer authorized. The node considers itself
+// partitioned only if two consecutive checks find the lease about to expire, which gives a node that was
+// paused time to renew its lease.
 func (s *Store) checkRunning(ctx context.Context) error {
-	var before error // of the lease, in the last check
-	for s.env.Sleep(ctx, checkEvery) == nil {
+	var prevLeaseErr error // result of the previous lease check
+	for s.env.Sleep(ctx, revocationCheckInterval) == nil {
 		s.running.lock.Lock()
-		all := make([]*request, 0, s.running.list.Len())
+		all := make([]*runningRequest, 0, s.running.list.Len())
 		for e := s.running.list.Front(); e != nil; e = e.Next() {
-			all = append(all, e.Value.(*request))
+			all = append(all, e.Value.(*runningRequest))
 		}
 		s.running.lock.Unlock()
 		if len(all) == 0 {
 			continue
 		}
-		lease := s.tables.FreshFor(2 * checkEvery)
-		cutOff := before != nil && lease != nil
-		before = lease
-		c := check{s: s, secrets: map[KeyID][]string{}, buckets: map[string]*Bucket{}}
+		leaseErr := s.tables.CheckLease(2 * revocationCheckInterval)
+		partitioned := prevLeaseErr != nil && leaseErr != nil
+		prevLeaseErr = leaseErr
+		c := revocationCheck{s: s, secrets: map[KeyID][]string{}, buckets: map[string]*Bucket{}}
 		for _, r := range all {
-			if cutOff {
-				s.running.end(r, lease)
-			} else if c.revoked(r) {
-				s.running.end(r, ErrRevoked)
+			if partitioned {
+				s.running.abortRequest(r, leaseErr)
+			} else if c.isRevoked(r) {
+				s.running.abortRequest(r, ErrRevoked)
 			}
 		}
 	}
 	return nil
 }
 
-// end ends a request, unless it is over.
-func (l *running) end(r *request, why error) {
+// abortRequest cancels a request with the given cause, unless it has already finished.
+func (l *runningRequests) abortRequest(r *runningRequest, cause error) {
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	if r.over {
+	if r.done {
 		return
 	}
-	r.ended = why
+	r.abortErr = cause
 	r.cancel()
-	if r.Cut != nil {
-		r.Cut()
+	if r.Abort != nil {
+		r.Abort()
 	}
 }
 
-// check is one check of all running requests. It reads each row once, from this node's copy.
-type check struct {
+// revocationCheck is one pass over all running requests. It reads each key and bucket row only once, from
+// this node's copy.
+type revocationCheck struct {
 	s       *Store
-	secrets map[KeyID][]string // nil: this node does not know the key yet
-	buckets map[string]*Bucket // nil: it does not know the bucket yet
+	secrets map[KeyID][]string // a nil entry means that the key has not reached this node yet
+	buckets map[string]*Bucket // a nil entry means that the bucket has not reached this node yet
 }
 
-// revoked reports whether what allowed a request is gone.
-func (c *check) revoked(r *request) bool {
+// isRevoked reports whether a request's secret or its permission on the bucket has been revoked.
+func (c *revocationCheck) isRevoked(r *runningRequest) bool {
 	if r.Key != "" {
 		valid, seen := c.secrets[r.Key]
 		if !seen {
@@ -134,8 +136,8 @@ func (c *check) revoked(r *request) bool {
 	}
 	b, seen := c.buckets[r.Bucket.Name]
 	if !seen {
-		row, err := local(c.s, c.s.rows.buckets, r.Bucket.Name)
-		if known, ok := row.bucket(r.Bucket.Name, c.s.policies); ok && err == nil {
+		row, err := readLocal(c.s, c.s.rows.buckets, r.Bucket.Name)
+		if known, ok := row.toBucket(r.Bucket.Name, c.s.policies); ok && err == nil {
 			b = &known
 		}
 		c.buckets[r.Bucket.Name] = b
@@ -143,16 +145,16 @@ func (c *check) revoked(r *request) bool {
 	return b != nil && b.ID == r.Bucket.ID && !r.Allowed(b)
 }
 
-// knownSecrets returns the valid secrets of a key: none if it was revoked, nil if this node's rows do not
-// tell.
+// knownSecrets returns the valid secrets of an access key from this node's copy. The result is empty but not
+// nil if the key was revoked, and nil if the key is unknown.
 func (s *Store) knownSecrets(id KeyID) []string {
-	row, err := local(s, s.rows.keys, string(id))
+	row, err := readLocal(s, s.rows.keys, string(id))
 	if err != nil || row.State.Stamp == 0 {
 		return nil
 	}
-	k, ok := row.key(id)
+	k, ok := row.toKey(id)
 	if !ok {
 		return []string{}
 	}
-	return append([]string{}, k.secrets(s.env.Wall())...)
+	return append([]string{}, k.validSecrets(s.env.Wall())...)
 }

@@ -14,26 +14,26 @@ import (
 )
 
 // The settings of a bucket. Merging rows, timestamps and restoring a backup are all derived from this table.
-// To add a setting, give it a field in bucketRow and in Bucket, copy it in bucketRow.bucket, and declare it
+// To add a setting, give it a field in bucketRow and in Bucket, copy it in bucketRow.toBucket, and declare it
 // here. TestEverySettingIsDeclared fails if a step is missing.
 //
 // Versioning is not listed: the bucket's Paxos register decides it, and its stamp is a counter.
 var (
 	corsSetting         = plain(func(r *bucketRow) *crdt.LWW[cors.Rules] { return &r.CORS })
-	consistencySetting  = plain(func(r *bucketRow) *crdt.LWW[table.Consistency] { return &r.Level })
+	consistencySetting  = plain(func(r *bucketRow) *crdt.LWW[table.Consistency] { return &r.Consistency })
 	policySetting       = plain(func(r *bucketRow) *crdt.LWW[string] { return &r.Policy })
-	blockSetting        = plain(func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.Block })
-	websiteSetting      = plain(func(r *bucketRow) *crdt.LWW[*website.Site] { return &r.Site })
+	blockSetting        = plain(func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.PublicAccessBlock })
+	websiteSetting      = plain(func(r *bucketRow) *crdt.LWW[*website.Config] { return &r.Website })
 	quotaSetting        = plain(func(r *bucketRow) *crdt.LWW[Quota] { return &r.Quota })
 	tagsSetting         = plain(func(r *bucketRow) *crdt.LWW[tagging.Set] { return &r.Tags })
 	lifecycleSetting    = plain(func(r *bucketRow) *crdt.LWW[lifecycle.Rules] { return &r.Lifecycle })
 	maxRetentionSetting = plain(func(r *bucketRow) *crdt.LWW[int] { return &r.MaxRetention })
 
-	// Object lock and notifications also change the bucket's write rules, so Load calls their setters.
+	// Object lock and notifications also change the bucket's write rules, so Restore calls their setters.
 	// Replication and read-through are never restored.
 	objectLockSetting   = special(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
 	notificationSetting = special(func(r *bucketRow) *crdt.LWW[*Notification] { return &r.Notification })
-	replicationSetting  = special(func(r *bucketRow) *crdt.LWW[*CopyTo] { return &r.CopyTo })
+	replicationSetting  = special(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
 	sourceSetting       = special(func(r *bucketRow) *crdt.LWW[*Source] { return &r.Source })
 )
 
@@ -50,13 +50,13 @@ type anySetting interface {
 	restore(dst, src *bucketRow, stamp hlc.Stamp)
 }
 
-// plain declares a setting that Load restores by copying its value.
+// plain declares a setting that Restore copies unchanged from a backup.
 func plain[T any](field setting[T]) setting[T] {
 	plainSettings = append(plainSettings, field)
 	return special(field)
 }
 
-// special declares a setting that Load does not copy.
+// special declares a setting that Restore does not copy.
 func special[T any](field setting[T]) setting[T] {
 	allSettings = append(allSettings, field)
 	return field

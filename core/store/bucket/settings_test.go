@@ -16,7 +16,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 		"Source": true}
 	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: 1,
 		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))}}}
-	defaults, _ := empty.bucket("name", nil)
+	defaults, _ := empty.toBucket("name", nil)
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[bucketRow]()) {
 		if field.Name == "Incarnation" || field.Name == "Grants" {
 			continue
@@ -30,10 +30,10 @@ func TestEverySettingIsDeclared(t *testing.T) {
 			if !reflect.DeepEqual(empty.Join(row), row) || !reflect.DeepEqual(row.Join(empty), row) {
 				t.Error("Join loses the setting: declare it in settings.go")
 			}
-			if got, want := row.stamp() == stamp, field.Name != "Versioning"; got != want {
+			if got, want := row.maxStamp() == stamp, field.Name != "Versioning"; got != want {
 				t.Errorf("counts for the row's timestamp: %v, want %v", got, want)
 			}
-			if b, _ := row.bucket("name", nil); reflect.DeepEqual(b, defaults) {
+			if b, _ := row.toBucket("name", nil); reflect.DeepEqual(b, defaults) {
 				t.Error("bucketRow.bucket does not copy the setting")
 			}
 			restored := empty

@@ -11,7 +11,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestTags: every node learns the tags of a bucket; one that is made again has none.
+// Every node sees a bucket's tags. A recreated bucket has no tags.
 func TestTags(t *testing.T) {
 	w := newTown(t, 12)
 	old, err := w.create(0, "photos", "me")
@@ -58,22 +58,22 @@ func TestTags(t *testing.T) {
 	shows("")
 }
 
-// TestSite: every node learns how a bucket is served, and that it is served no more; a bucket that is made
-// again is not.
-func TestSite(t *testing.T) {
+// Every node sees website hosting being enabled and disabled. A recreated bucket has no website
+// configuration.
+func TestWebsite(t *testing.T) {
 	w := newTown(t, 11)
 	old, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := func(i int, site *website.Site) error {
-		return w.on(i, func(ctx context.Context, s *bucket.Store) error { return s.SetSite(ctx, old, site) })
+	set := func(i int, site *website.Config) error {
+		return w.on(i, func(ctx context.Context, s *bucket.Store) error { return s.SetWebsite(ctx, old, site) })
 	}
 	index := func(i int) (name string) {
 		err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
 			b, err := s.ByName(ctx, "photos")
-			if b.Site != nil {
-				name = b.Site.Index
+			if b.Website != nil {
+				name = b.Website.Index
 			}
 			return err
 		})
@@ -82,10 +82,10 @@ func TestSite(t *testing.T) {
 		}
 		return name
 	}
-	if err := set(0, &website.Site{}); !errors.Is(err, website.ErrInvalid) {
+	if err := set(0, &website.Config{}); !errors.Is(err, website.ErrInvalid) {
 		t.Errorf("a site without pages: %v", err)
 	}
-	for i, site := range []*website.Site{{Index: "a"}, nil, {Index: "b"}} {
+	for i, site := range []*website.Config{{Index: "a"}, nil, {Index: "b"}} {
 		if err := set(i, site); err != nil {
 			t.Fatal(err)
 		}

@@ -6,33 +6,33 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// Source is a bucket of another store that is being imported. Objects that are not here yet are read from
-// there (read-through).
+// Source is a bucket in another S3 store that is being imported. Objects that have not been imported yet are
+// served from it (read-through).
 type Source struct {
 	Endpoint string `cbor:"1,keyasint"` // http://host or https://host
 	Bucket   string `cbor:"2,keyasint"`
 	Region   string `cbor:"3,keyasint,omitempty"`
-	Key      string `cbor:"4,keyasint"` // of access, there
+	Key      string `cbor:"4,keyasint"` // access key ID in the remote store
 	Secret   string `cbor:"5,keyasint"`
-	// Since is when the read-through began, in seconds since 1970. SetSource sets it.
+	// Since is the time at which read-through started, in Unix seconds. It is set by SetSource.
 	Since int64 `cbor:"6,keyasint,omitempty"`
-	// AllowDotSegments also forwards keys with a "." or ".." segment.
+	// AllowDotSegments permits forwarding keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `cbor:"7,keyasint,omitempty"`
 }
 
-// String returns where it is, without the secret.
+// String returns the source bucket's URL, without credentials.
 func (s Source) String() string { return s.Endpoint + "/" + s.Bucket }
 
-// GoString is String, so that no log has the secret.
+// GoString returns the same as String, to keep the secret out of logs.
 func (s Source) GoString() string { return s.String() }
 
-// SetSource says from where a bucket reads the objects that it lacks; nil: from nowhere. The cluster must
-// have membership.LevelReadThrough. Rounds and errors are those of SetCopyTo.
+// SetSource sets the remote bucket from which missing objects are read; nil disables read-through. The
+// cluster must have reached membership.LevelReadThrough. Cost and errors are the same as for SetReplication.
 func (s *Store) SetSource(ctx context.Context, b Bucket, from *Source) error {
 	if from != nil {
-		other := CopyTo{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,
+		other := ReplicationTarget{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,
 			Secret: from.Secret}
-		if err := other.check(b.Name); err != nil {
+		if err := other.validate(b.Name); err != nil {
 			return err
 		}
 	}

@@ -23,31 +23,32 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// confirmRate is how many negative answers of one kind are confirmed a second, for all requests that have
-// proved no identity: those with an unknown key, and CORS preflight requests. One address gets half; all
-// requests for files count as one address.
+// confirmRate limits the quorum confirmations of lookup misses, per second and kind of lookup, for
+// unauthenticated requests such as those with an unknown key and CORS preflights. A single client address may
+// use half of the rate. All file lookups count as one address.
 const confirmRate = 40
 
-// Objects is what the deletion of a bucket needs of its content.
+// Objects is the access to a bucket's content that bucket deletion needs.
 type Objects interface {
-	// Empty reports whether a read quorum knows of no complete object and no item in the bucket.
-	Empty(context.Context, BucketID) (bool, error)
-	// AbortUploads aborts all uploads in progress in the bucket, which is locked.
+	// IsEmpty reports whether a read quorum has no complete objects and no K2V items in the bucket.
+	IsEmpty(context.Context, BucketID) (bool, error)
+	// AbortUploads aborts all multipart uploads in progress in the bucket, which must be locked against
+	// writes.
 	AbortUploads(context.Context, BucketID) error
 }
 
-// Config has the parts of a Store. All fields are needed.
+// Config holds the dependencies of a Store. All fields are required.
 type Config struct {
-	Env       rt.Env // its wall clock decides when keys and tokens end
+	Env       rt.Env // its wall clock determines the expiry of keys and tokens
 	Tables    *table.Tables
 	Rows      *Rows
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
-	Group     *rt.Group // of the node
+	Group     *rt.Group // the node's task group
 	Objects   Objects
 }
 
-// Store is one node's view of buckets, keys and grants. Safe for concurrent use.
+// Store is a node's interface to buckets, access keys, grants and tokens. It is safe for concurrent use.
 type Store struct {
 	env        rt.Env
 	tables     *table.Tables
@@ -56,72 +57,74 @@ type Store struct {
 	clock      *hlc.Clock
 	group      *rt.Group
 	limiter    *limit.Limiter
-	policies   *policies
+	policies   *policyCache
 	objects    Objects
-	writeLocks map[BucketID]lockedBucket // locked ones that the last sweep found
-	running    running
-	buckets    *decoded[bucketRow]
-	keys       *decoded[keyRow]
+	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
+	running    runningRequests
+	buckets    *rowCache[bucketRow]
+	keys       *rowCache[keyRow]
 }
 
 // New returns the node's bucket store.
 func New(c Config) *Store {
 	tables, rows := c.Tables, c.Rows
 	s := &Store{env: c.Env, tables: tables, rows: rows, registers: c.Registers, clock: c.Clock,
-		buckets: newDecoded[bucketRow](c.Env), keys: newDecoded[keyRow](c.Env),
-		running: running{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
+		buckets: newRowCache[bucketRow](c.Env), keys: newRowCache[keyRow](c.Env),
+		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
 		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
-		policies: &policies{lock: c.Env.NewLock(), parsed: map[policyText]*policy.Policy{}}}
+		policies: &policyCache{lock: c.Env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}}
 	tables.RegisterFetch("bucket", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
-		return one(rows.buckets.GetRow(r, name))
+		return singleRow(rows.buckets.GetRow(r, name))
 	})
 	tables.RegisterFetch("key", func(r *replica.Reader, id []byte) ([]replica.Row, error) {
-		return one(rows.keys.GetRow(r, id))
+		return singleRow(rows.keys.GetRow(r, id))
 	})
 	tables.RegisterFetch("file", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
-		return one(rows.files.GetRow(r, name))
+		return singleRow(rows.files.GetRow(r, name))
 	})
 	return s
 }
 
-func one(row replica.Row, ok bool, err error) ([]replica.Row, error) {
+func singleRow(row replica.Row, ok bool, err error) ([]replica.Row, error) {
 	if !ok || err != nil {
 		return nil, err
 	}
 	return []replica.Row{row}, nil
 }
 
-// local reads this node's copy of a row.
-func local[T any](s *Store, t *replica.Table[T], sort string) (v T, err error) {
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+// readLocal reads a row of a global table from this node's copy. It returns the zero value if the row is
+// missing.
+func readLocal[T any](s *Store, t *replica.Table[T], sort string) (v T, err error) {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		v, _, err = t.Get(r, []byte(sort))
 		return err
 	})
 	return v, err
 }
 
-// decoded remembers the decoded rows that every request needs. An entry is valid while the row has the same
-// bytes.
-type decoded[T any] struct {
+// rowCache caches the decoded form of rows that every request reads. An entry is valid as long as the stored
+// row has the same bytes.
+type rowCache[T any] struct {
 	lock rt.Locker
-	rows map[string]decodedRow[T]
+	rows map[string]cachedRow[T]
 }
 
-type decodedRow[T any] struct {
+type cachedRow[T any] struct {
 	value []byte
-	row   T // never changed
+	row   T // shared; must not be modified
 }
 
-// decodedMax bounds the entries of a decoded.
-const decodedMax = 256
+// rowCacheMax limits the number of entries in a rowCache.
+const rowCacheMax = 256
 
-func newDecoded[T any](env rt.Env) *decoded[T] {
-	return &decoded[T]{lock: env.NewLock(), rows: map[string]decodedRow[T]{}}
+func newRowCache[T any](env rt.Env) *rowCache[T] {
+	return &rowCache[T]{lock: env.NewLock(), rows: map[string]cachedRow[T]{}}
 }
 
-// local is the function local, for callers that only read the row.
-func (d *decoded[T]) local(s *Store, t *replica.Table[T], sort string) (v T, err error) {
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+// readLocal reads a row of a global table from this node's copy, through the cache. The caller must not
+// modify the result.
+func (d *rowCache[T]) readLocal(s *Store, t *replica.Table[T], sort string) (v T, err error) {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		row, ok, err := t.GetRow(r, []byte(sort))
 		if !ok || err != nil {
 			return err
@@ -133,7 +136,7 @@ func (d *decoded[T]) local(s *Store, t *replica.Table[T], sort string) (v T, err
 			if known.row, err = t.Decode(row.Value); err != nil {
 				return err
 			}
-			if len(d.rows) == decodedMax {
+			if len(d.rows) == rowCacheMax {
 				clear(d.rows)
 			}
 			known.value = bytes.Clone(row.Value)
@@ -145,10 +148,10 @@ func (d *decoded[T]) local(s *Store, t *replica.Table[T], sort string) (v T, err
 	return v, err
 }
 
-// stamped is a row that knows its newest timestamp.
-type stamped interface{ stamp() hlc.Stamp }
+// stamped is implemented by rows that can report their newest timestamp.
+type stamped interface{ maxStamp() hlc.Stamp }
 
-// readQuorum reads a row from a quorum of the voters.
+// readQuorum reads a row of a global table from a quorum of the voters.
 func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
 	err error) {
 	f, err := s.tables.FetchGlobal(ctx, fetch, []byte(sort), fmt.Sprintf("%s %q", fetch, sort))
@@ -160,77 +163,79 @@ func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch
 	return v, err
 }
 
-// readForChange is readQuorum for a row that is to be changed. stamp is later than all timestamps in the row,
-// so that the change wins, whatever the clocks.
+// readForChange is like readQuorum, but also returns a timestamp above all timestamps in the row, so that an
+// update wins despite clock skew.
 func readForChange[T stamped](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
 	stamp hlc.Stamp, err error) {
 	if v, err = readQuorum(ctx, s, t, fetch, sort); err == nil {
-		stamp, err = s.clock.After(ctx, v.stamp())
+		stamp, err = s.clock.After(ctx, v.maxStamp())
 	}
 	return v, stamp, err
 }
 
-// readBucketForChange is readForChange for an existing bucket, whose row may not have reached a quorum yet.
+// readBucketForChange is like readForChange, but for a bucket that must exist. It falls back to the name's
+// register, because the row of a new bucket may not have reached a quorum yet.
 func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := readForChange(ctx, s, s.rows.buckets, "bucket", name)
-	if _, ok := row.bucket(name, s.policies); ok || err != nil {
+	if _, ok := row.toBucket(name, s.policies); ok || err != nil {
 		return row, stamp, err
 	}
-	decided, err := s.decided(ctx, name)
+	decided, err := s.readNameRecord(ctx, name)
 	if err != nil {
 		return row, stamp, err
 	}
-	row = row.Join(decided.row())
-	if _, ok := row.bucket(name, s.policies); !ok {
+	row = row.Join(decided.toBucketRow())
+	if _, ok := row.toBucket(name, s.policies); !ok {
 		return row, stamp, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 	}
-	stamp, err = s.clock.After(ctx, row.stamp())
+	stamp, err = s.clock.After(ctx, row.maxStamp())
 	return row, stamp, err
 }
 
-// ByName finds a bucket.
+// ByName looks up a bucket.
 //
-// Errors: ErrInvalidName, ErrNoSuchBucket once the name's register confirmed it, *quorum.Error. Cost: no
-// round trip if this node knows the bucket and has a lease (table.Fresh), else one.
+// Errors: ErrInvalidName; ErrNoSuchBucket, once confirmed by the name's register; *quorum.Error.
+// Cost: no round trip if the bucket is in this node's copy and the node holds its lease, and otherwise one.
 func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
-	return s.find(ctx, name, func() error { return nil })
+	return s.findBucket(ctx, name, func() error { return nil })
 }
 
-// CORS returns a bucket's CORS rules, for a request that has proved no identity: the rate limiter bounds the
-// confirmations that a bucket does not exist.
+// CORS returns a bucket's CORS rules for an unauthenticated request. Confirmations that the bucket does not
+// exist are rate limited.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.find(ctx, name, func() error { return s.limitConfirmation(ctx, "bucket", name) })
+	b, err := s.findBucket(ctx, name, func() error { return s.limitConfirmation(ctx, "bucket", name) })
 	return b.CORS, err
 }
 
-// Local finds a bucket for a request without a signature, from this node's rows alone, so that such requests
-// need no round trip. It may miss a bucket that was just created.
-func (s *Store) Local(ctx context.Context, name string) (Bucket, error) {
-	return s.find(ctx, name, func() error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) })
+// ByNameLocal looks up a bucket in this node's copy only, so that anonymous requests cost no round trip. It
+// may miss a bucket that was just created.
+func (s *Store) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
+	return s.findBucket(ctx, name, func() error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) })
 }
 
-// find is ByName. mayAsk may return an error to prevent the confirmation of a negative answer.
-func (s *Store) find(ctx context.Context, name string, mayAsk func() error) (Bucket, error) {
+// findBucket implements ByName. If the bucket is missing locally, it calls beforeConfirm, which can return an
+// error to skip the quorum confirmation.
+func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func() error) (Bucket, error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
-	if err := s.tables.Fresh(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	row, err := s.buckets.local(s, s.rows.buckets, name)
+	row, err := s.buckets.readLocal(s, s.rows.buckets, name)
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, ok := row.bucket(name, s.policies)
+	b, ok := row.toBucket(name, s.policies)
 	if !ok {
-		if err := mayAsk(); err != nil {
+		if err := beforeConfirm(); err != nil {
 			return Bucket{}, err
 		}
-		decided, err := s.decided(ctx, name)
+		decided, err := s.readNameRecord(ctx, name)
 		if err != nil {
 			return Bucket{}, err
 		}
-		b, ok = row.Join(decided.row()).bucket(name, s.policies)
+		b, ok = row.Join(decided.toBucketRow()).toBucket(name, s.policies)
 	}
 	if !ok {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
@@ -238,26 +243,26 @@ func (s *Store) find(ctx context.Context, name string, mayAsk func() error) (Buc
 	return b, nil
 }
 
-// limitConfirmation counts a confirmation for a request that has proved no identity, and refuses it beyond
-// the rate limit.
-func (s *Store) limitConfirmation(ctx context.Context, what, name string) error {
-	_, ok := s.limiter.Reserve(what+" for "+limit.Of(ctx).Address, 2, 0)
+// limitConfirmation charges an unauthenticated request's quorum confirmation to the rate limiter, and returns
+// an error if the limit is exceeded.
+func (s *Store) limitConfirmation(ctx context.Context, kind, name string) error {
+	_, ok := s.limiter.Reserve(kind+" for "+limit.ClientFrom(ctx).Address, 2, 0)
 	if ok {
-		_, ok = s.limiter.Reserve(what, 1, 0)
+		_, ok = s.limiter.Reserve(kind, 1, 0)
 	}
 	if ok {
 		return nil
 	}
 	s.env.Count("confirmations_refused_total", 1)
-	return fmt.Errorf("%s %.40q: %w: too many requests for unknown ones, try again in a second", what, name,
+	return fmt.Errorf("%s %.40q: %w: too many requests for unknown ones, try again in a second", kind, name,
 		quorum.ErrUnavailable)
 }
 
-// Create creates a bucket, with an id of its own: it has no content of a former bucket of that name. owner
-// gets all permissions. Rounds: 2.
+// Create creates a bucket and grants owner all permissions. The bucket gets a new ID, so it contains nothing
+// from an earlier bucket with the same name. Cost: two round trips.
 //
-// Errors: ErrInvalidName; ErrBucketOwned, with the bucket, and ErrBucketExists if it exists; *quorum.Error,
-// which is quorum.ErrUnknown if the bucket may have been created.
+// Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
+// which matches quorum.ErrUnknown if the bucket may have been created.
 func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
@@ -279,20 +284,20 @@ func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, e
 		}
 		return bucketIncarnation{Live: true, ID: id, Owner: owner}, nil
 	})
-	b, _ := n.row().bucket(name, s.policies)
+	b, _ := n.toBucketRow().toBucket(name, s.policies)
 	return b, err
 }
 
-func allOf(stamp hlc.Stamp) crdt.LWW[uint8] {
+func fullGrant(stamp hlc.Stamp) crdt.LWW[uint8] {
 	return crdt.LWW[uint8]{Stamp: stamp, Value: grantRead | grantWrite | grantOwner}
 }
 
-// Delete deletes an empty bucket, with its uploads in progress. It locks the bucket against writes before it
-// checks that the bucket is empty, and unlocks it if it is not.
+// Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before
+// checking that it is empty, and unlocks it if it is not.
 //
-// Errors: ErrBucketNotEmpty; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
-// After the last, the bucket may refuse writes for some minutes, its uploads may have been aborted, and with
-// quorum.ErrUnknown it may be deleted.
+// Errors: ErrBucketNotEmpty; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error. After a
+// *quorum.Error the bucket may refuse writes for a few minutes and its uploads may have been aborted; if the
+// error matches quorum.ErrUnknown, the bucket may have been deleted.
 func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	count, err := s.lockWrites(ctx, b)
 	if errors.Is(err, ErrNoSuchBucket) {
@@ -300,7 +305,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	}
 	empty := false
 	if err == nil {
-		empty, err = s.objects.Empty(ctx, b.ID)
+		empty, err = s.objects.IsEmpty(ctx, b.ID)
 	}
 	if err == nil && !empty {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrBucketNotEmpty)
@@ -310,9 +315,9 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	}
 	if err != nil {
 		if count == 0 {
-			return err // it may be locked or not: the sweep finds it
+			return err // the bucket may have been locked; the sweep releases such locks
 		}
-		s.unlock(ctx, b, count)
+		s.tryUnlockWrites(ctx, b, count)
 		return err
 	}
 	_, err = s.changeName(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
@@ -329,7 +334,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 		return err
 	}
 	s.group.Go("record deleted bucket", func(ctx context.Context) error {
-		if err := s.setWriteLock(ctx, b.ID, writeLockRow{Count: count, State: bucketGone,
+		if err := s.setWriteLock(ctx, b.ID, writeLockRow{Count: count, State: bucketDeleted,
 			Name: b.Name}); err != nil {
 			s.env.Debug("the deletion of a bucket is not recorded yet", "bucket", b.Name, "err", err)
 		}
@@ -338,36 +343,39 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	return nil
 }
 
-// unlock releases the write lock of a bucket that cannot be deleted. If that fails, the sweep does it.
-func (s *Store) unlock(ctx context.Context, b Bucket, count uint64) {
+// tryUnlockWrites releases the write lock after a failed bucket deletion. If that fails too, it logs a
+// warning and leaves the lock to the sweep.
+func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 	if err := s.unlockWrites(ctx, b.Name, b.ID, count); err != nil {
 		s.env.Warn("a bucket that was not deleted stays locked for some minutes", "bucket", b.Name,
 			"err", err)
 	}
 }
 
-// Change changes the grant of a key in a bucket, as a quorum of the voters knows it, and returns the changed
-// bucket. A Grant without permissions is removed. Of two concurrent changes for one key, one wins. Rounds: 2.
-func (s *Store) Change(ctx context.Context, name string, key KeyID, change func(*Grant)) (Bucket, error) {
+// ChangeGrant applies change to an access key's grant on a bucket, as read from a quorum, and returns the
+// updated bucket. A grant without permissions is removed. Concurrent updates for the same key are resolved by
+// last writer wins. Cost: two round trips.
+func (s *Store) ChangeGrant(ctx context.Context, name string, key KeyID, change func(*Grant)) (Bucket, error) {
 	row, stamp, err := s.readBucketForChange(ctx, name)
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, _ := row.bucket(name, s.policies)
+	b, _ := row.toBucket(name, s.policies)
 	g, _ := b.Grant(key)
 	change(&g)
 	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[KeyID, crdt.LWW[uint8]]{}.With(key,
-		crdt.LWW[uint8]{Stamp: stamp, Value: g.bits()})}
-	if err := write(ctx, s, s.rows.buckets, name, delta); err != nil {
+		crdt.LWW[uint8]{Stamp: stamp, Value: g.permissionBits()})}
+	if err := writeRow(ctx, s, s.rows.buckets, name, delta); err != nil {
 		return Bucket{}, err
 	}
-	b, _ = row.Join(delta).bucket(name, s.policies)
+	b, _ = row.Join(delta).toBucket(name, s.policies)
 	return b, nil
 }
 
-// SetCORS replaces a bucket's CORS rules; none removes them. Of two concurrent changes one wins. Rounds: 2.
+// SetCORS replaces a bucket's CORS rules; an empty list removes them. Concurrent updates are resolved by last
+// writer wins. Cost: two round trips.
 //
-// Errors: cors.ErrInvalid; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
+// Errors: cors.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetCORS(ctx context.Context, b Bucket, rules cors.Rules) error {
 	if len(rules) > 0 {
 		if err := rules.Check(); err != nil {
@@ -377,10 +385,11 @@ func (s *Store) SetCORS(ctx context.Context, b Bucket, rules cors.Rules) error {
 	return corsSetting.set(ctx, s, b, rules)
 }
 
-// SetSite configures a bucket as a web site; nil: it is none. Of two concurrent changes one wins. Rounds: 2.
+// SetWebsite replaces a bucket's static website hosting configuration; nil disables hosting. Concurrent
+// updates are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: website.ErrInvalid; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
-func (s *Store) SetSite(ctx context.Context, b Bucket, site *website.Site) error {
+// Errors: website.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
+func (s *Store) SetWebsite(ctx context.Context, b Bucket, site *website.Config) error {
 	if site != nil {
 		if err := site.Check(); err != nil {
 			return err
@@ -389,9 +398,10 @@ func (s *Store) SetSite(ctx context.Context, b Bucket, site *website.Site) error
 	return websiteSetting.set(ctx, s, b, site)
 }
 
-// SetTags replaces a bucket's tags; none removes them. Of two concurrent changes one wins. Rounds: 2.
+// SetTags replaces a bucket's tags; an empty set removes them. Concurrent updates are resolved by last writer
+// wins. Cost: two round trips.
 //
-// Errors: tagging.ErrInvalid; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
+// Errors: tagging.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 	if err := tags.Check(); err != nil {
 		return err
@@ -399,11 +409,10 @@ func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 	return tagsSetting.set(ctx, s, b, tags)
 }
 
-// SetLifecycle replaces the rules by which a bucket's objects expire; none removes them. Of two concurrent
-// changes one wins. Rounds: 2.
+// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them. Concurrent updates are
+// resolved by last writer wins. Cost: two round trips.
 //
-// Errors: lifecycle.ErrInvalid; ErrNoSuchBucket, also if the name now belongs to another bucket;
-// *quorum.Error.
+// Errors: lifecycle.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rules) error {
 	if len(rules) > 0 {
 		if err := rules.Check(); err != nil {
@@ -413,20 +422,21 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 	return lifecycleSetting.set(ctx, s, b, rules)
 }
 
-// SetConsistency sets the default consistency of requests to a bucket's objects. Of two concurrent changes
-// one wins. Rounds: 2.
+// SetConsistency sets the default consistency level of requests for a bucket's objects. Concurrent updates
+// are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
+// Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consistency) error {
 	return consistencySetting.set(ctx, s, b, level)
 }
 
-// SetPolicy replaces a bucket's policy; nil removes it. Of two concurrent changes one wins. Rounds: 2.
+// SetPolicy replaces a bucket's policy; nil removes it. Concurrent updates are resolved by last writer wins.
+// Cost: two round trips.
 //
-// Errors: ErrPublicBlocked; policy.ErrMalformed if it names a key that does not exist and that the former
-// policy did not name; ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
+// Errors: ErrPublicBlocked; policy.ErrMalformed if the policy adds a principal that is not a valid access
+// key; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error {
-	if b.Block != nil && b.Block.BlockPublicPolicy && p.Public() {
+	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
 	}
 	known := b.Policy.Keys()
@@ -434,7 +444,7 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 		if slices.Contains(known, id) {
 			continue
 		}
-		if _, err := s.Key(ctx, KeyID(id)); errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrKeyEnded) {
+		if _, err := s.Key(ctx, KeyID(id)); errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrKeyExpired) {
 			return fmt.Errorf("%w: Principal: %w", policy.ErrMalformed, err)
 		} else if err != nil {
 			return err
@@ -443,15 +453,16 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 	return policySetting.set(ctx, s, b, p.Document())
 }
 
-// SetBlock replaces a bucket's public access block; nil removes it. Of two concurrent changes one wins.
-// Rounds: 2.
+// SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. Concurrent
+// updates are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: ErrNoSuchBucket, also if the name now belongs to another bucket; *quorum.Error.
-func (s *Store) SetBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
+// Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
+func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
 	return blockSetting.set(ctx, s, b, block)
 }
 
-// readSameForChange is readBucketForChange that fails if the name now belongs to another bucket.
+// readSameForChange is like readBucketForChange, but returns ErrNoSuchBucket if the name now belongs to a
+// different bucket than b.
 func (s *Store) readSameForChange(ctx context.Context, b Bucket) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := s.readBucketForChange(ctx, b.Name)
 	if err == nil && !bytes.Equal(row.Incarnation.Value.ID, b.ID[:]) {
@@ -460,7 +471,8 @@ func (s *Store) readSameForChange(ctx context.Context, b Bucket) (bucketRow, hlc
 	return row, stamp, err
 }
 
-// changeBucket writes the settings that set puts into a bucket's row.
+// changeBucket updates a bucket's settings. It calls set with an empty row and a timestamp that exceeds the
+// current row's, and writes the result.
 func (s *Store) changeBucket(ctx context.Context, b Bucket, set func(*bucketRow, hlc.Stamp)) error {
 	row, stamp, err := s.readSameForChange(ctx, b)
 	if err != nil {
@@ -468,14 +480,14 @@ func (s *Store) changeBucket(ctx context.Context, b Bucket, set func(*bucketRow,
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
 	set(&delta, stamp)
-	return write(ctx, s, s.rows.buckets, b.Name, delta)
+	return writeRow(ctx, s, s.rows.buckets, b.Name, delta)
 }
 
-// All lists the buckets this node knows, ordered by name.
+// All returns the buckets in this node's copy, sorted by name.
 func (s *Store) All() (buckets []Bucket, err error) {
-	err = s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
-			if b, ok := row.bucket(string(name), s.policies); ok {
+			if b, ok := row.toBucket(string(name), s.policies); ok {
 				buckets = append(buckets, b)
 			}
 			return true
@@ -484,11 +496,11 @@ func (s *Store) All() (buckets []Bucket, err error) {
 	return buckets, err
 }
 
-// Visible lists the buckets in which a key has a grant, or whose policy names it.
+// Visible returns the buckets on which an access key has a grant, or whose policy names the key.
 //
-// Errors: *quorum.Error. Cost: no round trip while this node has a lease (table.Fresh).
+// Errors: *quorum.Error. Cost: no round trip while this node holds its lease.
 func (s *Store) Visible(ctx context.Context, id KeyID) ([]Bucket, error) {
-	if err := s.tables.Fresh(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, fmt.Errorf("list of buckets: %w", err)
 	}
 	all, err := s.All()
@@ -497,20 +509,20 @@ func (s *Store) Visible(ctx context.Context, id KeyID) ([]Bucket, error) {
 	}
 	var visible []Bucket
 	for _, b := range all {
-		if _, ok := b.Grant(id); ok || b.Policy.Names(string(id)) {
+		if _, ok := b.Grant(id); ok || b.Policy.NamesKey(string(id)) {
 			visible = append(visible, b)
 		}
 	}
 	return visible, nil
 }
 
-// Fresh returns when this node knows all changes of buckets, keys and tokens that are older than
-// table.LeaseFor.
+// AwaitLease blocks until this node's copy includes every change to buckets, keys and tokens that is older
+// than table.LeaseDuration.
 //
-// Errors: quorum.ErrUnavailable if the node is cut off; those of ctx.
-func (s *Store) Fresh(ctx context.Context) error { return s.tables.Fresh(ctx) }
+// Errors: quorum.ErrUnavailable if the node is partitioned from the voters; context errors.
+func (s *Store) AwaitLease(ctx context.Context) error { return s.tables.AwaitLease(ctx) }
 
-// Grant returns the grant of a key in the bucket; ok is false if it has none.
+// Grant returns an access key's grant on the bucket. ok is false if the key has no grant.
 func (b Bucket) Grant(id KeyID) (g Grant, ok bool) {
 	for _, g := range b.Grants {
 		if g.Key == id {
@@ -520,7 +532,7 @@ func (b Bucket) Grant(id KeyID) (g Grant, ok bool) {
 	return Grant{Key: id}, false
 }
 
-func write[T any](ctx context.Context, s *Store, t *replica.Table[T], sort string, v T) error {
+func writeRow[T any](ctx context.Context, s *Store, t *replica.Table[T], sort string, v T) error {
 	row, err := t.Row([]byte(sort), v)
 	if err != nil {
 		return err
@@ -528,11 +540,12 @@ func write[T any](ctx context.Context, s *Store, t *replica.Table[T], sort strin
 	if err := s.writeGlobal(ctx, sort, row); err != nil {
 		return err
 	}
-	// Later requests to this node see the change, also if other nodes made up the majority.
+	// Apply the row locally too, so that later requests to this node see the change even if it was not part
+	// of the quorum.
 	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
 }
 
-// writeGlobal writes a row to a quorum of the voters, and sends it to all nodes.
+// writeGlobal sends a row of a global table to all nodes, and waits for a write quorum of the voters.
 func (s *Store) writeGlobal(ctx context.Context, subject string, row replica.Row) error {
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: replica.GlobalPK(),
 		Global: true, Items: []table.Item{{With: []replica.Row{row}}}})

@@ -29,7 +29,7 @@ func newTown(t *testing.T, seed uint64) *town {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Close)
-	if err := w.Form(); err != nil {
+	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
 	return &town{t, w}
@@ -126,7 +126,7 @@ func TestBuckets(t *testing.T) {
 		}
 		read := true
 		allow := func(ctx context.Context, s *bucket.Store) error {
-			b, err := s.Change(ctx, made.Name, "you", func(g *bucket.Grant) { g.Read = read })
+			b, err := s.ChangeGrant(ctx, made.Name, "you", func(g *bucket.Grant) { g.Read = read })
 			if g, ok := b.Grant("you"); err == nil && (ok != read || g.Read != read || g.Write) {
 				t.Errorf("after the change: %+v", b.Grants)
 			}
@@ -171,12 +171,11 @@ func TestBuckets(t *testing.T) {
 	}
 }
 
-// TestSkewedClocks: changes made one after the other count in that order, whatever the clocks of those who
-// make them say.
+// Sequential changes take effect in order, regardless of the clocks of the nodes that make them.
 func TestSkewedClocks(t *testing.T) {
 	w := newTown(t, 4)
-	w.Machines[1].SetWall(10 * time.Minute)
-	w.Machines[2].SetWall(-10 * time.Minute)
+	w.Machines[1].SetWallOffset(10 * time.Minute)
+	w.Machines[2].SetWallOffset(-10 * time.Minute)
 	for i := range 6 {
 		maker, breaker := i%3, (i+1+i/3)%3
 		if _, err := w.create(maker, "photos", "me"); err != nil {
@@ -195,8 +194,8 @@ func TestSkewedClocks(t *testing.T) {
 	}
 }
 
-// TestNegativeAnswersAreConfirmed: a node that missed a write does not deny what the majority has; cut off,
-// it gives no answer instead of a wrong one.
+// A node that missed a write does not report as missing a row that the majority has. When partitioned, it
+// returns an error instead of a wrong answer.
 func TestNegativeAnswersAreConfirmed(t *testing.T) {
 	w := newTown(t, 5)
 	w.isolate(2)
@@ -217,7 +216,7 @@ func TestNegativeAnswersAreConfirmed(t *testing.T) {
 	}
 }
 
-// TestCatchUp: a node that was down learns all it missed, without being asked for it.
+// A node that was offline receives all missed changes without any request triggering it.
 func TestCatchUp(t *testing.T) {
 	const n = 300
 	w := newTown(t, 6)
@@ -313,7 +312,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestUnknownKeysAreLimited: guessing keys costs the cluster few rounds, and known keys are served meanwhile.
+// Guessing access keys causes only a few quorum rounds, and valid keys are still served.
 func TestUnknownKeysAreLimited(t *testing.T) {
 	w := newTown(t, 8)
 	var key bucket.Key
@@ -363,7 +362,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	}
 }
 
-// TestMailBucketIsReserved: only the key of the mail server can create the bucket of its addresses.
+// Only the mail server's key can create the bucket of mail addresses.
 func TestMailBucketIsReserved(t *testing.T) {
 	w := newTown(t, 1)
 	if _, err := w.create(0, "mail", "tenant"); !errors.Is(err, bucket.ErrInvalidName) {

@@ -15,30 +15,30 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Limits of tokens.
+// Limits of admin tokens.
 const (
-	// TokensMax is how many there may be.
+	// TokensMax is the maximum number of admin tokens in a cluster.
 	TokensMax = 100
-	// tokenNameMax bounds a name, in bytes.
+	// tokenNameMax is the maximum length of a token name in bytes.
 	tokenNameMax = 64
 )
 
-// tokenPrefix begins the secret of every token, so that a leaked one can be recognised.
+// tokenPrefix starts every token secret, so that leaked secrets can be recognized.
 const tokenPrefix = "granary-admin-"
 
-// Kinds of errors of tokens.
+// Errors related to admin tokens.
 var (
 	ErrNoSuchToken  = errors.New("no such token")
 	ErrTokenExists  = errors.New("a token of this name exists")
 	ErrInvalidToken = errors.New("invalid token")
 )
 
-// Token lets its bearer use the admin API of every node. The nodes know only a hash of its secret.
+// Token is a bearer token for the admin API of every node. Nodes store only a hash of its secret.
 type Token struct {
 	Name    string
-	Scope   string // what it allows, as the admin API names it
+	Scope   string // permissions of the token, as defined by the admin API
 	Created time.Time
-	Expires time.Time // zero: never
+	Expires time.Time // zero means no expiry
 }
 
 var kindToken = codec.Register(0x56, 1, "token row")
@@ -52,7 +52,7 @@ type tokenState struct {
 	Expires int64  `cbor:"5,keyasint,omitempty"`
 }
 
-// tokenRow is stored under the hash of the token's secret.
+// tokenRow is a row of the token table. Its sort key is the hash of the token's secret.
 type tokenRow struct {
 	State crdt.LWW[tokenState] `cbor:"1,keyasint"`
 }
@@ -60,27 +60,28 @@ type tokenRow struct {
 // Join implements crdt.Lattice.
 func (t tokenRow) Join(o tokenRow) tokenRow { return tokenRow{State: t.State.Join(o.State)} }
 
-func (t tokenRow) token() Token {
+func (t tokenRow) toToken() Token {
 	s := t.State.Value
 	return Token{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires)}
 }
 
-// hashOf returns the hash of a secret. A secret has 256 random bits, so a plain hash reveals nothing of it.
-func hashOf(secret string) string {
+// hashSecret returns the SHA-256 of a token secret in hexadecimal. The secret has 256 random bits, so an
+// unsalted hash is sufficient.
+func hashSecret(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
 
-// CreateToken creates a token, and returns it with its random secret, which only the caller knows then. Of
-// two concurrent calls with one name both may succeed; DeleteToken deletes both.
+// CreateToken creates an admin token and returns it with its random secret, which cannot be retrieved later.
+// Two concurrent calls with the same name may both succeed; DeleteToken then deletes both tokens.
 //
 // Errors: ErrTokenExists, ErrInvalidToken; *quorum.Error.
-func (s *Store) CreateToken(ctx context.Context, t Token) (made Token, secret string, err error) {
-	if !printable(t.Name) || len(t.Name) > tokenNameMax {
+func (s *Store) CreateToken(ctx context.Context, t Token) (created Token, secret string, err error) {
+	if !isPrintable(t.Name) || len(t.Name) > tokenNameMax {
 		return t, "", fmt.Errorf("token %.70q: %w: the name must have 1 to %d printable characters", t.Name,
 			ErrInvalidToken, tokenNameMax)
 	}
-	if err := s.Fresh(ctx); err != nil {
+	if err := s.AwaitLease(ctx); err != nil {
 		return t, "", err
 	}
 	all, err := s.Tokens()
@@ -101,32 +102,32 @@ func (s *Store) CreateToken(ctx context.Context, t Token) (made Token, secret st
 		return t, "", err
 	}
 	row := tokenRow{crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
-		Scope: t.Scope, Created: ms(stamp), Expires: toMillis(t.Expires)}}}
-	return row.token(), secret, write(ctx, s, s.rows.tokens, hashOf(secret), row)
+		Scope: t.Scope, Created: stampMillis(stamp), Expires: toMillis(t.Expires)}}}
+	return row.toToken(), secret, writeRow(ctx, s, s.rows.tokens, hashSecret(secret), row)
 }
 
-// Token finds the token of a secret in this node's rows. Call Fresh before, unless a token that was deleted
-// elsewhere may do.
+// Token looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
+// token that was revoked on another node is tolerable.
 //
-// Errors: ErrNoSuchToken, also if it has expired; of the store.
+// Errors: ErrNoSuchToken, including when the token has expired; kv store errors.
 func (s *Store) Token(secret string) (Token, error) {
-	row, err := local(s, s.rows.tokens, hashOf(secret))
+	row, err := readLocal(s, s.rows.tokens, hashSecret(secret))
 	if err != nil {
 		return Token{}, err
 	}
-	t := row.token()
-	if !row.State.Value.Live || ended(t.Expires, s.env.Wall()) {
+	t := row.toToken()
+	if !row.State.Value.Live || hasExpired(t.Expires, s.env.Wall()) {
 		return Token{}, ErrNoSuchToken
 	}
 	return t, nil
 }
 
-// DeleteToken revokes a token. No node accepts it for longer than table.LeaseFor after that, except for reads
-// that do not call Fresh.
+// DeleteToken revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in
+// lookups that skip AwaitLease.
 //
 // Errors: ErrNoSuchToken; *quorum.Error.
 func (s *Store) DeleteToken(ctx context.Context, name string) error {
-	if err := s.Fresh(ctx); err != nil {
+	if err := s.AwaitLease(ctx); err != nil {
 		return err
 	}
 	found := map[string]hlc.Stamp{}
@@ -145,7 +146,7 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 			return err
 		}
 		revoked := tokenRow{crdt.LWW[tokenState]{Stamp: stamp}}
-		if err := write(ctx, s, s.rows.tokens, hash, revoked); err != nil {
+		if err := writeRow(ctx, s, s.rows.tokens, hash, revoked); err != nil {
 			return err
 		}
 	}
@@ -155,15 +156,15 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 	return nil
 }
 
-// Tokens lists the tokens that this node knows, also those that have expired.
+// Tokens returns the admin tokens in this node's copy, including expired tokens.
 func (s *Store) Tokens() (all []Token, err error) {
-	err = s.scanTokens(func(_ string, row tokenRow) { all = append(all, row.token()) })
+	err = s.scanTokens(func(_ string, row tokenRow) { all = append(all, row.toToken()) })
 	return all, err
 }
 
-// scanTokens calls f for each token that was not deleted, with its hash.
+// scanTokens calls f with the hash and row of each token that has not been revoked.
 func (s *Store) scanTokens(f func(hash string, row tokenRow)) error {
-	return s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	return s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.tokens.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
 			if row.State.Value.Live {
 				f(string(hash), row)

@@ -10,38 +10,39 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Versioning says what becomes of the objects of a bucket when others replace them, or when they are deleted.
+// Versioning is the S3 versioning state of a bucket. It determines whether overwritten and deleted objects
+// are kept.
 type Versioning uint8
 
-// The states of versioning. A bucket begins with the first, and never returns to it.
+// The versioning states. A bucket starts as Unversioned and can never return to that state.
 const (
-	// Unversioned: they are gone.
+	// Unversioned discards overwritten and deleted objects.
 	Unversioned Versioning = 0
-	// Versioned: each stays, as a version with an id of its own.
+	// Versioned keeps every object as a version with its own version ID.
 	Versioned Versioning = 1
-	// Suspended: versions from before stay. What is written now becomes the null version, and replaces the
-	// one that was there.
+	// Suspended keeps the existing versions. A new write becomes the null version and replaces any previous
+	// null version.
 	Suspended Versioning = 2
 )
 
 var versionings = [...]string{"Unversioned", "Enabled", "Suspended"}
 
-// String returns the state as S3 names it.
+// String returns the S3 name of the state.
 func (v Versioning) String() string { return versionings[min(int(v), len(versionings)-1)] }
 
-// SetVersioning enables or suspends the versions of a bucket. When it returns, no write that begins is
-// acknowledged under the former state.
+// SetVersioning enables or suspends versioning on a bucket. No write that starts after it returns is
+// acknowledged under the previous state.
 //
-// Errors: ErrNoSuchBucket; ErrVersionsNeeded if the bucket has object lock; quorum.ErrUnavailable while it is
-// being deleted; *quorum.Error, after which some writes may be made under the new state.
-// Cost: as that of a deletion of the bucket: almost all nodes must answer.
+// Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; quorum.ErrUnavailable while
+// the bucket is being deleted; *quorum.Error, after which some writes may already use the new state.
+// Cost: the same as deleting the bucket: almost all nodes must answer.
 func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error {
 	if v != Versioned && v != Suspended {
 		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
 	}
-	n, err := s.changeOpen(ctx, b, func(now *nameRecord) error {
+	n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
 		if now.ObjectLock && v != Versioned {
-			return fmt.Errorf("bucket %q: %w: they cannot be suspended", b.Name, ErrVersionsNeeded)
+			return fmt.Errorf("bucket %q: %w: they cannot be suspended", b.Name, ErrVersioningRequired)
 		}
 		now.Versioning = v
 		return nil
@@ -52,14 +53,14 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	return s.publishWriteRules(ctx, b, n)
 }
 
-// publishWriteRules tells a write quorum of every partition, and this node, what was decided about the writes
-// into a bucket.
+// publishWriteRules writes the decided write lock, versioning state and consumers of a bucket to a write
+// quorum of every partition, and to this node.
 func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) error {
-	lock, err := s.rows.writeLocks.Row(b.ID[:], n.writeLock(b.Name))
+	lock, err := s.rows.writeLocks.Row(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
 		return err
 	}
-	row := n.row()
+	row := n.toBucketRow()
 	row.Versioning = crdt.LWW[Versioning]{Stamp: hlc.Stamp(n.WriteLock), Value: n.Versioning}
 	setting, err := s.rows.buckets.Row([]byte(b.Name), row)
 	if err != nil {

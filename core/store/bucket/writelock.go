@@ -17,28 +17,29 @@ import (
 
 var kindWriteLock = codec.Register(0x53, 1, "gate row")
 
-// writeLockState says whether a bucket accepts writes. A bucket without a row does.
+// writeLockState indicates whether a bucket accepts writes. A bucket without a write lock row accepts them.
 type writeLockState uint8
 
 const (
-	writesOpen   writeLockState = 0
-	writesLocked writeLockState = 1 // while the bucket is checked to be empty
-	bucketGone   writeLockState = 2 // the bucket was deleted
+	writesOpen    writeLockState = 0
+	writesLocked  writeLockState = 1 // a deletion is checking that the bucket is empty
+	bucketDeleted writeLockState = 2 // the bucket was deleted
 )
 
-// writeLockRow is stored under a bucket's id, on every node, and checked in the transaction of every write
-// into the bucket. The register of the bucket's name decides and counts its changes.
+// writeLockRow holds the settings that replicas check in the transaction of every write to a bucket. It is
+// replicated to every node, with the bucket ID as its sort key. Its changes are decided and numbered by the
+// register of the bucket's name.
 type writeLockRow struct {
 	Count uint64         `cbor:"1,keyasint"`
 	State writeLockState `cbor:"2,keyasint,omitempty"`
 	Name  string         `cbor:"3,keyasint"`
-	// Versioning is that of the bucket: an object is written as it says, or not at all.
+	// Versioning is the bucket's versioning state. Object writes that assume another state are refused.
 	Versioning Versioning `cbor:"4,keyasint,omitempty"`
-	// Consumers are told of each change of an object.
+	// Consumers is the set of services for which object changes are recorded.
 	Consumers Consumer `cbor:"5,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice: the later change.
+// Join implements crdt.Lattice. The row with the higher change count wins.
 func (g writeLockRow) Join(o writeLockRow) writeLockRow {
 	if g.Count < o.Count || g.Count == o.Count && g.State < o.State {
 		return o
@@ -46,26 +47,27 @@ func (g writeLockRow) Join(o writeLockRow) writeLockRow {
 	return g
 }
 
-// ErrClosed means that a bucket refuses writes, because it is being deleted or was deleted. Replicas return
-// it. Some replicas may have stored the refused write, which becomes visible if the bucket is unlocked.
+// ErrClosed is returned by replicas when a bucket refuses writes because it is being deleted or has been
+// deleted. Other replicas may have stored the refused write, which then becomes visible if the bucket is
+// unlocked.
 var ErrClosed = rpc.RegisterError("bucket.closed", errClosed)
 
 var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket takes no writes: it is being deleted"}
 
-// Admit refuses a coordinator's write into a bucket that is locked at this replica. r reads the transaction
-// of the write.
+// Admit refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
+// transaction of the write.
 func (r *Rows) Admit(reader *replica.Reader, b BucketID) error {
-	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
+	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err == nil && g.State != writesOpen {
 		return errClosed
 	}
 	return err
 }
 
-// AdmitObject is Admit for a new version of an object. It refuses a write that was planned with another
-// versioning than the bucket's, see PlannedAs.
+// AdmitObject is like Admit, but for a new object version. It also refuses a write that assumes a different
+// versioning state than the bucket's; see RequiredVersioning.
 func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) error {
-	g, _, err := r.writeLocks.Get(reader.Of(replica.GlobalPK()), b[:])
+	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	switch {
 	case err != nil:
 		return err
@@ -78,11 +80,13 @@ func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) er
 	return nil
 }
 
-// refusedVersioning begins the code of the refusal of a write that was planned with another versioning.
+// refusedVersioning is the prefix of the refusal code for a write that assumed the wrong versioning state.
+// The name of the correct state follows.
 const refusedVersioning = "bucket-versioning-"
 
-// PlannedAs returns the versioning that a refused write must be planned with; ok is false for other errors.
-func PlannedAs(err error) (as Versioning, ok bool) {
+// RequiredVersioning returns the versioning state with which a write refused by AdmitObject must be retried.
+// ok is false for any other error.
+func RequiredVersioning(err error) (as Versioning, ok bool) {
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return 0, false
@@ -92,21 +96,22 @@ func PlannedAs(err error) (as Versioning, ok bool) {
 	return as, ok && int(as) < len(versionings)
 }
 
-// errLockChanged means that another node has changed the write lock meanwhile.
+// errLockChanged means that another node has concurrently changed the bucket's write lock.
 var errLockChanged = errors.New("another node is changing the bucket")
 
-// changeWriteLock changes a bucket's write lock or versioning in the register of its name, and returns the
-// decided record. f makes the change, or returns an error to refuse it.
+// changeWriteLock atomically applies f to the register of a bucket's name, to change the write lock or
+// another setting that governs writes, and returns the decided record. f can reject the change by returning
+// an error.
 //
-// Errors: f's; ErrNoSuchBucket if the name does not belong to the bucket any more; *quorum.Error.
+// Errors: the error from f; ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
 func (s *Store) changeWriteLock(ctx context.Context, name string, id BucketID,
 	f func(now *nameRecord) error) (decided nameRecord, err error) {
-	row, err := local(s, s.rows.buckets, name)
+	row, err := readLocal(s, s.rows.buckets, name)
 	if err != nil {
 		return nameRecord{}, err
 	}
 	_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
-		now, err := openNameRecord(value)
+		now, err := decodeNameRecord(value)
 		if err != nil {
 			return nil, err
 		}
@@ -126,10 +131,10 @@ func (s *Store) changeWriteLock(ctx context.Context, name string, id BucketID,
 	return decided, err
 }
 
-// changeOpen is changeWriteLock for a bucket that is not being deleted.
+// changeUnlocked is like changeWriteLock, but requires that the bucket is not locked for deletion.
 //
-// Errors: quorum.ErrUnavailable if it is.
-func (s *Store) changeOpen(ctx context.Context, b Bucket, f func(*nameRecord) error) (nameRecord, error) {
+// Errors: quorum.ErrUnavailable if it is locked.
+func (s *Store) changeUnlocked(ctx context.Context, b Bucket, f func(*nameRecord) error) (nameRecord, error) {
 	return s.changeWriteLock(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		if now.Locked {
 			return fmt.Errorf("bucket %q: %w: it is being deleted", b.Name, quorum.ErrUnavailable)
@@ -138,8 +143,8 @@ func (s *Store) changeOpen(ctx context.Context, b Bucket, f func(*nameRecord) er
 	})
 }
 
-// lockWrites locks a bucket against writes, at a write quorum of every partition, and returns the count of
-// the change.
+// lockWrites locks a bucket against writes on a write quorum of every partition, and returns the version of
+// the lock.
 func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 	n, err := s.changeWriteLock(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		now.Locked = true
@@ -148,7 +153,7 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	row, err := s.rows.writeLocks.Row(b.ID[:], n.writeLock(b.Name))
+	row, err := s.rows.writeLocks.Row(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
 		return 0, err
 	}
@@ -156,7 +161,7 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 		[]replica.Row{row})
 }
 
-// unlockWrites releases the write lock that change number count made, unless it has changed since.
+// unlockWrites releases a bucket's write lock if the lock still has the version count.
 func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, count uint64) error {
 	n, err := s.changeWriteLock(ctx, name, id, func(now *nameRecord) error {
 		if !now.Locked || now.WriteLock != count {
@@ -171,11 +176,11 @@ func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, coun
 	if err != nil {
 		return err
 	}
-	return s.setWriteLock(ctx, id, n.writeLock(name))
+	return s.setWriteLock(ctx, id, n.toWriteLockRow(name))
 }
 
-// writeLock is the row that publishes what was decided about the writes into a bucket.
-func (n nameRecord) writeLock(name string) writeLockRow {
+// toWriteLockRow returns the write lock row that publishes the record's write settings.
+func (n nameRecord) toWriteLockRow(name string) writeLockRow {
 	row := writeLockRow{Count: n.WriteLock, Name: name, Versioning: n.Versioning,
 		Consumers: n.Consumers}
 	if n.Locked {
@@ -192,21 +197,21 @@ func (s *Store) setWriteLock(ctx context.Context, id BucketID, g writeLockRow) e
 	return s.writeGlobal(ctx, "write lock of bucket "+g.Name, row)
 }
 
-// deletionMax is how long a deletion may take before other nodes release the write lock that it left.
-const deletionMax = 2 * time.Minute
+// deletionTimeout is how long a bucket deletion may hold the write lock before other nodes release it.
+const deletionTimeout = 2 * time.Minute
 
-// lockedBucket is a write lock that a sweep found.
+// lockedBucket records the version of a write lock that a sweep found, and when it was first seen.
 type lockedBucket struct {
 	count uint64
 	since time.Duration
 }
 
-// sweepWriteLocks releases write locks that interrupted deletions left. For a bucket that was deleted, it
-// records the deletion instead.
+// sweepWriteLocks releases write locks left by interrupted bucket deletions. If the bucket was in fact
+// deleted, it records the deletion instead.
 func (s *Store) sweepWriteLocks(ctx context.Context) error {
 	var ids []BucketID
 	var rows []writeLockRow
-	err := s.tables.Local(replica.GlobalPK(), func(r *replica.Reader) error {
+	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.writeLocks.Scan(r, nil, nil, func(id []byte, g writeLockRow) bool {
 			if g.State == writesLocked && len(id) == len(BucketID{}) {
 				ids, rows = append(ids, BucketID(id)), append(rows, g)
@@ -225,13 +230,13 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 			seen = lockedBucket{rows[i].Count, s.env.Now()}
 		}
 		s.writeLocks[id] = seen
-		if s.env.Now()-seen.since < deletionMax {
+		if s.env.Now()-seen.since < deletionTimeout {
 			continue
 		}
 		err := s.unlockWrites(ctx, rows[i].Name, id, rows[i].Count)
 		if errors.Is(err, ErrNoSuchBucket) {
 			g := rows[i]
-			g.State = bucketGone
+			g.State = bucketDeleted
 			err = s.setWriteLock(ctx, id, g)
 		}
 		if err != nil {
@@ -242,12 +247,12 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 	return nil
 }
 
-// Again resolves a bucket's name once more, by a majority, after a write into the bucket was refused with
-// ErrClosed.
+// Revalidate checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
+// with ErrClosed.
 //
-// Errors: ErrNoSuchBucket if the name does not belong to the bucket any more; *quorum.Error.
-func (s *Store) Again(ctx context.Context, b Bucket) error {
-	n, err := s.decided(ctx, b.Name)
+// Errors: ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
+func (s *Store) Revalidate(ctx context.Context, b Bucket) error {
+	n, err := s.readNameRecord(ctx, b.Name)
 	if err == nil && (!n.Incarnation.Live || !bytes.Equal(n.Incarnation.ID, b.ID[:])) {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 	}

@@ -7,28 +7,29 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// stampOf is the last timestamp in the millisecond of a dot's time, so that `stampOf(t) <= s` holds only if
-// the whole millisecond is covered.
+// stampOf converts a dot's time to the last HLC timestamp in that millisecond, so that stampOf(t) <= s holds
+// only if s covers the whole millisecond.
 func stampOf(t uint64) hlc.Stamp {
 	return hlc.At(time.UnixMilli(int64(min(t, 1<<62))+1).UTC()) - 1
 }
 
-// timeOf is the last time of a dot with stampOf(time) <= s; 0 if there is none.
+// timeOf returns the greatest dot time t with stampOf(t) <= s, or 0 if there is none.
 func timeOf(s hlc.Stamp) uint64 { return uint64(max((s+1).Time().UnixMilli()-1, 0)) }
 
-// millis is the wall clock in the unit of dots.
-func (s *Store) millis() uint64 { return uint64(max(s.clock.Wall().Time().UnixMilli(), 0)) }
+// nowMillis returns the wall clock in Unix milliseconds, the unit of dot times.
+func (s *Store) nowMillis() uint64 { return uint64(max(s.clock.Wall().Time().UnixMilli(), 0)) }
 
-// newest is the newest timestamp in an item: of its context, or of a decision about it.
-func (r itemRow) newest() hlc.Stamp {
-	if t := r.State.Newest(); t > 0 {
+// newestStamp returns the newest timestamp in the item's causal context and its decided ballot.
+func (r itemRow) newestStamp() hlc.Stamp {
+	if t := r.State.MaxTime(); t > 0 {
 		return max(r.Decided.Stamp, stampOf(t))
 	}
 	return r.Decided.Stamp
 }
 
-// oldest is the timestamp of the oldest value; without values, that of the newest decision.
-func (r itemRow) oldest() hlc.Stamp {
+// oldestStamp returns the timestamp of the item's oldest value or, if it has no values, of its decided
+// ballot.
+func (r itemRow) oldestStamp() hlc.Stamp {
 	at := hlc.StampMax
 	for _, v := range r.State.Dots {
 		at = min(at, stampOf(v.Time))
@@ -39,24 +40,24 @@ func (r itemRow) oldest() hlc.Stamp {
 	return at
 }
 
-// above is the item without its values up to a timestamp, which were collected. left is whether it has
-// others, or a newer decision.
-func (r itemRow) above(floor hlc.Stamp) (above itemRow, left bool) {
+// aboveWatermark returns the item without the values at or below the GC watermark floor. left reports whether
+// a value or a newer decided ballot remains.
+func (r itemRow) aboveWatermark(floor hlc.Stamp) (above itemRow, left bool) {
 	t := timeOf(floor)
-	r.State = r.State.Above(t).Raise(t)
-	return r, r.oldest() > floor
+	r.State = r.State.ValuesAfter(t).RaiseFloor(t)
+	return r, r.oldestStamp() > floor
 }
 
-// newest is the newest timestamp of the replicas' counts.
-func (r indexRow) newest() (at hlc.Stamp) {
+// newestStamp returns the newest timestamp among the replicas' counts.
+func (r indexRow) newestStamp() (at hlc.Stamp) {
 	for _, c := range r.Replicas.All() {
 		at = max(at, hlc.Stamp(c.At))
 	}
 	return at
 }
 
-// empty reports whether no replica has an item.
-func (r indexRow) empty() bool {
+// isEmpty reports whether every replica has counted zero live items.
+func (r indexRow) isEmpty() bool {
 	for _, c := range r.Replicas.All() {
 		if c.Counts.Entries > 0 {
 			return false
@@ -65,8 +66,8 @@ func (r indexRow) empty() bool {
 	return true
 }
 
-// watermarkOf is the GC watermark of a partition key: this replica, which is in sync, has seen all writes of
-// its items up to it.
+// watermarkOf returns the GC watermark of the transaction's partition key as a dot time. An in-sync replica
+// has seen all writes up to that time.
 func watermarkOf(tx *replica.Tx) (uint64, error) {
 	gc, err := tx.GCState()
 	return timeOf(gc.Watermark), err

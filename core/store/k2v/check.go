@@ -13,70 +13,70 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// CheckRecord verifies a record of this package in a store at rest. known is false if it is of another
-// package.
+// CheckRecord validates a node-local record of this package in an offline store. known is false for records
+// of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if bytes.Equal(key, keyClock) {
-		return true, wantLen(value, 8)
+		return true, checkLen(value, 8)
 	}
 	if pk, ok := bytes.CutPrefix(key, prefixDirty); ok {
-		return true, errors.Join(wantLen(pk, itemPKLen), wantLen(value, 8))
+		return true, errors.Join(checkLen(pk, itemPKLen), checkLen(value, 8))
 	}
 	if pk, ok := bytes.CutPrefix(key, prefixCount); ok {
 		_, err := codec.Load[localCount](value, kindCount)
-		return true, errors.Join(wantLen(pk, itemPKLen), err)
+		return true, errors.Join(checkLen(pk, itemPKLen), err)
 	}
 	return false, nil
 }
 
-func wantLen(b []byte, n int) error {
+func checkLen(b []byte, n int) error {
 	if len(b) != n {
 		return fmt.Errorf("%d bytes, want %d", len(b), n)
 	}
 	return nil
 }
 
-// Check counts the items of a store at rest again, and calls fault where the node's counts differ.
+// Check recounts the items of an offline store, and calls fault for each stored count that differs.
 func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	var pk []byte
-	var sum count
+	var sum replicaCount
 	counted := 0
 	end := func() {
 		if pk == nil {
 			return
 		}
-		raw := kvr.Get(under(prefixCount, pk))
-		if raw == nil && sum.Known.empty() {
-			return // rows without values are not counted
+		raw := kvr.Get(prefixedKey(prefixCount, pk))
+		if raw == nil && sum.Progress.isEmpty() {
+			return // rows without values have no count record
 		}
 		local, err := codec.Load[localCount](raw, kindCount)
 		switch {
 		case raw == nil:
 			fault("k2v partition key %x: its items were not counted", pk)
 			return
-		case err == nil && (!local.Count.Known.sameItems(sum.Known) || local.Count.Counts != sum.Counts):
+		case err == nil && (!local.Count.Progress.sameItems(sum.Progress) || local.Count.Counts != sum.Counts):
 			fault("k2v partition key %x: counted %+v, there are %+v", pk, local.Count.Counts, sum.Counts)
 		case err == nil && local.Count.SortKeyBytes != sum.SortKeyBytes:
 			fault("k2v partition key %x: counted %d bytes of sort keys, there are %d", pk,
 				local.Count.SortKeyBytes, sum.SortKeyBytes)
 		}
-		counted++ // a record that cannot be read has been named
+		counted++ // an unreadable record is reported by CheckRecord
 	}
 	r.items.Each(kvr, func(at replica.Address, v itemRow) bool {
 		if !bytes.Equal(pk, at.PK) {
 			end()
-			pk, sum = bytes.Clone(at.PK), count{}
+			pk, sum = bytes.Clone(at.PK), replicaCount{}
 		}
-		sum.Known = sum.Known.plus(v.State)
+		sum.Progress = sum.Progress.addItem(v.State)
 		sum.addItem(at.Sort, v.State, 1)
 		return true
 	})
 	end()
 	records := 0
-	counts := under(prefixCount[:len(prefixCount)-1], []byte{'/' + 1})
+	counts := prefixedKey(prefixCount[:len(prefixCount)-1], []byte{'/' + 1})
 	kvr.Ascend(prefixCount, counts, func(_, raw []byte) bool {
 		local, err := codec.Load[localCount](raw, kindCount)
-		if err != nil || !local.Count.Known.empty() { // else its items rotted, and were nowhere else
+		if err != nil || !local.Count.Progress.isEmpty() { // an empty count remains if corrupt items had no other copy
 			records++
 		}
 		return true
@@ -86,9 +86,9 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	}
 }
 
-// verifyItem checks an item at rest.
+// verifyItem checks the invariants of a stored item.
 func verifyItem(_ *replica.Reader, at replica.Address, r itemRow) error {
-	if sum := blake3.Sum256([]byte(r.PK)); !bytes.HasSuffix(at.PK, sum[:]) && !(r.PK == "" && r.empty()) {
+	if sum := blake3.Sum256([]byte(r.PK)); !bytes.HasSuffix(at.PK, sum[:]) && !(r.PK == "" && r.isEmpty()) {
 		return fmt.Errorf("its partition key %.80q is not the one it lies under", r.PK)
 	}
 	last := crdt.Dot{}

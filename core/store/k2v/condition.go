@@ -11,22 +11,22 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ConditionalMax bounds a value that is written under a condition, in bytes. An item that is full still fits
-// one message with two of them.
+// ConditionalMax is the maximum size of a conditionally written value in bytes. A full item plus two such
+// values still fits into one message.
 const ConditionalMax = 128 << 10
 
-// conditional is the node that dots of conditional writes name, whichever node makes them. These writes of an
-// item follow each other, so their times increase.
-const conditional uint64 = 1
+// conditionalActor is the node ID in the dots of all conditional writes, whichever node coordinates them. The
+// conditional writes of an item are totally ordered, so their times increase.
+const conditionalActor uint64 = 1
 
-// ErrPrecondition means that the present item does not meet the condition of a write. A *PreconditionFailed
-// is one.
+// ErrPrecondition means that an item does not satisfy the condition of a write. *PreconditionFailed wraps it.
 var ErrPrecondition = errors.New("the precondition does not hold")
 
-// ErrConflict means that other conditional writes of the item were faster. Certainly nothing was written.
+// ErrConflict means that a conditional write lost against concurrent conditional writes of the item. It
+// definitely had no effect.
 var ErrConflict = table.ErrConflict
 
-// PreconditionFailed is an ErrPrecondition with the context of the present item.
+// PreconditionFailed is an ErrPrecondition that carries the item's current causal context.
 type PreconditionFailed struct {
 	Key  Key
 	Seen crdt.Context
@@ -38,104 +38,110 @@ func (p *PreconditionFailed) Error() string { return fmt.Sprintf("%v: %v", p.Key
 // Unwrap returns ErrPrecondition.
 func (p *PreconditionFailed) Unwrap() error { return ErrPrecondition }
 
-// Condition is what must be true of an item for a write to happen.
+// Condition is the precondition of a conditional write.
 type Condition struct {
-	// Absent: the item was never written, or only deletions are left. Else Write.Seen must cover all that the
-	// item has.
+	// Absent requires that the item was never written or has only deletions. If Absent is false, Write.Seen
+	// must cover all values of the item.
 	Absent bool
-	// Request identifies the client's request, the same in each of its attempts; zero: unknown. A write whose
-	// first attempt succeeded succeeds again, although the condition does not hold any more.
+	// Request is an idempotency key that is the same in every retry of a client's request, or zero if there
+	// is none. The retry of a successful write succeeds even though the condition no longer holds.
 	Request crdt.WriteID
 }
 
-// errDone means that an earlier attempt of the same request has succeeded.
-var errDone = errors.New("an earlier attempt succeeded")
+// errAlreadyApplied means that an earlier attempt of the same request has succeeded.
+var errAlreadyApplied = errors.New("an earlier attempt succeeded")
 
-// InsertIf writes one value if the item meets a condition, and returns the item's new context. That is nil if
-// an earlier attempt wrote the value, and others stand beside it by now.
+// InsertIf writes a value if the item satisfies a condition, and returns the item's new causal context. The
+// context is nil if an earlier attempt wrote the value and the item has since gained concurrent values.
 //
-// Of several conditional writes that have seen the same, at most one succeeds. A plain write that was
-// acknowledged before the call counts for the condition. One beside it may not: then both values stay.
+// At most one of several conditional writes with the same context succeeds. The condition takes into account
+// every plain write that was acknowledged before the call. It may miss a concurrent plain write, in which
+// case both values are kept.
 //
-// Errors: *PreconditionFailed; ErrNoSuchItem if the client has seen an item that is gone; ErrConflict;
-// ErrInvalid; bucket.ErrClosed; *quorum.Error, with quorum.ErrUnknown if the write may have happened.
-// Cost: three rounds; one if the condition is false.
+// Errors: *PreconditionFailed; ErrNoSuchItem if the client's context refers to an item that no longer exists;
+// ErrConflict; ErrInvalid; bucket.ErrClosed; *quorum.Error, which matches quorum.ErrUnknown if the write may
+// have taken effect.
+// Cost: three round trips, or one if the condition is false.
 // Source: DESIGN.md, "Conditional writes".
 func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Context, error) {
-	if err := s.check([]Write{w}); err != nil {
+	if err := s.validateWrites([]Write{w}); err != nil {
 		return nil, err
 	}
 	if n := len(w.Value.Bytes); n > ConditionalMax {
-		return nil, invalid("value of %v: %d bytes; at most %d under a condition", w.Key, n, ConditionalMax)
+		return nil, invalidf("value of %v: %d bytes; at most %d under a condition", w.Key, n, ConditionalMax)
 	}
 	if c.Request == (crdt.WriteID{}) {
 		c.Request = crdt.WriteID(s.env.Secret(len(c.Request)))
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
-	t := &attempt{Store: s, Write: w, Condition: c}
+	t := &conditionalWrite{Store: s, Write: w, Condition: c}
 	row := replica.RowQuery{Table: replica.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
 		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}
 	_, err := s.tables.WriteIf(ctx, table.Conditional{Subject: w.Key.String(), Row: row, ID: c.Request,
-		Judge: t.judge, Make: t.propose})
-	if err != nil && !errors.Is(err, errDone) {
+		Check: t.checkCondition, Build: t.buildRows})
+	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
 	}
 	s.env.Sometimes("a conditional k2v write was repeated", err != nil)
-	item := t.next
+	item := t.proposed
 	if err != nil {
-		item = t.now
+		item = t.current
 	}
-	// Reads ask for items, not for what is decided about them. So a write quorum must have the value.
+	// K2V reads do not consult pending proposals, so the value must be on a write quorum before it is
+	// acknowledged.
 	stored, err := s.rows.items.Row(row.Sort, item)
 	if err == nil {
-		err = s.replicate(ctx, []mergePart{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
+		err = s.replicateItems(ctx, []mergePart{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
 	}
 	if err != nil {
 		return nil, quorum.Incomplete(w.Key.String(), err)
 	}
-	return writtenIn(item.State, c.Request).Seen, nil
+	return writeResultOf(item.State, c.Request).Seen, nil
 }
 
-// attempt is a conditional write under way.
-type attempt struct {
+// conditionalWrite holds the state of an InsertIf call.
+type conditionalWrite struct {
 	*Store
 	Write
 	Condition
-	now  itemRow // the item that was judged last
-	next itemRow // what was proposed last, to be joined with the item
+	current  itemRow // the item on which the condition was last evaluated
+	proposed itemRow // the last proposed row, to be joined with the item
 }
 
-// judge returns why the write must not happen, from the present item; nil if it may.
-func (t *attempt) judge(f *table.Fetched) (err error) {
-	if t.now, _, err = table.Joined(f, t.rows.items, []byte(t.SK)); err != nil {
+// checkCondition evaluates the condition against the fetched item, and returns an error if the write must not
+// proceed.
+func (t *conditionalWrite) checkCondition(f *table.Fetched) (err error) {
+	if t.current, _, err = table.Joined(f, t.rows.items, []byte(t.SK)); err != nil {
 		return err
 	}
-	state, seen := t.now.State, t.now.State.Context()
-	latest := t.latest()
-	if err := checkSeen(t.Seen, seen, latest); err != nil {
+	state, seen := t.current.State, t.current.State.Context()
+	latest := t.maxTokenTime()
+	if err := checkToken(t.Seen, seen, latest); err != nil {
 		return err
 	}
-	after, _ := state.Write(conditional, 0, t.Seen, crdt.DVVSValue{ID: t.Request})
+	after, _ := state.Write(conditionalActor, 0, t.Seen, crdt.DVVSValue{ID: t.Request})
 	switch {
-	case state.Has(t.Request):
-		return errDone
-	case t.Absent && !t.now.live():
+	case state.HasWrite(t.Request):
+		return errAlreadyApplied
+	case t.Absent && !t.current.isLive():
 		return nil
-	case !t.Absent && t.now.empty() && len(t.Seen) > 0:
+	case !t.Absent && t.current.isEmpty() && len(t.Seen) > 0:
 		return fmt.Errorf("%v: %w", t.Key, ErrNoSuchItem)
-	case !t.Absent && writtenIn(after, t.Request).Only:
+	case !t.Absent && writeResultOf(after, t.Request).Only:
 		return nil
 	}
 	return &PreconditionFailed{t.Key, seen}
 }
 
-// propose returns the item that the write leaves. It supersedes all that was judged, and no other value.
-func (t *attempt) propose(h replica.Head) ([]replica.Row, error) {
-	state, _ := crdt.DVVS{}.Write(conditional, timeOf(h.Stamp), t.Seen.Join(t.now.State.Context()),
+// buildRows returns the row to propose. Its value supersedes exactly the values on which the condition was
+// evaluated.
+func (t *conditionalWrite) buildRows(h replica.Head) ([]replica.Row, error) {
+	state, _ := crdt.DVVS{}.Write(conditionalActor, timeOf(h.Stamp), t.Seen.Join(t.current.State.Context()),
 		crdt.DVVSValue{ID: t.Request, Deleted: t.Value.Deleted, Bytes: t.Value.Bytes})
-	// The chain of conditional writes began at a purge mark. Every replica has seen all writes up to that.
-	t.next = itemRow{PK: t.PK, State: state.Raise(timeOf(h.Root.Stamp)), Last: h}
-	row, err := t.rows.items.Row([]byte(t.SK), t.next)
+	// The root of the chain of conditional writes is a purge mark, and every replica has seen all writes up
+	// to that mark.
+	t.proposed = itemRow{PK: t.PK, State: state.RaiseFloor(timeOf(h.Root.Stamp)), Last: h}
+	row, err := t.rows.items.Row([]byte(t.SK), t.proposed)
 	return []replica.Row{row}, err
 }

@@ -1,17 +1,19 @@
-// Package k2v keeps items of concurrent values under two keys. The partition key decides where an item is
-// stored; the sort key orders items inside a partition. No concurrent write is lost: a write replaces only
-// the values that its causality token covers.
+// Package k2v implements the K2V key-value store, in which an item can hold several concurrent values. An
+// item is addressed by a partition key, which selects its replicas, and a sort key, which orders the items of
+// a partition. Concurrent writes are never lost: a write replaces only the values that its causality token
+// covers.
 //
-// The contract with the caller:
+// Guarantees:
 //
-//  1. A write that returned no error is in every later read, or in its causal past: a value is dropped only
-//     by a write whose context covers it.
-//  2. A failed write may have happened, unless the error says otherwise. It never adds its value twice.
-//  3. Every item has a limit of concurrent values and bytes. A client that writes without reading gets
-//     ErrFull when it has filled its share.
-//  4. Polls return each state at least once, however long the client was away.
-//  5. The index follows the items within seconds, and matches them once writes stop.
+//  1. A successful write is visible to every later read, unless it has been superseded. A value is dropped
+//     only by a write whose causal context covers it.
+//  2. A failed write may have taken effect, unless the error states otherwise. Its value is never added
+//     twice.
+//  3. The number and total size of an item's concurrent values are limited. A client that keeps writing
+//     without reading eventually gets ErrFull.
+//  4. Polls deliver an item's current state at least once, however long the client was disconnected.
+//  5. The index of partition keys lags the items by seconds, and converges once writes stop.
 //
-// Only replicas of a partition write values, each in a local transaction, and then send them to a write
-// quorum. DESIGN.md has the reasons.
+// A value is always written first on a replica of its partition, in a local transaction, and then replicated
+// to a write quorum. DESIGN.md explains why.
 package k2v

@@ -17,27 +17,27 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// holdsRequest asks whether a node holds a live item of a bucket.
-type holdsRequest struct {
+// hasItemsRequest asks whether a node stores any live item of a bucket.
+type hasItemsRequest struct {
 	Bucket bucket.BucketID `cbor:"1,keyasint"`
-	// Plans are those of the partitions whose read sets the node is in: one, or two during a change of the
-	// layout.
+	// Plans holds the layout plans of the partitions for which the node is in the read set: one plan, or two
+	// during a layout migration.
 	Plans []migration.Plan `cbor:"2,keyasint"`
 }
 
-type holdsResponse struct {
+type hasItemsResponse struct {
 	Live bool `cbor:"1,keyasint,omitempty"`
 }
 
-// methodHolds goes from the node that deletes a bucket to every node: it tells whether the node has a live
-// item of the bucket.
-var methodHolds = rpc.NewMethod[holdsRequest, holdsResponse]("k2v.holds", rpc.Meta)
+// methodHasItems goes from the node that deletes a bucket to every node: it reports whether the node stores a
+// live item of the bucket.
+var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.holds", rpc.Meta)
 
-// holdsPage is how many items one transaction reads.
-const holdsPage = 1024
+// hasItemsPageSize is the number of items that handleHasItems reads per transaction.
+const hasItemsPageSize = 1024
 
-func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest) (*holdsResponse, error) {
-	resp := &holdsResponse{}
+func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRequest) (*hasItemsResponse, error) {
+	resp := &hasItemsResponse{}
 	admit := func(r kv.Reader) error {
 		for _, p := range req.Plans {
 			if err := migration.AdmitRead(s.env, r, p); err != nil {
@@ -46,9 +46,9 @@ func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest)
 		}
 		return nil
 	}
-	// First what may be decided yet: it is an item afterwards.
-	err := table.Proposed(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
-		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.live()
+	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
+	err := table.EachProposed(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
+		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.isLive()
 	})
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest)
 			return nil, err
 		}
 		var err error
-		from, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], from, holdsPage, admit,
+		from, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], from, hasItemsPageSize, admit,
 			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || countsOf(row.State).Entries > 0 })
 		if err != nil {
 			return nil, err
@@ -68,45 +68,46 @@ func (s *Store) handleHolds(ctx context.Context, _ rt.NodeID, req *holdsRequest)
 }
 
 const (
-	// emptyLooks is how often Empty asks while some replica has an item, which may just have been deleted.
-	// emptyPause is the time between.
-	emptyLooks = 3
-	emptyPause = 500 * time.Millisecond
+	// emptyAttempts is how many times Empty checks while a replica reports a live item, which may be one
+	// whose deletion has not reached it yet. emptyRetryDelay is the time between these checks.
+	emptyAttempts   = 3
+	emptyRetryDelay = 500 * time.Millisecond
 )
 
-// Empty reports whether no node holds a live item of a bucket. It needs answers from a read quorum of every
-// partition. It is called for a bucket that is locked against writes, before its deletion.
+// Empty reports whether a bucket has no live items, according to a read quorum of every partition. It is
+// called during bucket deletion, while the bucket is locked against writes.
 //
-// Errors: *quorum.Error. Cost: one round with all nodes, each of which reads all its items of the bucket; a
-// few rounds if it is not empty.
+// Errors: *quorum.Error.
+// Cost: one round trip to all nodes, each of which scans its items of the bucket; a few round trips if the
+// bucket is not empty.
 func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
-	for look := 1; ; look++ {
-		if empty, err = s.lookEmpty(ctx, b); empty || err != nil || look == emptyLooks {
+	for attempt := 1; ; attempt++ {
+		if empty, err = s.checkEmpty(ctx, b); empty || err != nil || attempt == emptyAttempts {
 			return empty, err
 		}
-		if err := s.env.Sleep(ctx, emptyPause); err != nil {
+		if err := s.env.Sleep(ctx, emptyRetryDelay); err != nil {
 			return false, err
 		}
 	}
 }
 
-func (s *Store) lookEmpty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
-	err = quorum.Planned(ctx, s.env, s.topology, s.topology.GlobalView,
+func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
+	err = quorum.RetryOnOldLayout(ctx, s.env, s.topology, s.topology.GlobalView,
 		func(migration.View) (fails []quorum.Failure, err error) {
-			empty, fails, err = s.lookOnce(ctx, b)
+			empty, fails, err = s.checkEmptyOnce(ctx, b)
 			return fails, err
 		})
 	return empty, err
 }
 
-// lookOnce is lookEmpty with the current layout; fails are the nodes that failed.
-func (s *Store) lookOnce(ctx context.Context, b bucket.BucketID) (empty bool, fails []quorum.Failure,
+// checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
+func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bool, fails []quorum.Failure,
 	err error) {
 	var tallies []*quorum.Tally
 	var nodes []rt.NodeID
 	plans := map[rt.NodeID][]migration.Plan{}
 	s.topology.EachView(func(_, _ layout.Prefix, v migration.View) {
-		set := v.ReadSet().Reading()
+		set := v.ReadSet().ForReads()
 		tallies = append(tallies, quorum.NewReadTally(set))
 		for _, n := range set.Nodes {
 			if plans[n] == nil {
@@ -118,8 +119,8 @@ func (s *Store) lookOnce(ctx context.Context, b bucket.BucketID) (empty bool, fa
 		}
 	})
 	round := quorum.Start(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*holdsResponse, error) {
-			return methodHolds.Call(ctx, s.endpoint, to, &holdsRequest{b, plans[to]})
+		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
+			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to]})
 		})
 	defer round.Close()
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
@@ -134,9 +135,9 @@ func (s *Store) lookOnce(ctx context.Context, b bucket.BucketID) (empty bool, fa
 	}
 	for _, t := range tallies {
 		if t.Verdict(false) != quorum.Acked {
-			s.quorum.Missed("read")
+			s.quorum.CountFailure("read")
 			subject := fmt.Sprintf("items of bucket %v", b)
-			return false, t.Failures(), t.Missed(subject, s.topology.Describe, false)
+			return false, t.Failures(), t.QuorumError(subject, s.topology.Describe, false)
 		}
 	}
 	return true, nil, nil

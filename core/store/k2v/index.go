@@ -20,12 +20,12 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Counts describe the items of a partition key.
+// Counts holds the statistics of the items under one partition key.
 type Counts struct {
 	Entries   int64 `cbor:"1,keyasint,omitempty"` // live items
 	Conflicts int64 `cbor:"2,keyasint,omitempty"` // items with more than one value
 	Values    int64 `cbor:"3,keyasint,omitempty"` // live values
-	Bytes     int64 `cbor:"4,keyasint,omitempty"` // of live values
+	Bytes     int64 `cbor:"4,keyasint,omitempty"` // total size of the live values
 }
 
 func countsOf(d crdt.DVVS) (c Counts) {
@@ -41,23 +41,23 @@ func countsOf(d crdt.DVVS) (c Counts) {
 	return c
 }
 
-func (c Counts) plus(o Counts, sign int64) Counts {
+func (c Counts) addSigned(o Counts, sign int64) Counts {
 	return Counts{c.Entries + sign*o.Entries, c.Conflicts + sign*o.Conflicts, c.Values + sign*o.Values,
 		c.Bytes + sign*o.Bytes}
 }
 
-// knowledge measures how much a replica has seen of a partition key. Newest is the newest time in the
-// contexts of all items that it ever had. High and Low are the sum of all times in the contexts of its
-// present items. If a replica has seen all that another has, and more, its sum is greater. Collected
-// tombstones lower the sum; then Newest decides.
-type knowledge struct {
+// progress measures how many writes of a partition key a replica has seen. Newest is the newest time in the
+// causal context of any item that the replica has ever stored. High and Low form the 128-bit sum of all times
+// in the contexts of its current items. A replica that has seen strictly more writes than another has a
+// greater sum. Purging tombstones lowers the sum, so Newest is compared first.
+type progress struct {
 	_      struct{} `cbor:",toarray"`
 	Newest uint64
 	High   uint64
 	Low    uint64
 }
 
-func (k knowledge) plus(d crdt.DVVS) knowledge {
+func (k progress) addItem(d crdt.DVVS) progress {
 	var carry uint64
 	for _, dot := range d.Context() {
 		k.Newest = max(k.Newest, dot.Time)
@@ -67,7 +67,7 @@ func (k knowledge) plus(d crdt.DVVS) knowledge {
 	return k
 }
 
-func (k knowledge) minus(d crdt.DVVS) knowledge {
+func (k progress) removeItem(d crdt.DVVS) progress {
 	var borrow uint64
 	for _, dot := range d.Context() {
 		k.Low, borrow = bits.Sub64(k.Low, dot.Time, 0)
@@ -76,46 +76,46 @@ func (k knowledge) minus(d crdt.DVVS) knowledge {
 	return k
 }
 
-func (k knowledge) less(o knowledge) bool {
+func (k progress) less(o progress) bool {
 	return cmp.Or(cmp.Compare(k.Newest, o.Newest), cmp.Compare(k.High, o.High), cmp.Compare(k.Low, o.Low)) < 0
 }
 
-// sameItems reports whether the present items are the same.
-func (k knowledge) sameItems(o knowledge) bool { return k.High == o.High && k.Low == o.Low }
+// sameItems reports whether two progress values describe the same set of current items.
+func (k progress) sameItems(o progress) bool { return k.High == o.High && k.Low == o.Low }
 
-// empty reports whether there are no items.
-func (k knowledge) empty() bool { return k.sameItems(knowledge{}) }
+// isEmpty reports whether the replica has no items under the partition key.
+func (k progress) isEmpty() bool { return k.sameItems(progress{}) }
 
-// count is one replica's count of a partition key.
-type count struct {
-	// At orders the counts of a replica: the timestamp at which this one was sent to the index. In the
-	// replica's own record it distinguishes states.
-	At     uint64    `cbor:"1,keyasint"`
-	Known  knowledge `cbor:"2,keyasint"`
-	Counts Counts    `cbor:"3,keyasint"`
+// replicaCount is one replica's statistics for a partition key.
+type replicaCount struct {
+	// At orders the successive counts of a replica. In an index row it is the timestamp at which the count
+	// was sent. In the replica's local record it serves as a version number.
+	At       uint64   `cbor:"1,keyasint"`
+	Progress progress `cbor:"2,keyasint"`
+	Counts   Counts   `cbor:"3,keyasint"`
 	// SortKeyBytes is the total length of the sort keys of the live items, which quotas charge.
 	SortKeyBytes int64 `cbor:"4,keyasint,omitempty"`
 }
 
 // addItem adds an item to the totals, or subtracts it if sign is -1.
-func (c *count) addItem(sort []byte, state crdt.DVVS, sign int64) {
+func (c *replicaCount) addItem(sort []byte, state crdt.DVVS, sign int64) {
 	item := countsOf(state)
-	c.Counts = c.Counts.plus(item, sign)
+	c.Counts = c.Counts.addSigned(item, sign)
 	c.SortKeyBytes += sign * item.Entries * int64(len(sort))
 }
 
-// Join returns the later of two counts of one replica. No correct replica makes two of one time; if it
-// happens, the greater numbers win, so that replicas agree.
-func (c count) Join(o count) count {
-	if o.At > c.At || o.At == c.At && c.before(o) {
+// Join returns the later of two counts from the same replica. A correct replica never produces two counts
+// with the same time; if it does, the greater numbers win, so that the index still converges.
+func (c replicaCount) Join(o replicaCount) replicaCount {
+	if o.At > c.At || o.At == c.At && c.lessThan(o) {
 		return o
 	}
 	return c
 }
 
-func (c count) before(o count) bool {
-	if c.Known != o.Known {
-		return c.Known.less(o.Known)
+func (c replicaCount) lessThan(o replicaCount) bool {
+	if c.Progress != o.Progress {
+		return c.Progress.less(o.Progress)
 	}
 	a, b := c.Counts, o.Counts
 	switch {
@@ -131,59 +131,61 @@ func (c count) before(o count) bool {
 	return c.SortKeyBytes < o.SortKeyBytes
 }
 
-// indexRow is stored under bucket, partition key. It has each replica's count.
+// indexRow is a row of the index table, holding each replica's count for one K2V partition key. Its table
+// partition key is the bucket ID, and its sort key is the K2V partition key.
 type indexRow struct {
-	Replicas crdt.Map[rt.NodeID, count] `cbor:"1,keyasint"`
+	Replicas crdt.Map[rt.NodeID, replicaCount] `cbor:"1,keyasint"`
 }
 
 // Join implements crdt.Lattice.
 func (r indexRow) Join(o indexRow) indexRow { return indexRow{r.Replicas.Join(o.Replicas)} }
 
-// counts returns the counts of the current replica that has seen the most. Former replicas do not count: one
-// may have a write that was never acknowledged. They are used only while no current replica has sent a count.
-func (r indexRow) counts(replicas []rt.NodeID) Counts { return r.bestCount(replicas).Counts }
+// bestCounts returns the statistics from the most up-to-date of the current replicas. A former replica may
+// have a write that was never acknowledged, so its count is used only until a current replica has reported.
+func (r indexRow) bestCounts(replicas []rt.NodeID) Counts { return r.bestCount(replicas).Counts }
 
-// bestCount returns the column that counts uses. Without replicas, all columns compete.
-func (r indexRow) bestCount(replicas []rt.NodeID) (best count) {
+// bestCount returns the count with the greatest progress, preferring the given replicas. If replicas is
+// empty, all counts are considered.
+func (r indexRow) bestCount(replicas []rt.NodeID) (best replicaCount) {
 	for _, present := range []bool{true, false} {
 		for id, c := range r.Replicas.All() {
-			if slices.Contains(replicas, id) == present && best.Known.less(c.Known) {
+			if slices.Contains(replicas, id) == present && best.Progress.less(c.Progress) {
 				best = c
 			}
 		}
-		if best != (count{}) {
+		if best != (replicaCount{}) {
 			break
 		}
 	}
 	return best
 }
 
-// Local records of this package. A dirty one says that a count was not sent to the index yet.
+// Key prefixes of node-local records. A dirty record marks a count that has not been sent to the index yet.
 var (
 	prefixCount = []byte("\x01k2v/count/")
 	prefixDirty = []byte("\x01k2v/dirty/")
 )
 
-// localCount is this replica's own count.
+// localCount is the node-local record of this replica's count for a partition key.
 type localCount struct {
-	PK    string `cbor:"1,keyasint"`
-	Count count  `cbor:"2,keyasint"`
+	PK    string       `cbor:"1,keyasint"`
+	Count replicaCount `cbor:"2,keyasint"`
 }
 
-func under(prefix, pk []byte) []byte { return append(append([]byte(nil), prefix...), pk...) }
+func prefixedKey(prefix, pk []byte) []byte { return append(append([]byte(nil), prefix...), pk...) }
 
-// onMerge updates the count for a merged item, and notifies polls.
+// onMerge updates the local count and the journal after an item was merged, and notifies waiting polls.
 func (s *Store) onMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
 	var before crdt.DVVS
 	if old != nil {
 		before = old.State
 	}
-	if !joined.State.Context().Newer(before.Context()) && countsOf(before) == countsOf(joined.State) {
+	if !joined.State.Context().NewerThan(before.Context()) && countsOf(before) == countsOf(joined.State) {
 		return nil
 	}
-	tx.After(func() { s.changed(at) })
+	tx.AfterCommit(func() { s.notifyWatchers(at) })
 	records := tx.Records()
-	key := under(prefixCount, at.PK)
+	key := prefixedKey(prefixCount, at.PK)
 	var local localCount
 	if raw := records.Get(key); raw != nil {
 		var err error
@@ -193,87 +195,89 @@ func (s *Store) onMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined
 	}
 	c := &local.Count
 	local.PK = joined.PK
-	c.Known = c.Known.minus(before).plus(joined.State)
+	c.Progress = c.Progress.removeItem(before).addItem(joined.State)
 	c.addItem(at.Sort, before, -1)
 	c.addItem(at.Sort, joined.State, 1)
 	last := c.At
-	err := local.publish(records, at.PK, s.millis())
-	s.journal.add(at, last, c.At)
+	err := local.putDirty(records, at.PK, s.nowMillis())
+	s.journal.recordChange(at, last, c.At)
 	return err
 }
 
-// publish stores a count and marks it dirty, so that it is sent to the index.
-func (local *localCount) publish(records kv.Writer, pk []byte, now uint64) error {
+// putDirty stores the count with a new version and marks it dirty, so that it is sent to the index.
+func (local *localCount) putDirty(records kv.Writer, pk []byte, now uint64) error {
 	local.Count.At = max(local.Count.At+1, now)
-	records.Put(under(prefixDirty, pk), binary.BigEndian.AppendUint64(nil, local.Count.At))
+	records.Put(prefixedKey(prefixDirty, pk), binary.BigEndian.AppendUint64(nil, local.Count.At))
 	return local.put(records, pk)
 }
 
-// onRepair updates the count for a repaired item. Its former value is lost, so all items of the partition key
-// are counted again.
-func (s *Store) onRepair(tx *replica.Tx, at replica.Address, is *itemRow) error {
-	local, err := s.rows.recount(tx, at.PK)
+// onRepair updates the local count after an unreadable item was repaired. The item's previous content is
+// unknown, so all items of the partition key are recounted.
+func (s *Store) onRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) error {
+	local, err := s.rows.recountItems(tx, at.PK)
 	if err != nil {
 		return err
 	}
-	if is != nil {
-		local.PK = is.PK
+	if repaired != nil {
+		local.PK = repaired.PK
 	}
-	if local.PK == "" { // no count includes it
+	if local.PK == "" { // the item was never counted
 		return nil
 	}
-	tx.After(func() { s.changed(at) })
-	return local.publish(tx.Records(), at.PK, s.millis())
+	tx.AfterCommit(func() { s.notifyWatchers(at) })
+	return local.putDirty(tx.Records(), at.PK, s.nowMillis())
 }
 
-// recount counts the readable items of a partition key. Unreadable ones are counted when they are repaired.
-func (r *Rows) recount(tx *replica.Tx, pk []byte) (local localCount, err error) {
-	if raw := tx.Records().Get(under(prefixCount, pk)); raw != nil {
+// recountItems recomputes the count of a partition key from its readable items. Unreadable items are counted
+// when they are repaired.
+func (r *Rows) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
+	if raw := tx.Records().Get(prefixedKey(prefixCount, pk)); raw != nil {
 		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
 			return local, err
 		}
 	}
 	c := &local.Count
-	*c = count{At: c.At, Known: knowledge{Newest: c.Known.Newest}}
+	*c = replicaCount{At: c.At, Progress: progress{Newest: c.Progress.Newest}}
 	err = r.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
-		c.Known = c.Known.plus(v.State)
+		c.Progress = c.Progress.addItem(v.State)
 		c.addItem(sort, v.State, 1)
 		return true
 	})
 	return local, err
 }
 
-// onMove updates the count for an item that moved to other nodes. It sends nothing to the index until no
-// items are left: the new replicas count them.
-func (r *Rows) onMove(tx *replica.Tx, at replica.Address, was itemRow) error {
+// onMove updates the local count after an item has moved to other nodes. The count is sent to the index only
+// once no items remain, because the new replicas report the moved items.
+func (r *Rows) onMove(tx *replica.Tx, at replica.Address, old itemRow) error {
 	records := tx.Records()
-	records.Delete(under(prefixDirty, at.PK))
-	local, ok, err := r.countDown(tx, at, was)
-	if !ok || err != nil || !local.Count.Known.empty() {
+	records.Delete(prefixedKey(prefixDirty, at.PK))
+	local, ok, err := r.subtractItem(tx, at, old)
+	if !ok || err != nil || !local.Count.Progress.isEmpty() {
 		return err
 	}
-	local.Count.Known = knowledge{}
-	return local.publish(records, at.PK, r.store.millis())
+	local.Count.Progress = progress{}
+	return local.putDirty(records, at.PK, r.store.nowMillis())
 }
 
-// onCollect updates the count for an item that was collected. The index is not updated if the item was
-// deleted here, since it did not count.
-func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was itemRow) error {
-	local, ok, err := r.countDown(tx, at, was)
+// onCollect updates the local count after an item was garbage collected. If the local item was a tombstone,
+// it did not contribute to the statistics, and the index needs no update.
+func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
+	local, ok, err := r.subtractItem(tx, at, old)
 	switch {
 	case !ok || err != nil:
 		return err
-	case countsOf(was.State) != Counts{}:
-		return local.publish(tx.Records(), at.PK, r.store.millis())
-	case local.Count.Known.empty() && tx.Records().Get(under(prefixDirty, at.PK)) == nil:
-		tx.Records().Delete(under(prefixCount, at.PK))
+	case countsOf(old.State) != Counts{}:
+		return local.putDirty(tx.Records(), at.PK, r.store.nowMillis())
+	case local.Count.Progress.isEmpty() && tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:
+		tx.Records().Delete(prefixedKey(prefixCount, at.PK))
 	}
 	return nil
 }
 
-// countDown removes an item from the count of its partition key; ok is false if there is no count.
-func (r *Rows) countDown(tx *replica.Tx, at replica.Address, was itemRow) (local localCount, ok bool, err error) {
-	records, key := tx.Records(), under(prefixCount, at.PK)
+// subtractItem removes an item from the local count of its partition key. ok is false if there is no count
+// record.
+func (r *Rows) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
+	records, key := tx.Records(), prefixedKey(prefixCount, at.PK)
 	raw := records.Get(key)
 	if raw == nil {
 		return local, false, nil
@@ -282,10 +286,10 @@ func (r *Rows) countDown(tx *replica.Tx, at replica.Address, was itemRow) (local
 		return local, false, err
 	}
 	c := &local.Count
-	if len(was.State.Context()) > 0 || was.Decided != (replica.Ballot{}) {
-		c.Known = c.Known.minus(was.State)
-		c.addItem(at.Sort, was.State, -1)
-	} else if local, err = r.recount(tx, at.PK); err != nil { // the item was unreadable
+	if len(old.State.Context()) > 0 || old.Decided != (replica.Ballot{}) {
+		c.Progress = c.Progress.removeItem(old.State)
+		c.addItem(at.Sort, old.State, -1)
+	} else if local, err = r.recountItems(tx, at.PK); err != nil { // the item was unreadable
 		return local, false, err
 	}
 	return local, true, local.put(records, at.PK)
@@ -294,22 +298,22 @@ func (r *Rows) countDown(tx *replica.Tx, at replica.Address, was itemRow) (local
 func (local localCount) put(records kv.Writer, pk []byte) error {
 	sealed, err := codec.Seal(kindCount, 1, local)
 	if err == nil {
-		records.Put(under(prefixCount, pk), sealed)
+		records.Put(prefixedKey(prefixCount, pk), sealed)
 	}
 	return err
 }
 
-// Limits of the index's background work.
+// Settings of the background index updates.
 const (
-	// indexEvery is how often counts are sent to the index.
-	indexEvery = time.Second
-	// indexPass is how many counts one pass sends.
-	indexPass = 1000
+	// indexFlushInterval is how often changed counts are sent to the index.
+	indexFlushInterval = time.Second
+	// indexPageSize is the number of dirty counts that are read and sent at a time.
+	indexPageSize = 1000
 )
 
-// runIndex sends changed counts to the index, in passes of one row batch per bucket.
+// runIndex periodically sends changed counts to the index, until ctx ends.
 func (s *Store) runIndex(ctx context.Context) error {
-	for s.env.Sleep(ctx, indexEvery) == nil {
+	for s.env.Sleep(ctx, indexFlushInterval) == nil {
 		if err := s.FlushIndex(ctx); err != nil {
 			s.env.Debug("the k2v index is not updated yet", "err", err)
 		}
@@ -317,11 +321,11 @@ func (s *Store) runIndex(ctx context.Context) error {
 	return nil
 }
 
-// FlushIndex sends all changed counts of this node to the index. Counts that cannot be sent, because a
-// bucket's index has no quorum, do not delay the others.
+// FlushIndex sends all of this node's changed counts to the index. A bucket whose index has no quorum does
+// not block the counts of other buckets.
 func (s *Store) FlushIndex(ctx context.Context) (failed error) {
 	for from := prefixDirty; from != nil; {
-		next, err := s.indexPass(ctx, from)
+		next, err := s.flushIndexPage(ctx, from)
 		if failed = cmp.Or(failed, err); ctx.Err() != nil {
 			return cmp.Or(failed, ctx.Err())
 		}
@@ -335,19 +339,19 @@ type dirtyCount struct {
 	local localCount
 }
 
-// indexPass sends a page of dirty counts, from a key on. next is the start of the next page, nil if there is
-// none. Counts that could not be sent stay dirty.
-func (s *Store) indexPass(ctx context.Context, from []byte) (next []byte, err error) {
+// flushIndexPage sends one page of dirty counts, starting at the key from, in one batch per bucket. next is
+// the start of the following page, or nil. Counts that could not be sent stay dirty.
+func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, err error) {
 	var dirty []dirtyCount
 	err = s.store.View(func(r kv.Reader) (err error) {
 		var pks [][]byte
-		r.Ascend(from, under(prefixDirty[:len(prefixDirty)-1], []byte{'/' + 1}),
+		r.Ascend(from, prefixedKey(prefixDirty[:len(prefixDirty)-1], []byte{'/' + 1}),
 			func(k, _ []byte) bool {
 				pks = append(pks, append([]byte(nil), k[len(prefixDirty):]...))
-				return len(pks) < indexPass
+				return len(pks) < indexPageSize
 			})
 		for _, pk := range pks {
-			local, err := codec.Load[localCount](r.Get(under(prefixCount, pk)), kindCount)
+			local, err := codec.Load[localCount](r.Get(prefixedKey(prefixCount, pk)), kindCount)
 			if err != nil {
 				return err
 			}
@@ -358,8 +362,8 @@ func (s *Store) indexPass(ctx context.Context, from []byte) (next []byte, err er
 	if err != nil || len(dirty) == 0 {
 		return nil, err
 	}
-	if len(dirty) == indexPass {
-		next = append(under(prefixDirty, dirty[indexPass-1].pk), 0)
+	if len(dirty) == indexPageSize {
+		next = append(prefixedKey(prefixDirty, dirty[indexPageSize-1].pk), 0)
 	}
 	var failed []error
 	for rest := dirty; len(rest) > 0; {
@@ -382,7 +386,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		for _, d := range dirty {
 			c := d.local.Count
 			c.At = uint64(stamp)
-			v := indexRow{crdt.Map[rt.NodeID, count]{}.With(s.env.Self(), c)}
+			v := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.With(s.env.Self(), c)}
 			row, err := s.rows.index.Row([]byte(d.local.PK), v)
 			if err != nil {
 				return nil, err
@@ -398,7 +402,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 	}
 	return s.store.Update(ctx, func(w kv.Writer) error {
 		for _, d := range dirty {
-			key := under(prefixDirty, d.pk)
+			key := prefixedKey(prefixDirty, d.pk)
 			if raw := w.Get(key); len(raw) != 8 || binary.BigEndian.Uint64(raw) != d.local.Count.At {
 				continue
 			}
@@ -411,45 +415,47 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 	})
 }
 
-// deleteEmpty deletes the count of a partition key without items, after the index has it.
+// deleteEmpty deletes the local count of a partition key if it has no items. The count must already have been
+// sent to the index.
 func deleteEmpty(w kv.Writer, pk []byte) error {
-	key := under(prefixCount, pk)
+	key := prefixedKey(prefixCount, pk)
 	local, err := codec.Load[localCount](w.Get(key), kindCount)
-	if err == nil && local.Count.Known.empty() {
+	if err == nil && local.Count.Progress.isEmpty() {
 		w.Delete(key)
 	}
 	return err
 }
 
-// Partition is an entry of the index.
+// Partition is an entry of the index: a partition key and its statistics.
 type Partition struct {
 	PK     string
 	Counts Counts
 }
 
-// PartitionPage is a page of the index. More says that there are more entries; Next is the first of them.
+// PartitionPage is a page of the index. If More is set, Next is the first partition key of the following
+// page.
 type PartitionPage struct {
 	Partitions []Partition
 	More       bool
 	Next       string
 }
 
-// ReadIndex lists the partition keys that have live items. Counts follow the items within seconds.
+// ReadIndex lists the partition keys that have live items. The counts may lag the items by seconds.
 //
 // Errors: ErrInvalid, *quorum.Error.
 func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r Range) (page PartitionPage, err error) {
 	left := AnswerMax
-	err = walk(ctx, s, s.rows.index, b[:], "k2v index of bucket "+b.String(), r,
+	err = walkRange(ctx, s, s.rows.index, b[:], "k2v index of bucket "+b.String(), r,
 		func(sort []byte, row indexRow) (bool, error) {
 			view, err := s.topology.View(layout.PrefixOf(itemPK(b, string(sort))))
 			if err != nil {
 				return false, err
 			}
-			c := row.counts(view.Targets())
+			c := row.bestCounts(view.Targets())
 			if c.Entries <= 0 {
 				return true, nil
 			}
-			if left -= itemOverhead + len(sort); left < 0 || r.full(len(page.Partitions)) {
+			if left -= itemOverhead + len(sort); left < 0 || r.limitReached(len(page.Partitions)) {
 				page.More, page.Next = true, string(sort)
 				return false, nil
 			}

@@ -7,20 +7,20 @@ import (
 	"granary/core/rt"
 )
 
-// The index shows the counts of the current replicas. A former one may keep a write for ever that no other
-// replica has. Its count is used only while no current replica has sent one.
+// The index reports the counts of the current replicas. A former replica may permanently keep a write that no
+// other replica has, so its count is used only until a current replica has reported.
 func TestIndexOfFormerReplicas(t *testing.T) {
-	saw := func(low uint64, entries int64) count {
-		return count{At: 1, Known: knowledge{Low: low}, Counts: Counts{Entries: entries}}
+	saw := func(low uint64, entries int64) replicaCount {
+		return replicaCount{At: 1, Progress: progress{Low: low}, Counts: Counts{Entries: entries}}
 	}
 	behind, present, former := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
-	row := indexRow{crdt.Map[rt.NodeID, count]{}.With(behind, saw(5, 1)).With(present, saw(6, 2)).
+	row := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.With(behind, saw(5, 1)).With(present, saw(6, 2)).
 		With(former, saw(7, 3))}
 	for _, c := range []struct {
 		replicas []rt.NodeID
 		want     int64
 	}{{[]rt.NodeID{behind, present}, 2}, {[]rt.NodeID{behind}, 1}, {[]rt.NodeID{{4}}, 3}} {
-		if got := row.counts(c.replicas).Entries; got != c.want {
+		if got := row.bestCounts(c.replicas).Entries; got != c.want {
 			t.Errorf("replicas %v: %d entries, want %d", c.replicas, got, c.want)
 		}
 	}

@@ -10,62 +10,63 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// journalMax bounds each of the two generations of a journal, in bytes.
+// journalMax limits the size of each of the journal's two generations, in bytes.
 const journalMax = 2 << 20
 
-// journal has the latest changes of a replica's items, in memory. So a poll reads the items that have changed
-// since its last look, not its whole range. It only saves work: without it the range is read.
+// journal is an in-memory log of the recent changes to a replica's items. It lets a poll read only the items
+// that changed since its last request, instead of scanning its whole range. It is purely an optimization.
 //
-// Each change gives its partition key a new version: the time in its count. The version is stored in the same
-// transaction, and the journal links it to the one before.
+// Each change gives its partition key a new version, the At field of the local count, which is stored in the
+// same transaction. The journal links each version to its predecessor.
 type journal struct {
 	lock     rt.Locker
-	run      uint64 // random: versions from before a restart may have been rolled back
-	new, old map[version]change
-	size     int // of new
+	epoch    uint64 // random per process, because versions from before a restart may have been rolled back
+	new, old map[journalKey]journalEntry
+	size     int // size of the new generation in bytes
 }
 
-type version struct {
+type journalKey struct {
 	pk [itemPKLen]byte
 	at uint64
 }
 
-type change struct {
+type journalEntry struct {
 	sort   string
 	before uint64
 }
 
-// cursor says that a replica has returned all items of a range, as they were at a version.
+// cursor records that a replica has returned all items of a range as of a version of the partition key.
 type cursor struct {
 	_     struct{} `cbor:",toarray"`
 	Actor uint64
-	Scope uint64 // a hash of the range, and of the replica's run
+	Scope uint64 // hash of the range and of the journal's epoch
 	At    uint64
 }
 
-// cursorsMax bounds the cursors of a marker.
+// cursorsMax limits the number of cursors in a marker.
 const cursorsMax = 8
 
 func newJournal(env rt.Env) *journal {
-	return &journal{lock: env.NewLock(), run: env.Rand("k2v journal").Uint64(), new: map[version]change{}}
+	return &journal{lock: env.NewLock(), epoch: env.Rand("k2v journal").Uint64(), new: map[journalKey]journalEntry{}}
 }
 
-// add notes a change, in its transaction. If that fails, no version leads to the entry.
-func (j *journal) add(at replica.Address, before, after uint64) {
+// recordChange adds a journal entry from within the change's transaction. If the transaction fails, no stored
+// version refers to the entry.
+func (j *journal) recordChange(at replica.Address, before, after uint64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.size += 2*itemPKLen + len(at.Sort); j.size > journalMax {
-		j.new, j.old, j.size = map[version]change{}, j.new, 0
+		j.new, j.old, j.size = map[journalKey]journalEntry{}, j.new, 0
 	}
-	j.new[version{[itemPKLen]byte(at.PK), after}] = change{string(at.Sort), before}
+	j.new[journalKey{[itemPKLen]byte(at.PK), after}] = journalEntry{string(at.Sort), before}
 }
 
-// between returns the sort keys that changed from one version to another, ordered; ok is false if the journal
-// does not know them all.
-func (j *journal) between(pk []byte, from, to uint64) (sorts []string, ok bool) {
+// changedKeys returns the sorted keys of the items that changed between two versions of a partition key. ok
+// is false if the journal does not cover the whole interval.
+func (j *journal) changedKeys(pk []byte, from, to uint64) (sorts []string, ok bool) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	for v := (version{[itemPKLen]byte(pk), to}); v.at != from; {
+	for v := (journalKey{[itemPKLen]byte(pk), to}); v.at != from; {
 		c, ok := j.new[v]
 		if !ok {
 			c, ok = j.old[v]
@@ -79,29 +80,31 @@ func (j *journal) between(pk []byte, from, to uint64) (sorts []string, ok bool) 
 	return slices.Compact(sorts), true
 }
 
-// cursorOf returns the cursor of a complete answer from a transaction; one with At 0 if there is none.
-func (s *Store) cursorOf(r *replica.Reader, req *newsRequest) cursor {
+// cursorOf returns the cursor for a complete answer read from r. Its At field is 0 if the partition key has
+// no version.
+func (s *Store) cursorOf(r *replica.Reader, req *changesRequest) cursor {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.run, req.PK, req.Prefix, req.Start, req.End)
-	local, _ := codec.Load[localCount](r.Records().Get(under(prefixCount, req.PK)), kindCount) // none: 0
+	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.epoch, req.PK, req.Prefix, req.Start, req.End)
+	// a missing record yields version 0
+	local, _ := codec.Load[localCount](r.Records().Get(prefixedKey(prefixCount, req.PK)), kindCount)
 	return cursor{Actor: s.actor, Scope: h.Sum64(), At: local.Count.At}
 }
 
-// eachCandidate calls f for the rows of a range that may be new to the request's marker, until it returns
-// false. now is the present cursor.
-func (s *Store) eachCandidate(r *replica.Reader, req *newsRequest, now cursor, f func(replica.Row) bool) error {
+// eachCandidate calls f for the rows in the request's range that its marker may not cover, until f returns
+// false. It uses the journal if possible, and otherwise scans the range. now is the replica's current cursor.
+func (s *Store) eachCandidate(r *replica.Reader, req *changesRequest, now cursor, f func(replica.Row) bool) error {
 	within := Range{Prefix: req.Prefix, Start: req.Start, End: req.End}
 	var sorts []string
 	i := slices.IndexFunc(req.Marker.Cursors, func(c cursor) bool { return c.Scope == now.Scope })
 	known := i >= 0 && now.At != 0
 	if known {
-		sorts, known = s.journal.between(req.PK, req.Marker.Cursors[i].At, now.At)
+		sorts, known = s.journal.changedKeys(req.PK, req.Marker.Cursors[i].At, now.At)
 	}
 	if !known {
-		start, end := within.bounds()
+		start, end := within.keyBounds()
 		return s.rows.items.ScanRows(r, start, end, f)
 	}
-	for _, sk := range slices.DeleteFunc(sorts, func(sk string) bool { return !within.holds(sk) }) {
+	for _, sk := range slices.DeleteFunc(sorts, func(sk string) bool { return !within.containsKey(sk) }) {
 		if row, ok, err := s.rows.items.GetRow(r, []byte(sk)); err != nil || ok && !f(row) {
 			return err
 		}
@@ -109,7 +112,8 @@ func (s *Store) eachCandidate(r *replica.Reader, req *newsRequest, now cursor, f
 	return nil
 }
 
-// withCursor returns cursors with a newer one of its replica. The oldest goes if they are too many.
+// withCursor returns cursors with c replacing any earlier cursor of the same replica. If there are too many,
+// the oldest is dropped.
 func withCursor(cursors []cursor, c cursor) []cursor {
 	if c.At == 0 {
 		return cursors

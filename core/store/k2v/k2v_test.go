@@ -60,8 +60,7 @@ func drawMarker(t *rapid.T) marker {
 	return marker{}.join(marker{Clock: drawContext(t, "clock"), Items: items})
 }
 
-// TestMarkerForm: markers have a canonical form, which survives the wire, and name no item that the clock
-// covers.
+// Markers have a canonical form, which survives encoding and lists no item that the clock already covers.
 func TestMarkerForm(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawMarker(t), drawMarker(t)
@@ -79,7 +78,7 @@ func TestMarkerForm(t *testing.T) {
 				t.Fatalf("%+v came back as %+v, %v", m, back, err)
 			}
 			for _, item := range m.Items {
-				if !item.Seen.Newer(m.Clock) {
+				if !item.Seen.NewerThan(m.Clock) {
 					t.Fatalf("names %+v, which the clock covers: %+v", item, m)
 				}
 			}
@@ -93,9 +92,8 @@ func TestMarkerForm(t *testing.T) {
 	})
 }
 
-// TestMarkerMisses: a client that follows markers, of complete and incomplete answers, gets the last state of
-// every item.
-func TestMarkerMisses(t *testing.T) {
+// A client that follows the markers of complete and truncated answers receives the final state of every item.
+func TestMarkerMissesNoChange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var nodes [3]map[string]crdt.DVVS
 		var clocks [3]uint64
@@ -109,16 +107,16 @@ func TestMarkerMisses(t *testing.T) {
 				page := newPage(uint64(n+1), m, limit) // each row has one byte
 				for _, sk := range sortedKeys(nodes[n]) {
 					if c := nodes[n][sk].Context(); m.isNew(sk, c) {
-						page.add(replica.Row{Sort: []byte(sk)}, c)
+						page.addRow(replica.Row{Sort: []byte(sk)}, c)
 					}
 				}
 				var news []seenItem
-				for _, row := range page.close() {
+				for _, row := range page.sortedRows() {
 					sk := string(row.Sort)
 					news, seen[sk] = append(news, seenItemOf(sk, nodes[n][sk].Context())),
 						seen[sk].Join(nodes[n][sk].Context())
 				}
-				next = next.join(m.mark(uint64(n+1), news, page.upto))
+				next = next.join(m.withAnswer(uint64(n+1), news, page.upto))
 			}
 			m = next
 		}
@@ -141,7 +139,7 @@ func TestMarkerMisses(t *testing.T) {
 		}
 		for n := range nodes {
 			for sk, d := range nodes[n] {
-				if d.Context().Newer(seen[sk]) {
+				if d.Context().NewerThan(seen[sk]) {
 					t.Fatalf("%q is in %v at node %d, told was %v", sk, d.Context(), n, seen[sk])
 				}
 			}
@@ -192,7 +190,7 @@ func TestRangeBounds(t *testing.T) {
 			} else {
 				want = want && k >= r.Start && (r.End == "" || k < r.End)
 			}
-			if got := r.holds(k); got != want {
+			if got := r.containsKey(k); got != want {
 				t.Fatalf("%+v holds %q: %v", r, k, got)
 			}
 		}
@@ -204,9 +202,9 @@ func TestIndexLaws(t *testing.T) {
 		var r indexRow
 		for n := range 3 {
 			if rapid.Bool().Draw(t, "there") {
-				c := count{At: rapid.Uint64Max(2).Draw(t, "at"),
-					Known:  knowledge{Low: rapid.Uint64Max(2).Draw(t, "known")},
-					Counts: Counts{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))}}
+				c := replicaCount{At: rapid.Uint64Max(2).Draw(t, "at"),
+					Progress: progress{Low: rapid.Uint64Max(2).Draw(t, "known")},
+					Counts:   Counts{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))}}
 				r.Replicas = r.Replicas.With(rt.NodeID{byte(n)}, c)
 			}
 		}
@@ -214,17 +212,17 @@ func TestIndexLaws(t *testing.T) {
 	}))
 }
 
-// TestKnowledge: the sum carries and borrows beyond 64 bits.
-func TestKnowledge(t *testing.T) {
+// The sum in a progress value carries and borrows beyond 64 bits.
+func TestProgressCarry(t *testing.T) {
 	d := crdt.DVVS{}
 	d, _ = d.Write(1, 1<<63, nil, crdt.DVVSValue{})
-	k := knowledge{}.plus(d).plus(d).plus(d)
-	if k.High != 1 || !(knowledge{}).plus(d).less(k) || !k.minus(d).minus(d).minus(d).empty() {
+	k := progress{}.addItem(d).addItem(d).addItem(d)
+	if k.High != 1 || !(progress{}).addItem(d).less(k) || !k.removeItem(d).removeItem(d).removeItem(d).isEmpty() {
 		t.Errorf("three times %v is %+v", d.Context(), k)
 	}
 }
 
-func TestSplit(t *testing.T) {
+func TestSplitIntoMessages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var parts []mergePart
 		var want []string
@@ -238,7 +236,7 @@ func TestSplit(t *testing.T) {
 			parts = append(parts, part)
 		}
 		var got []string
-		for _, c := range split(parts) {
+		for _, c := range splitIntoMessages(parts) {
 			n := 0
 			for _, p := range c.Parts {
 				for _, row := range p.Rows {
@@ -290,12 +288,13 @@ func FuzzMarker(f *testing.F) {
 	})
 }
 
-// TestJournal: it leads from a version to a later one, past failed transactions, and knows where it ends.
+// The journal returns the changes between two versions, skips failed transactions, and reports intervals that
+// it does not cover.
 func TestJournal(t *testing.T) {
-	j := &journal{lock: new(sync.Mutex), new: map[version]change{}}
+	j := &journal{lock: new(sync.Mutex), new: map[journalKey]journalEntry{}}
 	pk, other := itemPK(bucket.BucketID{}, "a"), itemPK(bucket.BucketID{}, "b")
 	add := func(pk []byte, sk string, before, after uint64) {
-		j.add(replica.Address{PK: pk, Sort: []byte(sk)}, before, after)
+		j.recordChange(replica.Address{PK: pk, Sort: []byte(sk)}, before, after)
 	}
 	add(pk, "y", 1, 2)
 	add(pk, "failed", 2, 3)
@@ -305,14 +304,14 @@ func TestJournal(t *testing.T) {
 	for versions, want := range map[[2]uint64]string{{1, 5}: "[x y] true", {4, 5}: "[y] true",
 		{9, 9}: "[] true",
 		{0, 5}: "[] false", {3, 5}: "[] false", {5, 6}: "[] false", {5, 4}: "[] false"} {
-		if got := fmt.Sprint(j.between(pk, versions[0], versions[1])); got != want {
+		if got := fmt.Sprint(j.changedKeys(pk, versions[0], versions[1])); got != want {
 			t.Errorf("versions %v: %s, want %s", versions, got, want)
 		}
 	}
 	for at := range uint64(2 * journalMax / 1000) {
 		add(other, strings.Repeat("k", 1000), at, at+1)
 	}
-	if _, ok := j.between(pk, 4, 5); ok {
+	if _, ok := j.changedKeys(pk, 4, 5); ok {
 		t.Error("the journal keeps more than its bound")
 	}
 }

@@ -17,21 +17,21 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// handleStore writes values at this node and then at a write quorum.
+// handleStore writes values on this replica and then replicates them to a write quorum.
 //
-// Errors: one of a registered kind if nothing was written; else of no kind.
+// Errors: an error with a registered RPC kind only if nothing was written; otherwise an error without a kind.
 func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest) (*storeResponse, error) {
 	if len(req.Writes) == 0 || len(req.Writes) > BatchMax {
 		return nil, fmt.Errorf("batch of %d writes: %w", len(req.Writes), rpc.ErrMalformed)
 	}
-	resp := &storeResponse{Written: make([]written, len(req.Writes))}
+	resp := &storeResponse{Written: make([]writeResult, len(req.Writes))}
 	var parts []mergePart
-	// This node plans the write, so its own fence may refuse it.
+	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
-	err := quorum.Planned(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.Failure, error) {
-		err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
-			l := &local{Store: s, rows: rows}
-			parts, err = l.write(req.Writes, resp.Written)
+	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.Failure, error) {
+		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+			l := &localWriter{Store: s, rows: rows}
+			parts, err = l.applyWrites(req.Writes, resp.Written)
 			return err
 		})
 		return []quorum.Failure{{Node: s.env.Self(), Err: err}}, err
@@ -42,26 +42,26 @@ func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest)
 	if s.env.Buggify("k2v write stays local for long", 0.02) {
 		s.env.Sleep(ctx, replica.WriteTimeout/2)
 	}
-	if err := s.replicate(ctx, parts, req.subject()); err != nil {
+	if err := s.replicateItems(ctx, parts, req.subject()); err != nil {
 		return nil, errors.New(err.Error())
 	}
 	return resp, nil
 }
 
-// writers are the nodes that may write into the items of a view: those in sync. A node that is still
-// restoring its data does not know its own former writes, which the context that it returns would cover.
-func (s *Store) writers(view migration.View) []rt.NodeID {
+// eligibleWriters returns the nodes that may create new values in a view: the in-sync replicas. A node that
+// is still restoring its data lacks its own earlier writes, yet the context that it returns would cover them.
+func (s *Store) eligibleWriters(view migration.View) []rt.NodeID {
 	return view.ReadSet().Nodes
 }
 
-// checkReplica refuses a write that this node may not make. It returns the plan under which it may, and the
-// node's share of an item.
+// checkReplica returns an error unless this node may create values in the transaction's partition. Otherwise
+// it returns the layout plan and this replica's share of ItemMax.
 func (s *Store) checkReplica(tx *replica.Tx) (p migration.Plan, share int, err error) {
 	view, err := s.viewOf(tx.PK())
 	if err != nil {
 		return p, 0, err
 	}
-	nodes := s.writers(view)
+	nodes := s.eligibleWriters(view)
 	inSync, err := migration.AdmitWrite(s.env, tx.Records(), view.Plan())
 	switch {
 	case err != nil:
@@ -74,38 +74,38 @@ func (s *Store) checkReplica(tx *replica.Tx) (p migration.Plan, share int, err e
 	return view.Plan(), ItemMax / len(nodes), nil
 }
 
-// admit refuses writes into a bucket that is locked at this node. That includes writes that another replica
-// sends, since they count towards its write quorum.
-func (s *Store) admit(rows func([]byte) *replica.Tx, b bucket.BucketID) error {
+// checkWriteLock refuses writes to a bucket that is locked on this node. It also applies to writes replicated
+// from another node, because they count toward that node's write quorum.
+func (s *Store) checkWriteLock(rows func([]byte) *replica.Tx, b bucket.BucketID) error {
 	return s.rows.writeLocks.Admit(&rows(replica.GlobalPK()).Reader, b)
 }
 
-// local is a transaction that writes items on this node.
-type local struct {
+// localWriter applies a batch of writes to this replica's items in one transaction.
+type localWriter struct {
 	*Store
-	rows  func([]byte) *replica.Tx
-	now   uint64
-	seen  uint64 // the latest valid time in a token
-	items []*itemWrite
+	rows       func([]byte) *replica.Tx
+	now        uint64
+	tokenLimit uint64 // latest time that a causality token may contain
+	items      []*itemWrite
 }
 
-// itemWrite is an item that the transaction writes, once for all its writes.
+// itemWrite is the working state of one item during a transaction, shared by all writes to that item.
 type itemWrite struct {
-	pk      []byte
-	tx      *replica.Tx
-	plan    migration.Plan
-	share   int // of ItemMax, for each replica
-	keys    *wireWrite
-	state   crdt.DVVS
-	floor   uint64 // this replica has seen all writes of the item up to it
-	changed bool
+	pk        []byte
+	tx        *replica.Tx
+	plan      migration.Plan
+	share     int // this replica's share of ItemMax
+	keys      *wireWrite
+	state     crdt.DVVS
+	watermark uint64 // GC watermark, up to which this replica has seen all writes
+	changed   bool
 }
 
-// keyClock is the record of this node's latest write time.
+// keyClock is the key of the record that stores the time of this node's latest write.
 var keyClock = []byte("\x01k2v/clock")
 
-// write writes values, and returns the items to replicate.
-func (l *local) write(writes []wireWrite, done []written) ([]mergePart, error) {
+// applyWrites applies the writes, stores their results in done, and returns the items to replicate.
+func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]mergePart, error) {
 	index := map[string]*itemWrite{}
 	for i := range writes {
 		w := &writes[i]
@@ -114,7 +114,7 @@ func (l *local) write(writes []wireWrite, done []written) ([]mergePart, error) {
 		item := index[name]
 		if item == nil {
 			var err error
-			if item, err = l.open(pk, w); err != nil {
+			if item, err = l.loadItem(pk, w); err != nil {
 				return nil, err
 			}
 			index[name], l.items = item, append(l.items, item)
@@ -127,22 +127,23 @@ func (l *local) write(writes []wireWrite, done []written) ([]mergePart, error) {
 			return nil, err
 		}
 	}
-	// Each write moves the clock by a millisecond. At the horizon the other replicas would refuse all.
-	if l.now > timeOf(l.clock.Horizon().Add(-hlc.StoredMax/2)) {
-		return nil, errAhead
+	// Each write advances the clock by at least a millisecond. Stop well before the horizon, beyond which the
+	// other replicas would refuse every write.
+	if l.now > timeOf(l.clock.Horizon().AddVersion(-hlc.StoredSkewMax/2)) {
+		return nil, errClockAhead
 	}
 	l.items[0].tx.Records().Put(keyClock, binary.BigEndian.AppendUint64(nil, l.now))
-	return l.store()
+	return l.storeItems()
 }
 
-// open reads the item of a write, if this node may write it.
-func (l *local) open(pk []byte, w *wireWrite) (*itemWrite, error) {
+// loadItem checks that this node may perform a write, and reads the item.
+func (l *localWriter) loadItem(pk []byte, w *wireWrite) (*itemWrite, error) {
 	item := &itemWrite{pk: pk, tx: l.rows(pk), keys: w}
 	var err error
 	if item.plan, item.share, err = l.checkReplica(item.tx); err != nil {
-		return nil, err // a node that is no replica must not answer from its write lock
+		return nil, err // checked first: the write lock of a non-replica is not authoritative
 	}
-	if err := l.admit(l.rows, w.Bucket); err != nil {
+	if err := l.checkWriteLock(l.rows, w.Bucket); err != nil {
 		return nil, err
 	}
 	old, _, err := l.Store.rows.items.Get(&item.tx.Reader, []byte(w.SK))
@@ -150,12 +151,12 @@ func (l *local) open(pk []byte, w *wireWrite) (*itemWrite, error) {
 		return nil, err
 	}
 	item.state = old.State
-	item.floor, err = watermarkOf(item.tx)
+	item.watermark, err = watermarkOf(item.tx)
 	return item, err
 }
 
-// store stores the changed items, and returns all.
-func (l *local) store() (parts []mergePart, err error) {
+// storeItems stores the changed items, and returns the rows of all items of the batch for replication.
+func (l *localWriter) storeItems() (parts []mergePart, err error) {
 	index := map[string]int{}
 	for _, item := range l.items {
 		sk := []byte(item.keys.SK)
@@ -180,41 +181,41 @@ func (l *local) store() (parts []mergePart, err error) {
 	return parts, nil
 }
 
-// readClock sets the time above which this node writes. It is the maximum of the wall clock, its latest
-// write, and the timestamps that it has closed.
-func (l *local) readClock(tx *replica.Tx) {
-	l.now = l.millis()
+// readClock initializes the time that this node's new dots must exceed: the maximum of the wall clock, the
+// node's latest write, and its closed timestamps.
+func (l *localWriter) readClock(tx *replica.Tx) {
+	l.now = l.nowMillis()
 	raw := tx.Records().Get(keyClock)
 	if len(raw) == 8 {
 		l.now = max(l.now, binary.BigEndian.Uint64(raw))
 	}
 	l.now = max(l.now, timeOf(l.tables.ClosedMax()))
-	l.seen = max(l.now, l.latest())
+	l.tokenLimit = max(l.now, l.maxTokenTime())
 }
 
-// latest returns the latest time that a token may bring. It does not follow the times of writes, since a
-// token moves those.
-func (s *Store) latest() uint64 {
-	return max(s.millis(), timeOf(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
+// maxTokenTime returns the latest time that a causality token may contain. It does not depend on the times of
+// K2V writes, because tokens can advance those.
+func (s *Store) maxTokenTime() uint64 {
+	return max(s.nowMillis(), timeOf(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
 }
 
-// writeOne applies a write to its item.
-func (l *local) writeOne(item *itemWrite, w *wireWrite) (out written, err error) {
-	if item.state.Has(w.ID) {
+// writeOne applies a write to its item, unless the item already contains the write's ID.
+func (l *localWriter) writeOne(item *itemWrite, w *wireWrite) (out writeResult, err error) {
+	if item.state.HasWrite(w.ID) {
 		l.env.Sometimes("k2v write was there already", true)
-	} else if item.state, err = l.add(item, w); err != nil {
+	} else if item.state, err = l.addValue(item, w); err != nil {
 		return out, err
 	} else {
 		item.changed = true
 	}
-	return writtenIn(item.state, w.ID), nil
+	return writeResultOf(item.state, w.ID), nil
 }
 
-// writtenIn describes an item after the write with an id.
-func writtenIn(state crdt.DVVS, id crdt.WriteID) (out written) {
+// writeResultOf returns the result of the write with the given ID, based on the item's state after the write.
+func writeResultOf(state crdt.DVVS, id crdt.WriteID) (out writeResult) {
 	for _, v := range state.Dots {
 		if out.Only = v.ID == id; !out.Only {
-			return written{}
+			return writeResult{}
 		}
 	}
 	if out.Only {
@@ -223,47 +224,49 @@ func writtenIn(state crdt.DVVS, id crdt.WriteID) (out written) {
 	return out
 }
 
-// nodesMax bounds the nodes to which a token may bring the context of an item. Clients can invent nodes.
+// nodesMax limits the number of nodes to which causality tokens can grow an item's context, because clients
+// can forge node IDs.
 const nodesMax = 64
 
-// checkSeen refuses a token with a time that is after the latest one, and not in the item's context. It also
-// refuses one with too many new nodes.
-func checkSeen(token, item crdt.Context, latest uint64) error {
+// checkToken rejects a causality token with a time beyond both latest and the item's context, or with too
+// many unknown nodes.
+func checkToken(token, item crdt.Context, latest uint64) error {
 	nodes := len(item)
 	for _, d := range token {
 		known := slices.ContainsFunc(item, func(o crdt.Dot) bool { return o.Node == d.Node })
 		if !known && d.Time > item.At(d.Node) {
 			if nodes++; nodes > nodesMax {
-				return invalid("causality token: with it more than %d nodes have written the item", nodesMax)
+				return invalidf("causality token: with it more than %d nodes have written the item", nodesMax)
 			}
 		}
 		if d.Time > max(latest, item.At(d.Node)) {
-			return invalid("causality token: it names a time more than %v ahead; check the nodes' clocks",
+			return invalidf("causality token: it names a time more than %v ahead; check the nodes' clocks",
 				hlc.SkewMax)
 		}
 	}
 	return nil
 }
 
-// add checks a write against the item, and adds its value.
-func (l *local) add(item *itemWrite, w *wireWrite) (crdt.DVVS, error) {
+// addValue validates a write's causality token and size against the item, and returns the item's state with
+// the new value.
+func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error) {
 	state := item.state
-	if err := checkSeen(w.Seen, state.Context(), l.seen); err != nil {
+	if err := checkToken(w.Seen, state.Context(), l.tokenLimit); err != nil {
 		return state, err
 	}
 	next, t := state.Write(l.actor, l.now, w.Seen, crdt.DVVSValue{ID: w.ID, Deleted: w.Deleted,
 		Bytes: w.Bytes})
 	l.now = t
-	values, length := next.Own(l.actor)
+	values, length := next.UsageByNode(l.actor)
 	if size := length + values*valueOverhead; values > ValuesMax || size > item.share {
 		return state, fmt.Errorf("%w: %v would hold %d concurrent values of %d bytes of one "+
 			"replica; at most %d, and %d bytes; read it and write with its causality token", ErrFull, w.key(),
 			values, length, ValuesMax, item.share)
 	}
 	l.env.Sometimes("an item was written again after it was forgotten",
-		len(state.Entries) == 0 && item.floor > 0)
-	return next.Raise(item.floor), nil
+		len(state.Entries) == 0 && item.watermark > 0)
+	return next.RaiseFloor(item.watermark), nil
 }
 
-// valueOverhead is the approximate size of a value in a row besides its bytes.
+// valueOverhead is the approximate encoding overhead of a value in a row, in bytes.
 const valueOverhead = 48

@@ -13,7 +13,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// mergeRequest carries items from the replica that wrote them.
+// mergeRequest replicates items from the replica that wrote them to another replica.
 type mergeRequest struct {
 	Parts []mergePart    `cbor:"1,keyasint"`
 	Plan  migration.Plan `cbor:"2,keyasint,omitzero"`
@@ -22,38 +22,38 @@ type mergeRequest struct {
 type mergePart struct {
 	PK   []byte         `cbor:"1,keyasint"`
 	Rows []replica.Row  `cbor:"2,keyasint"`
-	plan migration.Plan // under which this node accepted its own writes of them
+	plan migration.Plan // plan under which this node accepted its own writes of the rows
 }
 
-// mergeResponse says that the items are stored.
+// mergeResponse acknowledges that the items are stored.
 type mergeResponse struct {
-	// Syncing says that the replica may lack acknowledged state: write locks of buckets, and layouts under
-	// which it refused writes.
+	// Syncing is set if the replica is not in sync, and so may be missing bucket write locks and layout
+	// fences.
 	Syncing bool `cbor:"1,keyasint,omitempty"`
 }
 
-// methodMerge goes from a replica to another one: it merges the items that the sender has written.
+// methodMerge goes from a replica to a peer: it merges the items that the sender has written.
 var methodMerge = rpc.NewMethod[mergeRequest, mergeResponse]("k2v.merge", rpc.Meta)
 
-// replicate sends items that this node has written to a write quorum of every live set of each.
-func (s *Store) replicate(ctx context.Context, parts []mergePart, subject string) error {
-	merges, err := s.merges(parts)
+// replicateItems sends items that this node has written to a write quorum of each of their live replica sets.
+func (s *Store) replicateItems(ctx context.Context, parts []mergePart, subject string) error {
+	merges, err := s.batchMerges(parts)
 	if err != nil {
 		return err
 	}
 	return rt.Each(ctx, s.env, "k2v merge", parallelMax, len(merges), func(ctx context.Context, i int) error {
-		return s.merge(ctx, merges[i], subject)
+		return s.sendMerge(ctx, merges[i], subject)
 	})
 }
 
-// mergeCall is a message and its replicas.
+// mergeCall is a mergeRequest together with the replicas to send it to.
 type mergeCall struct {
 	mergeRequest
 	view migration.View
 }
 
-// merges groups parts into messages: parts with the same replicas share a message.
-func (s *Store) merges(parts []mergePart) (all []*mergeCall, err error) {
+// batchMerges groups parts by replica set and splits each group into messages.
+func (s *Store) batchMerges(parts []mergePart) (all []*mergeCall, err error) {
 	var order []string
 	views, byPlace := map[string]migration.View{}, map[string][]mergePart{}
 	for _, p := range parts {
@@ -68,7 +68,7 @@ func (s *Store) merges(parts []mergePart) (all []*mergeCall, err error) {
 		byPlace[name] = append(byPlace[name], p)
 	}
 	for _, name := range order {
-		for _, req := range split(byPlace[name]) {
+		for _, req := range splitIntoMessages(byPlace[name]) {
 			req.Plan = views[name].Plan()
 			all = append(all, &mergeCall{req, views[name]})
 		}
@@ -76,8 +76,8 @@ func (s *Store) merges(parts []mergePart) (all []*mergeCall, err error) {
 	return all, nil
 }
 
-// split splits rows into messages of at most chunkMax.
-func split(parts []mergePart) (chunks []mergeRequest) {
+// splitIntoMessages distributes rows over merge requests of at most chunkMax bytes.
+func splitIntoMessages(parts []mergePart) (chunks []mergeRequest) {
 	size := chunkMax + 1
 	for _, p := range parts {
 		open := false
@@ -107,31 +107,32 @@ func (r *mergeRequest) size() (n int64) {
 	return n
 }
 
-// merge sends items to the other replicas. Replicas may refuse an old plan, so that it misses its quorum.
-// Then it learns the newer layout and sends each item to the sets that are live there.
-func (s *Store) merge(ctx context.Context, m *mergeCall, subject string) error {
-	tally := s.mergeAt(ctx, m.view, &m.mergeRequest)
-	if tally.Verdict(false) == quorum.Acked && quorum.InTime(s.env, ctx) {
+// sendMerge sends items to the other replicas and waits for a write quorum. If it misses the quorum because
+// replicas reject an outdated plan, it fetches the newer layout and sends each item to that layout's live
+// replica sets.
+func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) error {
+	tally := s.broadcastMerge(ctx, m.view, &m.mergeRequest)
+	if tally.Verdict(false) == quorum.Acked && quorum.BeforeDeadline(s.env, ctx) {
 		return nil
 	}
-	if s.replanned(ctx, m, tally) {
-		return s.replicate(ctx, m.Parts, subject)
+	if s.learnNewerLayout(ctx, m, tally) {
+		return s.replicateItems(ctx, m.Parts, subject)
 	}
-	s.quorum.Missed("k2v write")
-	return tally.Missed(subject, s.topology.Describe, true)
+	s.quorum.CountFailure("k2v write")
+	return tally.QuorumError(subject, s.topology.Describe, true)
 }
 
-// replanned learns the layout of a replica that refused an older one, and reports whether the items have
-// other replicas now. That holds for all or none, since all had the same plan.
-func (s *Store) replanned(ctx context.Context, m *mergeCall, tally *quorum.Tally) bool {
+// learnNewerLayout fetches the layout from a replica that rejected an outdated plan, and reports whether the
+// plan of the items has changed. All items of a call share one plan, so checking the first is sufficient.
+func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quorum.Tally) bool {
 	current := func() (migration.View, error) { return s.viewOf(m.Parts[0].PK) }
-	return quorum.Learn(ctx, s.topology, tally.Failures(), quorum.Replanned(m.Plan, current))
+	return quorum.RefreshLayout(ctx, s.topology, tally.Failures(), quorum.PlanChanged(m.Plan, current))
 }
 
-// mergeAt sends items to the replicas and counts their answers. W replicas of the planned set must be in
-// sync, and W of each other live set must have stored the items. If this node wrote some of them under
-// another plan, it calls itself too, to confirm them under this one.
-func (s *Store) mergeAt(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
+// broadcastMerge sends items to the replicas and tallies their answers. Success requires W in-sync replicas
+// of the planned set, and W replicas of every other live set. If this node wrote some of the items under a
+// different plan, it also sends the request to itself, to confirm them under the current plan.
+func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
 	tally := quorum.NewTally(view, true)
 	to := slices.Clone(s.topology.Nearest(view.Targets()))
 	if !slices.ContainsFunc(req.Parts, func(p mergePart) bool { return p.plan != req.Plan }) {
@@ -156,7 +157,7 @@ func (s *Store) mergeAt(ctx context.Context, view migration.View, req *mergeRequ
 // handleMerge merges items that another replica has written.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
 	resp := &mergeResponse{}
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, p := range req.Parts {
 			if len(p.PK) != itemPKLen {
 				return fmt.Errorf("partition key of %d bytes: %w", len(p.PK), rpc.ErrMalformed)
@@ -166,7 +167,7 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 				return err
 			}
 			resp.Syncing = !inSync
-			if err := s.admit(rows, bucket.BucketID(p.PK[:len(bucket.BucketID{})])); err != nil {
+			if err := s.checkWriteLock(rows, bucket.BucketID(p.PK[:len(bucket.BucketID{})])); err != nil {
 				return err
 			}
 			if err := rows(p.PK).ApplyRows(p.Rows); err != nil {
@@ -175,5 +176,5 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 		}
 		return nil
 	})
-	return resp, s.tables.Suspect(from, err)
+	return resp, s.tables.ReportFutureStamp(from, err)
 }

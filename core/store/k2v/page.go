@@ -10,70 +10,72 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// newsMax bounds the rows of one answer, in bytes. A single longer one is still sent.
-const newsMax = 1 << 20
+// changesBytesMax limits the total size of the rows in a replica's answer to a poll. A single larger row is
+// still sent.
+const changesBytesMax = 1 << 20
 
-// page chooses the rows of a replica's answer to a poll: those that were written first. So each page moves
-// the marker's time of the replica, and the marker need not name the rows one by one.
-type page struct {
+// changesPage selects the rows of a replica's answer to a poll, oldest writes first. Each page can therefore
+// advance the replica's time in the marker, which then need not list the rows individually.
+type changesPage struct {
 	actor uint64
-	seen  uint64 // the marker's time of the actor
-	max   int    // bytes
+	seen  uint64 // the actor's time in the marker
+	max   int    // size limit in bytes
 	rows  []pageRow
 	size  int
-	// upto is the time up to which all writes of the actor are in rows, or seen. It is less than MaxUint64
-	// only if cut. A row from beyond on would be left out again.
-	cut          bool
-	upto, beyond uint64
+	// upto is the time up to which every write of the actor is in rows or already seen. It is MaxUint64
+	// unless the page is truncated. Rows whose newest write is at or after omitFrom are omitted.
+	truncated      bool
+	upto, omitFrom uint64
 }
 
 type pageRow struct {
 	replica.Row
-	newest, own uint64 // the times of its newest write, and of the actor's
+	newest, own uint64 // times of the row's newest write overall and by the actor
 }
 
-func newPage(actor uint64, m marker, max int) *page {
-	return &page{actor: actor, seen: m.Clock.At(actor), max: max, upto: math.MaxUint64,
-		beyond: math.MaxUint64}
+func newPage(actor uint64, m marker, max int) *changesPage {
+	return &changesPage{actor: actor, seen: m.Clock.At(actor), max: max, upto: math.MaxUint64,
+		omitFrom: math.MaxUint64}
 }
 
-// add offers a row that is new to the marker. It keeps no reference to the row.
-func (p *page) add(row replica.Row, context crdt.Context) {
-	r := pageRow{Row: row, own: context.Named().At(p.actor)}
-	for _, d := range context.Named() {
+// addRow considers a row that is new to the marker for inclusion in the page. It copies the row if it keeps
+// it.
+func (p *changesPage) addRow(row replica.Row, context crdt.Context) {
+	r := pageRow{Row: row, own: context.WithoutAllNodes().At(p.actor)}
+	for _, d := range context.WithoutAllNodes() {
 		r.newest = max(r.newest, d.Time)
 	}
-	if r.newest >= p.beyond {
-		p.leave(r)
+	if r.newest >= p.omitFrom {
+		p.omitRow(r)
 		return
 	}
 	r.Sort, r.Value = slices.Clone(r.Sort), slices.Clone(r.Value)
 	if p.rows, p.size = append(p.rows, r), p.size+r.size(); p.size > 2*p.max {
-		p.trim()
+		p.trimToLimit()
 	}
 }
 
 func (r pageRow) size() int { return len(r.Sort) + len(r.Value) }
 
-// leave notes a row that the page does not have.
-func (p *page) leave(r pageRow) {
-	if p.cut, p.beyond = true, min(p.beyond, r.newest); r.own > p.seen {
+// omitRow records that a row is left out of the page, and lowers the page's bounds accordingly.
+func (p *changesPage) omitRow(r pageRow) {
+	if p.truncated, p.omitFrom = true, min(p.omitFrom, r.newest); r.own > p.seen {
 		p.upto = min(p.upto, r.own-1)
 	}
 }
 
-// trim leaves out the newest rows until the rest fits.
-func (p *page) trim() {
+// trimToLimit omits the newest rows until the page fits its size limit.
+func (p *changesPage) trimToLimit() {
 	slices.SortStableFunc(p.rows, func(a, b pageRow) int { return cmp.Compare(a.newest, b.newest) })
 	for n := len(p.rows) - 1; n > 0 && p.size > p.max; n-- {
-		p.leave(p.rows[n])
+		p.omitRow(p.rows[n])
 		p.rows, p.size = p.rows[:n], p.size-p.rows[n].size()
 	}
 }
 
-// close returns the rows of the page, ordered by sort key.
-func (p *page) close() (rows []replica.Row) {
-	p.trim()
+// sortedRows trims the page and returns its rows, sorted by sort key.
+func (p *changesPage) sortedRows() (rows []replica.Row) {
+	p.trimToLimit()
 	for _, r := range p.rows {
 		rows = append(rows, r.Row)
 	}

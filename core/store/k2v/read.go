@@ -13,21 +13,22 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Range selects keys in order. Zero selects all, ascending.
+// Range selects an ordered range of keys. The zero value selects all keys in ascending order.
 type Range struct {
 	Prefix string
-	Start  string // inclusive; empty: the first key of the prefix, or the last with Reverse
-	End    string // exclusive; empty: no bound but the prefix
-	Limit  int    // maximum number of keys; 0: only AnswerMax bounds the result
-	// Reverse selects in descending order, from Start to End.
+	Start  string // inclusive; if empty, the first key with the prefix, or the last if Reverse is set
+	End    string // exclusive; if empty, only Prefix bounds the range
+	Limit  int    // maximum number of keys; if 0, only AnswerMax limits the result
+	// Reverse selects descending order, from Start down to End.
 	Reverse bool
 }
 
-// full reports whether n keys reach the limit.
-func (r Range) full(n int) bool { return r.Limit > 0 && n >= r.Limit }
+// limitReached reports whether n keys reach the range's Limit.
+func (r Range) limitReached(n int) bool { return r.Limit > 0 && n >= r.Limit }
 
-// look is how many rows to read first: one more than Limit, to know whether there are more; 0 for no limit.
-func (r Range) look() int { return r.Limit + min(r.Limit, 1) }
+// readLimit returns the number of rows to request: Limit plus one, to detect further results, or 0 if there
+// is no limit.
+func (r Range) readLimit() int { return r.Limit + min(r.Limit, 1) }
 
 // Check validates a range.
 func (r Range) Check() error {
@@ -40,16 +41,16 @@ func (r Range) Check() error {
 		}
 	}
 	if r.Start != "" && !strings.HasPrefix(r.Start, r.Prefix) {
-		return invalid("start: %.80q does not begin with the prefix %.80q", r.Start, r.Prefix)
+		return invalidf("start: %.80q does not begin with the prefix %.80q", r.Start, r.Prefix)
 	}
 	if r.Limit < 0 {
-		return invalid("limit: %d; want a whole number from 1", r.Limit)
+		return invalidf("limit: %d; want a whole number from 1", r.Limit)
 	}
 	return nil
 }
 
-// bounds returns the range as [start, end) of sort keys; end nil for no bound.
-func (r Range) bounds() (start, end []byte) {
+// keyBounds returns the range as the half-open sort key interval [start, end). A nil end means no bound.
+func (r Range) keyBounds() (start, end []byte) {
 	start, end = []byte(r.Prefix), kv.PrefixEnd([]byte(r.Prefix))
 	switch {
 	case !r.Reverse && r.Start != "":
@@ -67,20 +68,20 @@ func (r Range) bounds() (start, end []byte) {
 	return start, end
 }
 
-// holds reports whether a sort key is in the range.
-func (r Range) holds(sk string) bool {
-	start, end := r.bounds()
+// containsKey reports whether a sort key lies in the range.
+func (r Range) containsKey(sk string) bool {
+	start, end := r.keyBounds()
 	return sk >= string(start) && (end == nil || sk < string(end))
 }
 
-// walk calls f for the rows of a range in order, until it returns false.
-func walk[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r Range,
+// walkRange reads the rows of a range from a quorum and calls f for each, in order, until f returns false.
+func walkRange[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r Range,
 	f func(sort []byte, row T) (bool, error)) error {
 	if err := r.Check(); err != nil {
 		return err
 	}
-	q := table.RangeRequest{Subject: subject, PK: pk, Reverse: r.Reverse, Max: r.look()}
-	if q.Start, q.End = r.bounds(); q.End != nil && string(q.Start) >= string(q.End) {
+	q := table.RangeRequest{Subject: subject, PK: pk, Reverse: r.Reverse, Max: r.readLimit()}
+	if q.Start, q.End = r.keyBounds(); q.End != nil && string(q.Start) >= string(q.End) {
 		return nil
 	}
 	for {
@@ -100,7 +101,7 @@ func walk[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, 
 	}
 }
 
-// Read returns an item as the join of a read quorum.
+// Read returns an item, joined over a read quorum.
 func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 	if err := errors.Join(CheckKey("partition key", k.PK), CheckKey("sort key", k.SK)); err != nil {
 		return Item{}, err
@@ -114,17 +115,17 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	if !ok || row.empty() {
+	if !ok || row.isEmpty() {
 		return Item{}, fmt.Errorf("%v: %w", k, ErrNoSuchItem)
 	}
 	return itemOf([]byte(k.SK), row.State), nil
 }
 
-// fetchItem is the name of the query for one item.
+// fetchItem is the name of the table.Fetcher that reads a single item.
 const fetchItem = "k2v item"
 
-// readers registers the query for single items.
-func (s *Store) readers() {
+// registerFetch registers the table.Fetcher that reads a single item.
+func (s *Store) registerFetch() {
 	s.tables.RegisterFetch(fetchItem, func(r *replica.Reader, sk []byte) ([]replica.Row, error) {
 		row, ok, err := s.rows.items.GetRow(r, sk)
 		if !ok || err != nil {
@@ -134,7 +135,7 @@ func (s *Store) readers() {
 	})
 }
 
-// stateOf decodes the state in an item's row.
+// stateOf decodes an item's row and returns its dotted version vector set.
 func stateOf(row replica.Row) (crdt.DVVS, error) {
 	var r itemRow
 	err := codec.Unmarshal(row.Value, &r)

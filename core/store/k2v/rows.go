@@ -15,8 +15,8 @@ var (
 	kindCount = codec.Register(0x72, 1, "k2v count")
 )
 
-// itemPKLen is the length of an item's partition key in the table: the bucket's id and a hash of the client's
-// partition key, since the table wants one length.
+// itemPKLen is the length of an item's partition key in the table. Tables require a fixed length, so the key
+// consists of the bucket ID and a hash of the client's partition key.
 const itemPKLen = len(bucket.BucketID{}) + 32
 
 func itemPK(b bucket.BucketID, pk string) []byte {
@@ -24,9 +24,10 @@ func itemPK(b bucket.BucketID, pk string) []byte {
 	return append(append(make([]byte, 0, itemPKLen), b[:]...), sum[:]...)
 }
 
-// itemRow is stored under (bucket, partition key), sort key.
+// itemRow is a row of the item table. Its table partition key is built by itemPK, and its sort key is the
+// item's sort key.
 type itemRow struct {
-	PK    string    `cbor:"1,keyasint"` // the client's, for the index
+	PK    string    `cbor:"1,keyasint"` // the client's partition key, needed for the index
 	State crdt.DVVS `cbor:"2,keyasint"`
 	// Last is the head of the last conditional write. Decided is the highest completed ballot.
 	Last    replica.Head   `cbor:"3,keyasint,omitzero"`
@@ -42,14 +43,14 @@ func (r itemRow) Join(o itemRow) itemRow {
 		Decided: r.Decided.Higher(o.Decided)}
 }
 
-// decide raises the decided ballot.
-func (r itemRow) decide(b replica.Ballot) itemRow {
+// withDecided returns the row with its decided ballot set to b.
+func (r itemRow) withDecided(b replica.Ballot) itemRow {
 	r.Decided = b
 	return r
 }
 
-// live reports whether the row has a value that is no deletion.
-func (r itemRow) live() bool {
+// isLive reports whether the item has a value other than a deletion.
+func (r itemRow) isLive() bool {
 	for _, v := range r.State.Dots {
 		if !v.Deleted {
 			return true
@@ -58,20 +59,20 @@ func (r itemRow) live() bool {
 	return false
 }
 
-// empty reports whether the row has no values, and tells only what was decided.
-func (r itemRow) empty() bool {
+// isEmpty reports whether the row has no values, and only records Paxos state.
+func (r itemRow) isEmpty() bool {
 	for range r.State.Dots {
 		return false
 	}
 	return true
 }
 
-// Rows are the registered tables of this package.
+// Rows holds the registered tables of this package.
 type Rows struct {
 	items      *replica.Table[itemRow]
 	index      *replica.Table[indexRow]
 	writeLocks *bucket.Rows
-	store      *Store // set before the node starts; its hooks count the items
+	store      *Store // set before the node starts; the table hooks use it to count items
 }
 
 // RegisterTables adds this package's tables to a node's registry.
@@ -82,12 +83,12 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 		VoteHooks: replica.VoteHooks[itemRow]{
 			Last:    func(r itemRow) replica.Head { return r.Last },
 			Decided: func(r itemRow) replica.Ballot { return r.Decided },
-			Decide:  itemRow.decide,
+			Decide:  itemRow.withDecided,
 		},
 		GCHooks: replica.GCHooks[itemRow]{
-			Newest: itemRow.newest, Oldest: itemRow.oldest,
-			Tombstone: func(r itemRow) bool { return !r.live() },
-			Above:     itemRow.above, OnCollect: rows.onCollect,
+			Newest: itemRow.newestStamp, Oldest: itemRow.oldestStamp,
+			Tombstone: func(r itemRow) bool { return !r.isLive() },
+			Above:     itemRow.aboveWatermark, OnCollect: rows.onCollect,
 		},
 		TxHooks: replica.TxHooks[itemRow]{
 			Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
@@ -101,11 +102,11 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 			},
 			OnMove: rows.onMove, Verify: verifyItem,
 		},
-		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.live},
+		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive},
 	})
 	rows.index = replica.Register(r, replica.Def[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
-		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newest, Tombstone: indexRow.empty},
+		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newestStamp, Tombstone: indexRow.isEmpty},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
 	})
 	return rows

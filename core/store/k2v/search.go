@@ -13,27 +13,29 @@ import (
 type Search struct {
 	PK string
 	Range
-	// Single selects the item Start alone.
+	// Single selects only the item with the sort key Start.
 	Single        bool
 	ConflictsOnly bool // only items with more than one value
-	Tombstones    bool // also deleted items
-	// Nearest reads one replica, and no quorum. It suits items that never change: what it finds is right.
+	Tombstones    bool // include deleted items
+	// Nearest reads from the nearest replica instead of a quorum. It suits immutable items, for which any
+	// result that is found is current.
 	Nearest bool
 }
 
-// Found is the result of a search, in order. More says that there are more items; Next is the first of them.
-type Found struct {
+// SearchResult holds the items that a Search found, in order. If More is set, Next is the sort key of the
+// first remaining item.
+type SearchResult struct {
 	Items []Item
 	More  bool
 	Next  string
 }
 
-func (q Search) wants(i Item) bool {
+func (q Search) matchesItem(i Item) bool {
 	return (q.Tombstones || i.Live()) && (!q.ConflictsOnly || len(i.Values) > 1) && len(i.Values) > 0
 }
 
-// check validates a search.
-func (q Search) check() error {
+// validate checks the keys and the range of a search.
+func (q Search) validate() error {
 	if err := CheckKey("partitionKey", q.PK); err != nil {
 		return err
 	}
@@ -43,34 +45,35 @@ func (q Search) check() error {
 	return q.Range.Check()
 }
 
-// rows returns the range of rows of a search; ok is false if it is empty.
-func (q Search) rows(b bucket.BucketID) (r table.RangeRequest, ok bool) {
+// rangeRequest returns the table range to read for a search. ok is false if the range is empty.
+func (q Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) {
 	r = table.RangeRequest{Subject: fmt.Sprintf("items of partition %.80q", q.PK), PK: itemPK(b, q.PK),
-		Reverse: q.Reverse, Max: q.look(), Nearest: q.Nearest}
+		Reverse: q.Reverse, Max: q.readLimit(), Nearest: q.Nearest}
 	if q.Single {
 		r.Start, r.End, r.Max, r.Reverse = []byte(q.Start), append([]byte(q.Start), 0), 1, false
 		return r, true
 	}
-	r.Start, r.End = q.bounds()
+	r.Start, r.End = q.keyBounds()
 	return r, r.End == nil || string(r.Start) < string(r.End)
 }
 
-// searching is an unfinished search.
-type searching struct {
+// searchState tracks a search in progress.
+type searchState struct {
 	Search
 	rest table.RangeRequest
-	out  *Found
+	out  *SearchResult
 }
 
-// itemOverhead is the approximate size of an item in an answer besides its key, token and values.
+// itemOverhead is the approximate size of an item in a response, excluding its key, token and values.
 const itemOverhead = 64
 
-// add appends the items of a part, up to the search's limit. After the first item it also stops at left, the
-// bytes that all answers may still have. It reports whether the search is done.
-func (q *searching) add(part table.RangeResult[itemRow], left *int) (done bool) {
+// addPage appends the matching items of a page to the result, and reports whether the search is complete. It
+// stops at the search's limit or, after the first item, when the byte budget left, which all searches of the
+// batch share, is exhausted.
+func (q *searchState) addPage(part table.RangeResult[itemRow], left *int) (done bool) {
 	for i, sk := range part.Sorts {
 		item := itemOf(sk, part.Rows[i].State)
-		if !q.wants(item) {
+		if !q.matchesItem(item) {
 			continue
 		}
 		size := itemOverhead + len(sk) + 16*len(item.Context)
@@ -78,7 +81,7 @@ func (q *searching) add(part table.RangeResult[itemRow], left *int) (done bool) 
 			size += len(v.Bytes)
 		}
 		*left -= size
-		if n := len(q.out.Items); q.full(n) || n > 0 && *left < 0 {
+		if n := len(q.out.Items); q.limitReached(n) || n > 0 && *left < 0 {
 			q.out.More, q.out.Next = true, string(sk)
 			return true
 		}
@@ -88,30 +91,30 @@ func (q *searching) add(part table.RangeResult[itemRow], left *int) (done bool) 
 	return part.Whole
 }
 
-type holdKey struct{}
+type reserveKey struct{}
 
-// WithHold returns a context under which searches tell hold how many bytes they have found so far. Its error
-// ends them.
-func WithHold(ctx context.Context, hold func(bytes int) error) context.Context {
-	return context.WithValue(ctx, holdKey{}, hold)
+// WithMemoryReservation returns a context in which ReadBatch calls reserve after each round with the total
+// size of the results so far. An error from reserve aborts the batch.
+func WithMemoryReservation(ctx context.Context, reserve func(bytes int) error) context.Context {
+	return context.WithValue(ctx, reserveKey{}, reserve)
 }
 
-// ReadBatch makes several searches in parallel.
+// ReadBatch runs several searches in parallel.
 //
-// Errors: ErrInvalid, *quorum.Error; of the whole batch. Cost: one round for every 2 MiB of rows read, with
-// one message to each replica for all searches of its replica set.
-func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]Found, error) {
+// Errors: ErrInvalid, *quorum.Error. An error fails the whole batch.
+// Cost: one round trip per 2 MiB of rows, with one message per replica for all searches of its replica set.
+func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]SearchResult, error) {
 	if len(searches) > BatchMax {
-		return nil, invalid("%d searches; at most %d", len(searches), BatchMax)
+		return nil, invalidf("%d searches; at most %d", len(searches), BatchMax)
 	}
-	found, left := make([]Found, len(searches)), AnswerMax
-	var open []*searching
+	found, left := make([]SearchResult, len(searches)), AnswerMax
+	var open []*searchState
 	for i, q := range searches {
-		if err := q.check(); err != nil {
+		if err := q.validate(); err != nil {
 			return nil, err
 		}
-		if rows, ok := q.rows(b); ok {
-			open = append(open, &searching{Search: q, rest: rows, out: &found[i]})
+		if rows, ok := q.rangeRequest(b); ok {
+			open = append(open, &searchState{Search: q, rest: rows, out: &found[i]})
 		}
 	}
 	for len(open) > 0 {
@@ -123,17 +126,17 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		if err != nil {
 			return nil, err
 		}
-		var rest []*searching
+		var rest []*searchState
 		for i, q := range open {
-			if !q.add(parts[i], &left) {
+			if !q.addPage(parts[i], &left) {
 				rest = append(rest, q)
 			}
 		}
 		if open = rest; left < AnswerMax-AnswerLimit {
-			return nil, invalid("searches: they find more than %d bytes; make fewer at a time", AnswerLimit)
+			return nil, invalidf("searches: they find more than %d bytes; make fewer at a time", AnswerLimit)
 		}
-		if hold, ok := ctx.Value(holdKey{}).(func(int) error); ok {
-			if err := hold(AnswerMax - left); err != nil {
+		if reserve, ok := ctx.Value(reserveKey{}).(func(int) error); ok {
+			if err := reserve(AnswerMax - left); err != nil {
 				return nil, err
 			}
 		}
@@ -141,12 +144,13 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 	return found, nil
 }
 
-// DeleteBatch deletes the items that searches find, with the contexts that it read: concurrent writes
-// survive. It returns how many items each search deleted.
+// DeleteBatch deletes the items that the searches find, and returns the number deleted per search. Each
+// deletion uses the causal context that was read, so concurrent writes survive.
 //
-// Errors: those of ReadBatch and InsertBatch. Some deletions may have happened then.
+// Errors: the same as ReadBatch and InsertBatch. Some items may have been deleted despite an error.
 func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]int, error) {
-	ctx = context.WithValue(ctx, holdKey{}, nil) // what it finds is no answer, and must not end it halfway
+	// the results are not returned, and must not abort the deletion halfway
+	ctx = context.WithValue(ctx, reserveKey{}, nil)
 	deleted := make([]int, len(searches))
 	wrote := false
 	index := make([]int, len(searches))

@@ -14,7 +14,7 @@ import (
 	"granary/core/store/table"
 )
 
-// Config has the parts of a node's K2V store. All fields but ValueMax are needed.
+// Config holds the dependencies and settings of a Store. All fields except ValueMax are required.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -24,31 +24,31 @@ type Config struct {
 	Topology table.Topology
 	Quorum   *quorum.Engine
 	Endpoint *rpc.Endpoint
-	Group    *rt.Group // of the node
-	StoreID  []byte    // identifies the local store; a new or restored one has another id
-	// ValueMax bounds one value in bytes; 0 means the constant of that name.
+	Group    *rt.Group // the node's task group
+	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
+	// ValueMax is the maximum size of a value in bytes. Zero selects the package's ValueMax constant.
 	ValueMax int
 }
 
-// Store reads and writes the items of a cluster from one node. Safe for concurrent use.
+// Store is a node's interface to the cluster's K2V items. It is safe for concurrent use.
 type Store struct {
-	env      rt.Env
-	store    kv.Store
-	tables   *table.Tables
-	rows     *Rows
-	clock    *hlc.Clock
-	topology table.Topology
-	quorum   *quorum.Engine
-	endpoint *rpc.Endpoint
-	group    *rt.Group
-	valueMax int
-	actor    uint64 // this node with this store, in dots
-	watchers *watchers
-	watched  *watched
-	journal  *journal
+	env           rt.Env
+	store         kv.Store
+	tables        *table.Tables
+	rows          *Rows
+	clock         *hlc.Clock
+	topology      table.Topology
+	quorum        *quorum.Engine
+	endpoint      *rpc.Endpoint
+	group         *rt.Group
+	valueMax      int
+	actor         uint64 // identifies this node and its kv store in dots
+	watchers      *watchers
+	subscriptions *subscriptions
+	journal       *journal
 }
 
-// New returns a node's store and registers its methods with the endpoint.
+// New returns a node's K2V store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, store: c.KV, tables: c.Tables, rows: c.Rows, clock: c.Clock, topology: c.Topology,
 		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
@@ -56,32 +56,32 @@ func New(c Config) *Store {
 	if s.valueMax == 0 {
 		s.valueMax = ValueMax
 	}
-	s.watchers, s.watched, s.journal = newWatchers(c.Env), newWatched(c.Env), newJournal(c.Env)
+	s.watchers, s.subscriptions, s.journal = newWatchers(c.Env), newSubscriptions(c.Env), newJournal(c.Env)
 	s.rows.store = s
-	s.readers()
+	s.registerFetch()
 	rpc.Handle(c.Endpoint, methodStore, s.handleStore)
 	rpc.Handle(c.Endpoint, methodMerge, s.handleMerge)
-	rpc.Handle(c.Endpoint, methodHolds, s.handleHolds)
-	rpc.Handle(c.Endpoint, methodNews, s.handleNews)
+	rpc.Handle(c.Endpoint, methodHasItems, s.handleHasItems)
+	rpc.Handle(c.Endpoint, methodChanges, s.handleChanges)
 	rpc.Handle(c.Endpoint, methodWatch, s.handleWatch)
 	rpc.Handle(c.Endpoint, methodNotify, s.handleNotify)
 	return s
 }
 
-// actorOf identifies a node and its store in dots. A replacement store, which does not know its former
-// writes, is another actor.
+// actorOf returns the ID that identifies a node and its kv store in dots. A replacement store lacks the
+// node's earlier writes, and so must be a different actor.
 func actorOf(node rt.NodeID, storeID []byte) uint64 {
 	sum := blake3.Sum256(append(node[:], storeID...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// Start begins the background work: sending counts to the index.
+// Start starts the background task that sends item counts to the index.
 func (s *Store) Start() {
 	s.group.Keep("k2v index", func(ctx context.Context) error { return s.runIndex(ctx) })
 }
 
-// ValueMax is the longest value in bytes.
+// ValueMax returns the maximum size of a value in bytes.
 func (s *Store) ValueMax() int { return s.valueMax }
 
-// Waiting is the number of polls that wait at this node.
-func (s *Store) Waiting() int { return s.watchers.waiting() }
+// WaitingPolls returns the number of polls that are waiting on this node.
+func (s *Store) WaitingPolls() int { return s.watchers.waitingCount() }

@@ -11,47 +11,48 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Limits of items and requests, in bytes unless said otherwise.
+// Limits of items and requests. Sizes are in bytes.
 const (
-	// KeyMax bounds a partition key and a sort key.
+	// KeyMax is the maximum length of a partition key or sort key.
 	KeyMax = 1024
-	// ValueMax is the default bound of one value; Config.ValueMax may say otherwise.
+	// ValueMax is the default maximum size of a value; see Config.ValueMax.
 	ValueMax = 1 << 20
-	// ItemMax bounds the concurrent values of an item together. Each replica may fill its share of it, so an
-	// item always fits one message, however its values were written.
+	// ItemMax limits the total size of an item's concurrent values. Each replica may fill only an equal share
+	// of it, so an item always fits into one message, whichever replicas wrote its values.
 	ItemMax = 7 << 19
-	// ValuesMax bounds the concurrent values of an item that one replica wrote.
+	// ValuesMax limits the number of concurrent values that one replica may write to an item.
 	ValuesMax = 1000
-	// BatchMax is the most elements of one batch.
+	// BatchMax is the maximum number of writes or searches in a batch.
 	BatchMax = 10_000
-	// AnswerMax bounds the items that one batch of searches returns, beyond the first of each, and a page of
-	// the index. AnswerLimit bounds all items of a batch; one that finds more is refused.
+	// AnswerMax limits the size of an index page, and of the results of a batch of searches, except that each
+	// search may return its first item. AnswerLimit is the hard limit for a batch's results; a batch that
+	// exceeds it is refused.
 	AnswerMax   = 8 << 20
 	AnswerLimit = 64 << 20
-	// PollMin, PollDefault and PollMax bound how long a poll waits.
+	// PollMin, PollDefault and PollMax are the minimum, default and maximum timeout of a poll.
 	PollMin     = time.Second
 	PollDefault = 300 * time.Second
 	PollMax     = 600 * time.Second
-	// PollNow has PollRange look once, and not wait.
+	// PollNow is a timeout that makes PollRange check once and return without waiting.
 	PollNow time.Duration = -1
-	// PollsMax is the most polls that wait at one node at a time.
+	// PollsMax is the maximum number of polls that may wait on one node.
 	PollsMax = 10_000
 )
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors, for use with errors.Is.
 var (
-	// ErrNoSuchItem: the item was never written, or was deleted and its tombstone was collected.
+	// ErrNoSuchItem means that an item was never written, or was deleted and its tombstone has been purged.
 	ErrNoSuchItem = errors.New("no such item")
-	// ErrInvalid: the request breaks a rule that the text names.
+	// ErrInvalid means that a request is invalid. The error message gives the reason.
 	ErrInvalid = rpc.RegisterError("k2v.invalid", errors.New("invalid request"))
-	// ErrFull: the item has too many concurrent values, or too many bytes of them.
+	// ErrFull means that an item's concurrent values exceed the limit on their number or total size.
 	ErrFull = rpc.RegisterError("k2v.full", errors.New("item full"))
-	// ErrNothingNew: a poll timed out without news.
-	ErrNothingNew = errors.New("nothing new")
-	// ErrForgotten: tombstones that a marker has not seen may have been collected. The range must be read
-	// again.
-	ErrForgotten = errors.New("deletions since the marker may have been forgotten: begin again without it")
-	// ErrTooManyPolls: PollsMax polls are waiting at this node.
+	// ErrNoChanges means that a poll timed out without any change.
+	ErrNoChanges = errors.New("nothing new")
+	// ErrMarkerExpired means that tombstones newer than a PollRange marker may have been purged. The client
+	// must read the range again without a marker.
+	ErrMarkerExpired = errors.New("deletions since the marker may have been forgotten: begin again without it")
+	// ErrTooManyPolls means that PollsMax polls are already waiting on this node.
 	ErrTooManyPolls = errors.New("too many polls wait at this node")
 )
 
@@ -61,14 +62,14 @@ type Value struct {
 	Bytes   []byte
 }
 
-// Item is an item as clients see it.
+// Item is the client's view of a K2V item: its concurrent values and their causal context.
 type Item struct {
 	SortKey string
 	Values  []Value
 	Context crdt.Context
 }
 
-// Live reports whether a value is not a deletion.
+// Live reports whether the item has a value other than a deletion.
 func (i Item) Live() bool {
 	for _, v := range i.Values {
 		if !v.Deleted {
@@ -84,32 +85,32 @@ type Key struct {
 	PK, SK string
 }
 
-// String describes the item in messages.
+// String describes the item for error messages.
 func (k Key) String() string { return fmt.Sprintf("item %.80q of partition %.80q", k.SK, k.PK) }
 
-// CheckKey validates a partition key or sort key; field is its name in the error.
+// CheckKey validates a partition key or sort key. field is the name to use for it in the error.
 func CheckKey(field, key string) error {
 	switch {
 	case key == "" || len(key) > KeyMax:
-		return invalid("%s: %d bytes; want 1 to %d", field, len(key), KeyMax)
+		return invalidf("%s: %d bytes; want 1 to %d", field, len(key), KeyMax)
 	case !utf8.ValidString(key):
-		return invalid("%s: not valid UTF-8", field)
+		return invalidf("%s: not valid UTF-8", field)
 	}
 	return nil
 }
 
-// invalidError is an ErrInvalid that names the field.
+// invalidError is an ErrInvalid with a message that names the invalid field.
 type invalidError string
 
 // Error implements error.
 func (e invalidError) Error() string { return string(e) }
 
-// Is matches ErrInvalid.
+// Is reports whether target is ErrInvalid.
 func (e invalidError) Is(target error) bool { return target == ErrInvalid }
 
-func invalid(format string, args ...any) error { return invalidError(fmt.Sprintf(format, args...)) }
+func invalidf(format string, args ...any) error { return invalidError(fmt.Sprintf(format, args...)) }
 
-// itemOf converts a stored item to what clients see.
+// itemOf converts the stored state of an item into an Item.
 func itemOf(sk []byte, d crdt.DVVS) Item {
 	i := Item{SortKey: string(sk), Context: d.Context()}
 	for _, v := range d.Values() {

@@ -10,7 +10,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// valueCharge is what quotas charge for each live value besides its bytes and the keys of its item.
+// valueCharge is the number of bytes that quotas charge per live value, in addition to its size and the
+// item's keys.
 const valueCharge = 256
 
 // EstimateCharge approximates the bytes that a write adds to the usage of its bucket, if it supersedes
@@ -22,8 +23,8 @@ func (w Write) EstimateCharge() int64 {
 	return int64(valueCharge + len(w.PK) + len(w.SK) + len(w.Value.Bytes))
 }
 
-// usageOfIndex returns the usage of a partition key from its encoded index row. It must depend on the row
-// alone, so unlike ReadIndex it cannot prefer the columns of the current replicas.
+// usageOfIndex returns the usage of a partition key from its encoded index row. The result must depend only
+// on the row, so unlike ReadIndex it cannot prefer the counts of the current replicas.
 func usageOfIndex(pk, row []byte) merkle.Usage {
 	var index indexRow
 	if codec.Unmarshal(row, &index) != nil {
@@ -38,10 +39,10 @@ func usageOfIndex(pk, row []byte) merkle.Usage {
 		Metadata: replica.RowCharge(len(pk), len(row)) + keys + c.Counts.Values*valueCharge}
 }
 
-// Usage returns the number of live items in a bucket, the bytes of their values, and the charge for their
-// rows. It reads the index, which follows the items within seconds.
+// Usage returns the number of live items in a bucket, the total size of their values, and the metadata bytes
+// that quotas charge for them. It reads the index, which may lag the items by seconds.
 //
-// Errors: *quorum.Error. Cost: one round, however many items there are.
+// Errors: *quorum.Error. Cost: one round trip, regardless of the number of items.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (merkle.Usage, error) {
 	all, err := s.tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
 		table.Span{Table: replica.K2VIndex})

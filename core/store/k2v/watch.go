@@ -15,29 +15,31 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Times and limits of watching.
+// Timeouts and limits of change notifications for polls.
 const (
-	// watchLease is how long a replica notifies a node without a renewal.
+	// watchLease is how long a replica keeps notifying a subscribed node without a renewal.
 	watchLease = 30 * time.Second
-	// watchRenew is how often the node renews its leases. A poll without notifications looks as often by
-	// itself, so a lost message costs at most that time.
-	watchRenew = 10 * time.Second
-	// watchesMax bounds the partition keys that a replica watches for other nodes.
+	// watchRenewInterval is how often a node renews its subscriptions. Polls also recheck at this interval,
+	// which bounds the delay caused by a lost notification.
+	watchRenewInterval = 10 * time.Second
+	// watchesMax limits the number of partition keys for which a replica holds subscriptions.
 	watchesMax = 100_000
-	// notifyTimeout bounds the sending of one notification.
+	// notifyTimeout is the timeout for sending one change notification.
 	notifyTimeout = 5 * time.Second
-	// notifyMax is the most changed items that one notification names; for more it says "all".
+	// notifyMax is the maximum number of sort keys in a notification. Beyond that, the notification sets All
+	// instead.
 	notifyMax = 1000
 )
 
-// watchRequest asks a replica for notifications about a partition key, for watchLease.
+// watchRequest subscribes the sender to the changes of a partition key for the duration watchLease.
 type watchRequest struct {
 	PK []byte `cbor:"1,keyasint"`
 }
 
 type watchResponse struct{}
 
-// notifyRequest names the changed items of a partition key.
+// notifyRequest lists the sort keys that changed under a partition key. If All is set, any item may have
+// changed.
 type notifyRequest struct {
 	PK    []byte   `cbor:"1,keyasint"`
 	Sorts [][]byte `cbor:"2,keyasint,omitempty"`
@@ -47,52 +49,53 @@ type notifyRequest struct {
 type notifyResponse struct{}
 
 var (
-	// methodWatch goes from the node that a client polls at to a replica: it subscribes to changes of a
+	// methodWatch goes from the coordinator of a poll to a replica: it subscribes to the changes of a
 	// partition key.
 	methodWatch = rpc.NewMethod[watchRequest, watchResponse]("k2v.watch", rpc.Meta)
-	// methodNotify goes from a replica to the node that watches: it tells which items changed.
+	// methodNotify goes from a replica to a subscribed node: it lists the items that have changed.
 	methodNotify = rpc.NewMethod[notifyRequest, notifyResponse]("k2v.notify", rpc.Meta)
 )
 
-// errTooManyWatches means that a replica watches watchesMax partition keys.
+// errTooManyWatches means that a replica already has subscriptions for watchesMax partition keys.
 var errTooManyWatches = rpc.RegisterError("k2v.watches", errors.New("too many partitions watched"))
 
-// watched has the subscriptions at a replica: which nodes watch which partition keys.
-type watched struct {
-	env  rt.Env
-	lock rt.Locker
-	most int // of pks
-	pks  map[string][]lease
-	out  map[rt.NodeID]*outbox
+// subscriptions is the replica side of polling: it records the nodes that are subscribed to each partition
+// key.
+type subscriptions struct {
+	env   rt.Env
+	lock  rt.Locker
+	limit int // maximum size of pks
+	pks   map[string][]lease
+	out   map[rt.NodeID]*outbox
 }
 
 type lease struct {
-	node rt.NodeID
-	ends time.Duration // on the monotonic clock
+	node    rt.NodeID
+	expires time.Duration // reading of the monotonic clock
 }
 
-// outbox has the notifications that a node was not sent yet, in order of the first change.
+// outbox holds the unsent notifications for one node, ordered by each partition key's first change.
 type outbox struct {
-	order []string
-	news  map[string]*notifyRequest
-	seen  map[string]map[string]bool
+	order   []string
+	pending map[string]*notifyRequest
+	seen    map[string]map[string]bool
 }
 
-func newWatched(env rt.Env) *watched {
-	return &watched{env: env, lock: env.NewLock(), most: watchesMax, pks: map[string][]lease{},
+func newSubscriptions(env rt.Env) *subscriptions {
+	return &subscriptions{env: env, lock: env.NewLock(), limit: watchesMax, pks: map[string][]lease{},
 		out: map[rt.NodeID]*outbox{}}
 }
 
 func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest) (*watchResponse, error) {
-	w := s.watched
+	w := s.subscriptions
 	now := s.env.Now()
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	had, known := w.pks[string(req.PK)]
 	leases := slices.DeleteFunc(had,
-		func(l lease) bool { return l.node == from || l.ends < now })
-	if !known && len(w.pks) >= w.most {
-		if w.sweep(now); len(w.pks) >= w.most {
+		func(l lease) bool { return l.node == from || l.expires < now })
+	if !known && len(w.pks) >= w.limit {
+		if w.dropExpired(now); len(w.pks) >= w.limit {
 			return nil, errTooManyWatches
 		}
 	}
@@ -100,21 +103,21 @@ func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest
 	return nil, nil
 }
 
-// sweep deletes the partition keys whose leases have all expired. Under the lock.
-func (w *watched) sweep(now time.Duration) {
+// dropExpired deletes the partition keys whose leases have all expired. The caller must hold w.lock.
+func (w *subscriptions) dropExpired(now time.Duration) {
 	for pk, leases := range w.pks { //det:ok the keys are deleted, in any order
-		if !slices.ContainsFunc(leases, func(l lease) bool { return l.ends >= now }) {
+		if !slices.ContainsFunc(leases, func(l lease) bool { return l.expires >= now }) {
 			delete(w.pks, pk)
 		}
 	}
 }
 
-// changed notifies the nodes that watch an item about a durable change.
-func (s *Store) changed(at replica.Address) {
-	w := s.watched
+// notifyWatchers notifies the nodes subscribed to an item's partition key that the item has durably changed.
+func (s *Store) notifyWatchers(at replica.Address) {
+	w := s.subscriptions
 	now := s.env.Now()
 	w.lock.Lock()
-	leases := slices.DeleteFunc(w.pks[string(at.PK)], func(l lease) bool { return l.ends < now })
+	leases := slices.DeleteFunc(w.pks[string(at.PK)], func(l lease) bool { return l.expires < now })
 	if len(leases) == 0 {
 		delete(w.pks, string(at.PK))
 	} else {
@@ -122,7 +125,7 @@ func (s *Store) changed(at replica.Address) {
 	}
 	var idle []rt.NodeID
 	for _, l := range leases {
-		if w.put(l.node, at) {
+		if w.enqueueChange(l.node, at) {
 			idle = append(idle, l.node)
 		}
 	}
@@ -132,18 +135,19 @@ func (s *Store) changed(at replica.Address) {
 	}
 }
 
-// put adds a change to a node's outbox, and reports whether no task is sending from it.
-func (w *watched) put(node rt.NodeID, at replica.Address) (idle bool) {
+// enqueueChange adds a change to a node's outbox. It returns true if the caller must start a task to drain
+// the outbox.
+func (w *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle bool) {
 	box := w.out[node]
 	if idle = box == nil; idle {
-		box = &outbox{news: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
+		box = &outbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
 		w.out[node] = box
 	}
 	pk, sort := string(at.PK), string(at.Sort)
-	n := box.news[pk]
+	n := box.pending[pk]
 	if n == nil {
 		n = &notifyRequest{PK: []byte(pk)}
-		box.news[pk], box.seen[pk] = n, map[string]bool{}
+		box.pending[pk], box.seen[pk] = n, map[string]bool{}
 		box.order = append(box.order, pk)
 	}
 	switch {
@@ -156,10 +160,10 @@ func (w *watched) put(node rt.NodeID, at replica.Address) (idle bool) {
 	return idle
 }
 
-// sendOutbox sends the notifications of a node's outbox. Undeliverable ones are dropped, since polls also
-// look by themselves.
+// sendOutbox sends a node's pending notifications until its outbox is empty. Undeliverable notifications are
+// dropped, because polls also recheck periodically.
 func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
-	w := s.watched
+	w := s.subscriptions
 	for {
 		w.lock.Lock()
 		box := w.out[node]
@@ -169,9 +173,9 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 			return nil
 		}
 		pk := box.order[0]
-		n := box.news[pk]
+		n := box.pending[pk]
 		box.order = box.order[1:]
-		delete(box.news, pk)
+		delete(box.pending, pk)
 		delete(box.seen, pk)
 		w.lock.Unlock()
 		nctx, cancel := s.env.WithTimeout(ctx, notifyTimeout)
@@ -183,34 +187,34 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 	}
 }
 
-// watchers has the polls that wait at this node, by partition key.
+// watchers is the coordinator side of polling: it holds the polls waiting on this node, by partition key.
 type watchers struct {
-	env    rt.Env
-	places *limit.Semaphore
-	lock   rt.Locker
-	pks    map[string]*watcher
+	env   rt.Env
+	slots *limit.Semaphore
+	lock  rt.Locker
+	pks   map[string]*watcher
 }
 
-// watcher has the polls on one partition key, which share its leases.
+// watcher holds the polls on one partition key, which share one subscription per replica.
 type watcher struct {
-	polls   []*poll // under the lock of watchers
+	polls   []*poll // guarded by watchers.lock
 	renew   *rt.Mutex
-	renewed time.Duration // when the leases began, 0 for never; under renew
+	renewed time.Duration // time of the last renewal, or 0; guarded by renew
 }
 
-// poll is a waiting poll.
+// poll is a PollItem or PollRange call that is waiting for a change.
 type poll struct {
-	client limit.Client
-	holds  func(sk string) bool
-	wake   rt.Waiter // its token: something changed
+	client  limit.Client
+	matches func(sk string) bool
+	wake    rt.Waiter // unparked when a matching item changes
 }
 
 func newWatchers(env rt.Env) *watchers {
-	return &watchers{env: env, places: limit.NewSemaphore(env, PollsMax), lock: env.NewLock(),
+	return &watchers{env: env, slots: limit.NewSemaphore(env, PollsMax), lock: env.NewLock(),
 		pks: map[string]*watcher{}}
 }
 
-func (w *watchers) waiting() int { return int(w.places.InUse()) }
+func (w *watchers) waitingCount() int { return int(w.slots.InUse()) }
 
 func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest) (*notifyResponse, error) {
 	w := s.watchers
@@ -218,7 +222,7 @@ func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest)
 	defer w.lock.Unlock()
 	if at := w.pks[string(req.PK)]; at != nil {
 		for _, p := range at.polls {
-			if req.All || p.wants(req.Sorts) {
+			if req.All || p.matchesAny(req.Sorts) {
 				p.wakeUp()
 			}
 		}
@@ -226,16 +230,17 @@ func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest)
 	return nil, nil
 }
 
-func (p *poll) wants(sorts [][]byte) bool {
-	return slices.ContainsFunc(sorts, func(sort []byte) bool { return p.holds(string(sort)) })
+func (p *poll) matchesAny(sorts [][]byte) bool {
+	return slices.ContainsFunc(sorts, func(sort []byte) bool { return p.matches(string(sort)) })
 }
 
-// wakeUp wakes the poll, or lets its next wait end at once.
+// wakeUp wakes the poll or, if it is not waiting, makes its next wait return immediately.
 func (p *poll) wakeUp() { p.wake.Unpark() }
 
-// join adds a poll.
-func (w *watchers) join(pk []byte, p *poll) (*watcher, error) {
-	if !w.places.TryShare(p.client, 1) {
+// addPoll registers a poll on a partition key. It returns ErrTooManyPolls if no slot is available for the
+// client.
+func (w *watchers) addPoll(pk []byte, p *poll) (*watcher, error) {
+	if !w.slots.TryAcquireShare(p.client, 1) {
 		return nil, ErrTooManyPolls
 	}
 	w.lock.Lock()
@@ -249,8 +254,8 @@ func (w *watchers) join(pk []byte, p *poll) (*watcher, error) {
 	return at, nil
 }
 
-func (w *watchers) leave(pk []byte, p *poll) {
-	w.places.Release(p.client, 1)
+func (w *watchers) removePoll(pk []byte, p *poll) {
+	w.slots.Release(p.client, 1)
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	at := w.pks[string(pk)]
@@ -261,13 +266,14 @@ func (w *watchers) leave(pk []byte, p *poll) {
 	}
 }
 
-// watch renews this node's leases at a read quorum of replicas, which intersects every write quorum.
-func (s *Store) watch(ctx context.Context, pk []byte, at *watcher) error {
+// renewLeases renews this node's subscription to a partition key if that is due. It needs a read quorum of
+// the replicas, which intersects every write quorum.
+func (s *Store) renewLeases(ctx context.Context, pk []byte, at *watcher) error {
 	if err := at.renew.Lock(ctx); err != nil {
 		return err
 	}
 	defer at.renew.Unlock()
-	if at.renewed > 0 && s.env.Now()-at.renewed < watchRenew {
+	if at.renewed > 0 && s.env.Now()-at.renewed < watchRenewInterval {
 		return nil
 	}
 	view, err := s.topology.View(layout.PrefixOf(pk))
@@ -285,22 +291,23 @@ func (s *Store) watch(ctx context.Context, pk []byte, at *watcher) error {
 	return err
 }
 
-// askReplicas makes a round over the read set. It passes to take the answers of a read quorum, and those that
-// arrive within pollGrace while more reports true. An answer for which take returns an error does not count.
+// askReplicas calls every replica of the read set and passes the replies of a read quorum to onReply. While
+// more returns true, it also waits up to pollGrace for each further reply. A reply for which onReply returns
+// an error does not count toward the quorum.
 func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
-	subject string, call func(context.Context, rt.NodeID) (R, error), take func(rt.NodeID, R) error) error {
+	subject string, call func(context.Context, rt.NodeID) (R, error), onReply func(rt.NodeID, R) error) error {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := view.ReadSet()
 	round := quorum.Start(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
 	defer round.Close()
-	tally := quorum.NewReadTally(set.Reading())
+	tally := quorum.NewReadTally(set.ForReads())
 	count := func(reply quorum.Reply[R]) {
 		if reply.Err == nil {
-			reply.Err = take(reply.Node, reply.Value)
+			reply.Err = onReply(reply.Node, reply.Value)
 		}
 		if errors.Is(reply.Err, migration.ErrOldLayout) {
-			_ = s.topology.Learn(ctx, reply.Node) // for the next attempt
+			_ = s.topology.FetchDocument(ctx, reply.Node) // so that the next attempt uses the newer layout
 		}
 		tally.Add(reply.Node, reply.Answer(quorum.Stored))
 	}
@@ -308,8 +315,8 @@ func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more
 		count(reply)
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		s.quorum.Missed("k2v poll")
-		return tally.Missed(subject, s.topology.Describe, false)
+		s.quorum.CountFailure("k2v poll")
+		return tally.QuorumError(subject, s.topology.Describe, false)
 	}
 	for more != nil && more() {
 		reply, err := round.Next(ctx, pollGrace)

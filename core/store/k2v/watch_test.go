@@ -16,12 +16,12 @@ import (
 	"granary/sim/sched"
 )
 
-// TestWatchesBounded: a replica refuses to watch more than it may, until old leases are over.
+// A replica refuses subscriptions beyond its limit until old leases expire.
 func TestWatchesBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	store := &Store{env: env, watched: newWatched(env)}
-	store.watched.most = 3
+	store := &Store{env: env, subscriptions: newSubscriptions(env)}
+	store.subscriptions.limit = 3
 	env.Go("watch", func() {
 		ctx := env.Background()
 		watch := func(pk string) error {
@@ -40,8 +40,8 @@ func TestWatchesBounded(t *testing.T) {
 			t.Errorf("a renewal: %v", err)
 		}
 		env.Sleep(ctx, watchLease+time.Second)
-		if err := watch("more"); err != nil || len(store.watched.pks) != 1 {
-			t.Errorf("after the leases: %v, %d watched", err, len(store.watched.pks))
+		if err := watch("more"); err != nil || len(store.subscriptions.pks) != 1 {
+			t.Errorf("after the leases: %v, %d watched", err, len(store.subscriptions.pks))
 		}
 	})
 	if err := s.Run(time.Hour); err != nil {
@@ -50,23 +50,23 @@ func TestWatchesBounded(t *testing.T) {
 	s.Stop()
 }
 
-// TestOutboxBounded: a node that is told of more than notifyMax changes of a partition key is told "all".
+// More than notifyMax changes of a partition key collapse into a single notification with All set.
 func TestOutboxBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	w := newWatched(env)
+	w := newSubscriptions(env)
 	env.Go("changes", func() {
 		first := true
 		for i := range notifyMax + 2 {
 			for range 2 {
-				idle := w.put(rt.NodeID{2}, replica.Address{PK: []byte("pk"), Sort: []byte(fmt.Sprint(i))})
+				idle := w.enqueueChange(rt.NodeID{2}, replica.Address{PK: []byte("pk"), Sort: []byte(fmt.Sprint(i))})
 				if idle != first {
 					t.Errorf("change %d: idle %v", i, idle)
 				}
 				first = false
 			}
 		}
-		if n := w.out[rt.NodeID{2}].news["pk"]; !n.All || len(n.Sorts) > 0 {
+		if n := w.out[rt.NodeID{2}].pending["pk"]; !n.All || len(n.Sorts) > 0 {
 			t.Errorf("all %v, %d named", n.All, len(n.Sorts))
 		}
 	})
@@ -76,7 +76,7 @@ func TestOutboxBounded(t *testing.T) {
 	s.Stop()
 }
 
-// TestPollsBounded: a node refuses more polls than it may hold, and counts those that leave.
+// A node refuses polls beyond its limit, and frees the slot of a poll that ends.
 func TestPollsBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
@@ -85,19 +85,19 @@ func TestPollsBounded(t *testing.T) {
 		var polls []*poll
 		for range PollsMax {
 			p := &poll{}
-			if _, err := w.join([]byte("pk"), p); err != nil {
+			if _, err := w.addPoll([]byte("pk"), p); err != nil {
 				t.Error(err)
 			}
 			polls = append(polls, p)
 		}
-		if _, err := w.join([]byte("pk"), &poll{}); !errors.Is(err, ErrTooManyPolls) {
+		if _, err := w.addPoll([]byte("pk"), &poll{}); !errors.Is(err, ErrTooManyPolls) {
 			t.Errorf("one too many: %v", err)
 		}
 		for _, p := range polls {
-			w.leave([]byte("pk"), p)
+			w.removePoll([]byte("pk"), p)
 		}
-		if w.waiting() != 0 || len(w.pks) != 0 {
-			t.Errorf("%d wait, %d partition keys", w.waiting(), len(w.pks))
+		if w.waitingCount() != 0 || len(w.pks) != 0 {
+			t.Errorf("%d wait, %d partition keys", w.waitingCount(), len(w.pks))
 		}
 	})
 	if err := s.Run(time.Hour); err != nil {
@@ -112,7 +112,7 @@ type distances struct{ table.Topology }
 func (distances) Nearest(ids []rt.NodeID) []rt.NodeID { return ids }
 func (distances) Describe(id rt.NodeID) string        { return id.Short() }
 
-// TestAskReplicasEndsEarly: a round ends when too few replicas are left to answer.
+// A round ends as soon as too few replicas remain to form a quorum.
 func TestAskReplicasEndsEarly(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
@@ -120,7 +120,7 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 	env.Go("ask", func() {
 		store := &Store{env: env, topology: distances{},
 			quorum: quorum.New(env, rt.NewGroup(env, env.Background()))}
-		view := migration.View{Live: []layout.Set{layout.Majority(1, []rt.NodeID{{1}, {2}, {3}})}}
+		view := migration.View{Live: []layout.QuorumSet{layout.Majority(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")
 		err := askReplicas(env.Background(), store, view, nil, "a test",
 			func(ctx context.Context, to rt.NodeID) (struct{}, error) {

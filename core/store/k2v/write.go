@@ -19,12 +19,13 @@ import (
 // Write is a value to write into an item.
 type Write struct {
 	Key
-	// Seen is the context that the client read, and whose values it replaces; nil for none.
+	// Seen is the causal context that the client read. The write replaces the values that it covers. It may
+	// be nil.
 	Seen  crdt.Context
 	Value Value
 }
 
-// storeRequest asks a replica to write values, which all have the same replicas.
+// storeRequest asks a replica to write a set of values that all have the same replicas.
 type storeRequest struct {
 	Writes []wireWrite `cbor:"1,keyasint"`
 }
@@ -44,56 +45,58 @@ func (w *wireWrite) key() Key { return Key{w.Bucket, w.PK, w.SK} }
 func (w *wireWrite) size() int { return len(w.PK) + len(w.SK) + len(w.Bytes) + 16*len(w.Seen) + 64 }
 
 type storeResponse struct {
-	Written []written `cbor:"1,keyasint"` // per write
+	Written []writeResult `cbor:"1,keyasint"` // one result per write
 }
 
-// written describes an item after a write. Only says that the written value is its only one; Seen is its
-// context then.
-type written struct {
+// writeResult describes an item after a write. Only is set if the written value is the item's only value, and
+// Seen is then the item's causal context.
+type writeResult struct {
 	Only bool         `cbor:"1,keyasint,omitempty"`
 	Seen crdt.Context `cbor:"2,keyasint,omitempty"`
 }
 
-// methodStore goes from the node that a client asked to a replica: it writes items there, and from there to
-// a write quorum.
+// methodStore goes from a coordinator to a replica: it writes items on that replica, which then replicates
+// them to a write quorum.
 var methodStore = rpc.NewMethod[storeRequest, storeResponse]("k2v.store", rpc.Meta)
 
-// errNoReplica is the answer of a node that does not store the partition.
+// errNoReplica is returned by a node that is not a replica of the partition.
 var errNoReplica = rpc.RegisterError("k2v.no_replica", errors.New("not a replica of the partition"))
 
-// errAhead is the answer of a node whose next write would be too far ahead for the other replicas.
-var errAhead = rpc.RegisterError("k2v.ahead", errors.New(
+// errClockAhead is returned by a node whose next dot would be too far in the future for the other replicas to
+// accept.
+var errClockAhead = rpc.RegisterError("k2v.ahead", errors.New(
 	"the clock of K2V is many days ahead: over 1,000 writes a second have put it there, or the item's times"))
 
-// chunkMax bounds the writes and rows of one message, in bytes. A single longer one is still sent.
+// chunkMax limits the total size of the writes or rows in one message, in bytes. A single larger write or row
+// is still sent.
 const chunkMax = 3 << 20
 
-// Insert writes one value. It returns the item's new context if the value is its only one. Else it returns
-// nil: there are values that the client has not seen, and must read.
+// Insert writes one value. If that is the item's only value afterwards, Insert returns the item's new causal
+// context. Otherwise it returns nil, and the client must read the concurrent values to obtain a context.
 //
-// Errors: ErrInvalid, ErrFull; *quorum.Error, after which the write may have happened unless it says
-// otherwise. Cost: one round, and a round trip in the zone if this node is no replica.
+// Errors: ErrInvalid; ErrFull; *quorum.Error, which indicates whether the write may have taken effect.
+// Cost: one quorum round trip, plus a round trip within the zone if this node is not a replica.
 func (s *Store) Insert(ctx context.Context, w Write) (crdt.Context, error) {
-	done, err := s.insert(ctx, []Write{w})
+	done, err := s.insertAll(ctx, []Write{w})
 	if err != nil || !done[0].Only {
 		return nil, err
 	}
 	return done[0].Seen, nil
 }
 
-// InsertBatch writes values. It is not atomic: on an error some may have been written.
+// InsertBatch writes several values. It is not atomic: some values may have been written despite an error.
 //
-// Errors and cost: those of Insert; all replica sets in parallel.
+// Errors and cost are the same as for Insert. All replica sets are written in parallel.
 func (s *Store) InsertBatch(ctx context.Context, writes []Write) error {
-	_, err := s.insert(ctx, writes)
+	_, err := s.insertAll(ctx, writes)
 	return err
 }
 
-func (s *Store) insert(ctx context.Context, writes []Write) ([]written, error) {
-	if err := s.check(writes); err != nil {
+func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, error) {
+	if err := s.validateWrites(writes); err != nil {
 		return nil, err
 	}
-	b := &batch{writes: make([]wireWrite, len(writes)), done: make([]written, len(writes))}
+	b := &writeBatch{writes: make([]wireWrite, len(writes)), results: make([]writeResult, len(writes))}
 	all := make([]int, len(writes))
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
@@ -103,31 +106,32 @@ func (s *Store) insert(ctx context.Context, writes []Write) ([]written, error) {
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
-	return b.done, s.dispatch(ctx, b, all, false)
+	return b.results, s.dispatchWrites(ctx, b, all, false)
 }
 
-// batch has writes, whose ids do not change between retries, and their results.
-type batch struct {
-	writes []wireWrite
-	done   []written
+// writeBatch holds the writes of one call and their results. Write IDs stay the same across retries.
+type writeBatch struct {
+	writes  []wireWrite
+	results []writeResult
 }
 
-// group has writes of a batch with the same replicas.
-type group struct {
-	*batch
+// writeGroup is a subset of a batch's writes that have the same replicas.
+type writeGroup struct {
+	*writeBatch
 	view  migration.View
-	index []int // indexes of the writes
+	index []int // positions of the writes in the batch
 	size  int
 }
 
-// dispatch sends writes of a batch to their replicas. earlier says that they may have been written already.
-func (s *Store) dispatch(ctx context.Context, b *batch, index []int, earlier bool) error {
-	groups, err := s.groups(b, index)
+// dispatchWrites groups the writes at the given indexes by replica set and sends the groups in parallel.
+// maybeWritten is true if an earlier attempt may have applied them.
+func (s *Store) dispatchWrites(ctx context.Context, b *writeBatch, index []int, maybeWritten bool) error {
+	groups, err := s.groupByReplicas(b, index)
 	if err != nil {
 		return err
 	}
 	err = rt.Each(ctx, s.env, "k2v batch", parallelMax, len(groups), func(ctx context.Context, i int) error {
-		return s.send(ctx, groups[i], earlier)
+		return s.sendGroup(ctx, groups[i], maybeWritten)
 	})
 	if err != nil && len(groups) > 1 {
 		err = quorum.Incomplete("batch of items", err)
@@ -135,27 +139,28 @@ func (s *Store) dispatch(ctx context.Context, b *batch, index []int, earlier boo
 	return err
 }
 
-// parallelMax is how many parts of a batch are sent in parallel.
+// parallelMax limits the number of messages of a batch that are in flight at once.
 const parallelMax = 64
 
-func (s *Store) check(writes []Write) error {
+func (s *Store) validateWrites(writes []Write) error {
 	if len(writes) > BatchMax {
-		return invalid("%d writes; at most %d", len(writes), BatchMax)
+		return invalidf("%d writes; at most %d", len(writes), BatchMax)
 	}
 	for _, w := range writes {
 		if err := errors.Join(CheckKey("partition key", w.PK), CheckKey("sort key", w.SK)); err != nil {
 			return err
 		}
 		if n := len(w.Value.Bytes); n > s.valueMax {
-			return invalid("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
+			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
 		}
 	}
 	return nil
 }
 
-// groups groups writes of a batch by their replicas.
-func (s *Store) groups(b *batch, index []int) (groups []*group, err error) {
-	open := map[string]*group{}
+// groupByReplicas splits the writes at the given indexes into groups with the same replicas, each of at most
+// chunkMax bytes.
+func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGroup, err error) {
+	open := map[string]*writeGroup{}
 	for _, i := range index {
 		w := &b.writes[i]
 		view, err := s.viewOf(itemPK(w.Bucket, w.PK))
@@ -165,7 +170,7 @@ func (s *Store) groups(b *batch, index []int) (groups []*group, err error) {
 		name := targetsKey(view)
 		g := open[name]
 		if g == nil || g.size+w.size() > chunkMax {
-			g = &group{batch: b, view: view}
+			g = &writeGroup{writeBatch: b, view: view}
 			open[name], groups = g, append(groups, g)
 		}
 		g.index, g.size = append(g.index, i), g.size+w.size()
@@ -177,7 +182,8 @@ func (s *Store) viewOf(pk []byte) (migration.View, error) {
 	return s.topology.View(layout.PrefixOf(pk))
 }
 
-// targetsKey identifies the replicas and the plan of a view: writes with equal keys may share a message.
+// targetsKey returns a map key for the replicas and the plan of a view. Writes with equal keys can share a
+// message.
 func targetsKey(v migration.View) string {
 	name := []byte(fmt.Sprint(v.Plan()))
 	for _, set := range v.Live {
@@ -189,15 +195,15 @@ func targetsKey(v migration.View) string {
 	return string(name)
 }
 
-// send asks one replica to write, the nearest that can. If a replica has a newer layout, this node learns it
-// and dispatches the writes again.
-func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
+// sendGroup asks the nearest replica to perform a group's writes, and falls back to the next replica on
+// failure. If a replica has a newer layout, this node fetches it and dispatches the writes again.
+func (s *Store) sendGroup(ctx context.Context, g *writeGroup, maybeWritten bool) error {
 	req := &storeRequest{}
 	for _, i := range g.index {
 		req.Writes = append(req.Writes, g.writes[i])
 	}
-	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: earlier}
-	nodes := s.topology.Nearest(s.writers(g.view))
+	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: maybeWritten}
+	nodes := s.topology.Nearest(s.eligibleWriters(g.view))
 	for i, node := range nodes {
 		limit, _ := s.env.Remaining(ctx)
 		actx, cancel := s.env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
@@ -206,30 +212,30 @@ func (s *Store) send(ctx context.Context, g *group, earlier bool) error {
 		switch {
 		case err == nil && len(resp.Written) == len(g.index):
 			for n, at := range g.index {
-				g.done[at] = resp.Written[n]
+				g.results[at] = resp.Written[n]
 			}
 			return nil
 		case err == nil:
 			err = fmt.Errorf("%d answers: %w", len(resp.Written), rpc.ErrMalformed)
-		case errors.Is(err, ErrInvalid) && i < len(nodes)-1: // the next one may know the times of the token
-		case permanent(err) && !missed.Unknown:
-			return refusal(err)
-		case otherLayout(err) && s.outdated(ctx, g, node):
-			return s.dispatch(ctx, g.batch, g.index, missed.Unknown)
+		case errors.Is(err, ErrInvalid) && i < len(nodes)-1: // the next replica may have seen the times in the token
+		case isPermanent(err) && !missed.Unknown:
+			return remoteCause(err)
+		case isLayoutMismatch(err) && s.refreshLayout(ctx, g, node):
+			return s.dispatchWrites(ctx, g.writeBatch, g.index, missed.Unknown)
 		}
 		s.env.Sometimes("k2v write tried at another replica", true)
-		missed.Unknown = missed.Unknown || !nothingWritten(err)
+		missed.Unknown = missed.Unknown || !isDefiniteFailure(err)
 		missed.Causes = append(missed.Causes, quorum.Cause{Node: s.topology.Describe(node), Err: err})
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	s.quorum.Missed("k2v write")
+	s.quorum.CountFailure("k2v write")
 	return missed
 }
 
-// callStore sends writes to a replica, and returns when ctx ends at the latest. A call to this node would run
-// in the caller's task, where a slow commit would keep it from trying the next replica.
+// callStore sends writes to a replica, and returns no later than when ctx ends. A call to this node runs in a
+// separate task, because a slow local commit would otherwise keep the caller from trying the next replica.
 func (s *Store) callStore(ctx context.Context, node rt.NodeID, req *storeRequest) (*storeResponse, error) {
 	call := func() (*storeResponse, error) { return methodStore.Call(ctx, s.endpoint, node, req) }
 	if node != s.env.Self() {
@@ -238,30 +244,30 @@ func (s *Store) callStore(ctx context.Context, node rt.NodeID, req *storeRequest
 	return rt.Await(ctx, s.group, "k2v local write", call)
 }
 
-// outdated learns the layout of a node that refused this node's, and reports whether a group must be
-// dispatched again.
-func (s *Store) outdated(ctx context.Context, g *group, node rt.NodeID) bool {
-	_ = s.topology.Learn(ctx, node) // the layout may have come all the same
+// refreshLayout fetches the layout from a node that rejected this node's layout, and reports whether the
+// group's plan has changed.
+func (s *Store) refreshLayout(ctx context.Context, g *writeGroup, node rt.NodeID) bool {
+	_ = s.topology.FetchDocument(ctx, node) // the layout may have arrived by another path despite an error
 	w := &g.writes[g.index[0]]
 	view, err := s.viewOf(itemPK(w.Bucket, w.PK))
 	return err == nil && view.Plan() != g.view.Plan()
 }
 
-// permanent reports whether every replica would refuse a write for the same reason.
-func permanent(err error) bool {
+// isPermanent reports whether every replica would refuse a write with the same error.
+func isPermanent(err error) bool {
 	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrFull) || errors.Is(err, bucket.ErrClosed)
 }
 
-// otherLayout reports whether a replica refused a write because of another layout.
-func otherLayout(err error) bool {
+// isLayoutMismatch reports whether a replica refused a write because it has a different layout.
+func isLayoutMismatch(err error) bool {
 	return errors.Is(err, errNoReplica) || errors.Is(err, migration.ErrOldLayout)
 }
 
-// nothingWritten reports whether an error proves that the replica has written nothing. A replica returns
-// these kinds only then.
-func nothingWritten(err error) bool {
-	return errors.Is(err, rpc.ErrUnsent) || permanent(err) || otherLayout(err) ||
-		errors.Is(err, migration.ErrSyncing) || errors.Is(err, replica.ErrFull) || errors.Is(err, errAhead)
+// isDefiniteFailure reports whether an error proves that the replica did not apply the write. Replicas return
+// these kinds of error only in that case.
+func isDefiniteFailure(err error) bool {
+	return errors.Is(err, rpc.ErrUnsent) || isPermanent(err) || isLayoutMismatch(err) ||
+		errors.Is(err, migration.ErrSyncing) || errors.Is(err, replica.ErrFull) || errors.Is(err, errClockAhead)
 }
 
 func (r *storeRequest) subject() string {
@@ -271,8 +277,8 @@ func (r *storeRequest) subject() string {
 	return r.Writes[0].key().String()
 }
 
-// refusal returns the cause of a replica's refusal, as an error of this node.
-func refusal(err error) error {
+// remoteCause unwraps an RPC error and returns the replica's own error.
+func remoteCause(err error) error {
 	var remote *rpc.Error
 	if errors.As(err, &remote) && remote.Cause != nil {
 		return remote.Cause

@@ -37,9 +37,10 @@ func (c *testCluster) putAt(k Key, data []byte) (took time.Duration, err error) 
 	return took, err
 }
 
-// TestAhead: A has the block, B and C have its bytes but not yet on their disks when the row comes. A
-// acknowledges and is gone: the block must be where the row is.
-func TestAhead(t *testing.T) {
+// TestSpeculativeCommitWaitsForBlock: A has stored the block, while B and C have received it but not yet
+// synced it when the row arrives. A acknowledges and is then lost. Every replica with the row must also have
+// the block.
+func TestSpeculativeCommitWaitsForBlock(t *testing.T) {
 	const sync = 300 * time.Millisecond
 	data := content(3, 1<<20)
 	c := slowly(t, sync)
@@ -59,8 +60,9 @@ func TestAhead(t *testing.T) {
 	}
 }
 
-// Blocks that take longer than rows wait: these are refused everywhere, and sent again when all is durable.
-func TestAheadInVain(t *testing.T) {
+// If blocks take longer than a speculative commit may wait, every replica refuses the commit, and it is sent
+// again once all blocks are durable.
+func TestSpeculativeCommitRetriedAfterRefusal(t *testing.T) {
 	c := slowly(t, 3*time.Second)
 	data := content(4, 1<<20)
 	took, err := c.putAt("k", data)
@@ -74,9 +76,9 @@ func TestAheadInVain(t *testing.T) {
 	c.quiet()
 }
 
-// A replica is gone while the row is on its way, and the block takes the other one longer than a write has:
-// the write takes as long as its block does.
-func TestAheadOfASlowBlock(t *testing.T) {
+// One replica fails during a speculative commit, and the block takes longer than the write timeout to reach
+// another. The write still succeeds, as soon as the block arrives.
+func TestSpeculativeCommitWithSlowBlock(t *testing.T) {
 	c := slowly(t, 8*time.Second) // twice: a file and its folder
 	c.Sched.After(30*time.Millisecond, func() {
 		if err := c.Model.Isolate("c"); err != nil {
@@ -121,8 +123,9 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// A block that has failed when the last one lacks a copy: that one may not bring the row.
-func TestAheadAfterAFailure(t *testing.T) {
+// If one block has already failed while the last block is one copy short, the last block must not trigger the
+// commit.
+func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 	story := func(mutant string) error {
 		c := slowly(t, 300*time.Millisecond, mutant)
 		full := func(is bool) {
@@ -160,8 +163,8 @@ func TestAheadAfterAFailure(t *testing.T) {
 	}
 }
 
-// A block that cannot become durable: the row appears nowhere, and the client is told so for certain.
-func TestAheadOfAFailure(t *testing.T) {
+// If a block cannot become durable, no replica stores the row and the client receives a definite failure.
+func TestFailedBlockIsDefiniteFailure(t *testing.T) {
 	c := newTestCluster(t, 1, 0)
 	c.open()
 	for _, n := range c.nodes[1:] {

@@ -11,15 +11,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// amend changes the metadata of an object, or of one of its versions if name is not empty. The version ID, the
+// amendMetadata changes the metadata of an object, or of one of its versions if name is not empty. The version ID, the
 // content and the modification time are preserved. It is a conditional write, so change sees exactly the state
 // that it replaces. With asVersion, an object written before versioning was enabled is changed as the null
 // version.
 //
-// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrLocked, ErrConflict,
+// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked, ErrConflict,
 // *quorum.Error.
 // Cost: 2 rounds for an object without versions, 3 for a version.
-func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string, asVersion bool,
+func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, name string, asVersion bool,
 	change func(*version)) error {
 	if err := CheckKey(k); err != nil {
 		return err
@@ -27,8 +27,9 @@ func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string
 	if name != "" {
 		return s.editVersion(ctx, s.newEdit(ctx, b, k, name), change)
 	}
-	// The nearest replica suggests the current version, so that the first round need not wait for a quorum.
-	guess, f, err := s.state(table.WithConsistency(ctx, table.Eventual), b, k, "", objectArgs{})
+	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
+	// quorum read.
+	guess, f, err := s.readState(table.WithConsistency(ctx, table.Eventual), b, k, "", objectArgs{})
 	if err == nil {
 		f.Close()
 	}
@@ -37,99 +38,101 @@ func (s *Store) amend(ctx context.Context, b bucket.BucketID, k Key, name string
 		e.onlyCurrent = true
 		switch {
 		case !guess.exists():
-			err = errPassed
-		case asVersion || guess.Kept != bucket.Unversioned:
+			err = errStateChanged
+		case asVersion || guess.Versioning != bucket.Unversioned:
 			err = s.editVersion(ctx, e, change)
 		default:
-			err = s.amendObject(ctx, e, change)
+			err = s.amendUnversioned(ctx, e, change)
 		}
 		if err == nil || errors.Is(err, quorum.ErrUnavailable) {
 			return err
 		}
-		now, failed := e.reading.Get(ctx)
+		current, readErr := e.currentRead.Get(ctx)
 		switch {
-		case failed != nil:
-			return failed
-		case !now.exists():
-			return now.missing(k, "")
-		case now.rowName() == e.name && !errors.Is(err, errPassed) && e.result.State != removed:
+		case readErr != nil:
+			return readErr
+		case !current.exists():
+			return current.notFoundError(k, "")
+		case current.rowName() == e.name && !errors.Is(err, errStateChanged) && e.result.State != stateRemoved:
 			return err
 		}
-		guess = now
+		guess = current
 	}
 }
 
-// amendObject is amend for an object that is no version, or errPassed.
-func (s *Store) amendObject(ctx context.Context, e *versionEdit, change func(*version)) error {
-	if _, err := e.reading.Get(ctx); err != nil {
+// amendUnversioned changes the metadata of an unversioned object. It returns errStateChanged if the object
+// has been deleted or replaced by a version.
+func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change func(*version)) error {
+	if _, err := e.currentRead.Get(ctx); err != nil {
 		return err
 	}
-	_, err := s.rewrite(ctx, e.bucket, e.key, "", func(v *version) error {
-		if v.Kept != bucket.Unversioned || !v.exists() {
-			return errPassed
+	_, err := s.rewriteRow(ctx, e.bucket, e.key, "", func(v *version) error {
+		if v.Versioning != bucket.Unversioned || !v.exists() {
+			return errStateChanged
 		}
 		change(v)
 		return nil
-	}, func(snapshot) error { return nil })
+	}, func(versionSnapshot) error { return nil })
 	return err
 }
 
-// rewrite changes the row of an object, or that of a version if name is not empty, unless change returns an
-// error. prepare runs before each proposal, with the state that it replaces. rewrite returns the new state,
-// or the one that change refused.
+// rewriteRow applies change to the object row, or to the version row if name is not empty, as a conditional
+// write. An error from change aborts the write. prepare runs before each proposal with the state being
+// replaced. rewriteRow returns the new state, or the state that change rejected.
 //
-// Errors: ErrBadVersion, ErrConflict, *quorum.Error, those of change and prepare.
+// Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
 // Cost: as table.WriteIf.
-func (s *Store) rewrite(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error, prepare func(snapshot) error) (snapshot, error) {
-	row, err := rowOf(b, k, name, objectArgs{Data: true})
+func (s *Store) rewriteRow(ctx context.Context, b bucket.BucketID, k Key, name string,
+	change func(*version) error, prepare func(versionSnapshot) error) (versionSnapshot, error) {
+	row, err := rowQuery(b, k, name, objectArgs{WithContent: true})
 	if err != nil {
-		return snapshot{}, err
+		return versionSnapshot{}, err
 	}
-	of, subject := s.rows.objects, "object "+quote(k)
+	rowTable, subject := s.rows.objects, "object "+quoteKey(k)
 	if name != "" {
-		of, subject = s.rows.versions, "version of object "+quote(k)
+		rowTable, subject = s.rows.versions, "version of object "+quoteKey(k)
 	}
-	var found, next, proposed snapshot
-	var refused error
+	var found, next, proposed versionSnapshot
+	var changeErr error
 	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: subject, Row: row, ID: s.newID(),
-		Judge: func(f *table.Fetched) error {
-			now, _, err := table.Joined(f, of, row.Sort)
-			if found = (snapshot{version: now.Winner}); err == nil {
-				found.content, err = s.contentIn(f, found.version)
+		Check: func(f *table.Fetched) error {
+			now, _, err := table.Joined(f, rowTable, row.Sort)
+			if found = (versionSnapshot{version: now.Winner}); err == nil {
+				found.content, err = s.fetchedContent(f, found.version)
 			}
 			if err != nil {
 				return err
 			}
 			next = found
-			if refused = change(&next.version); !next.exists() {
+			if changeErr = change(&next.version); !next.exists() {
 				next.content = nil
 			}
-			return refused
+			return changeErr
 		},
-		Make: func(h replica.Head) ([]replica.Row, error) {
+		Build: func(h replica.Head) ([]replica.Row, error) {
 			if err := prepare(found); err != nil {
 				return nil, err
 			}
 			proposed = next
 			proposed.Amended = h
-			row, err := of.Row(row.Sort, objectRow{Winner: proposed.version})
+			row, err := rowTable.Row(row.Sort, objectRow{Winner: proposed.version})
 			return append(slices.Clone(proposed.content), row), err
 		}})
 	switch {
 	case err == nil:
 		return proposed, nil
-	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, refused): // else the write may still run
+	// after ErrUnavailable the write may still be running
+	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, changeErr):
 		return found, err
 	}
-	return snapshot{}, err
+	return versionSnapshot{}, err
 }
 
-// contentIn returns the rows of a version's content that came with its row.
-func (s *Store) contentIn(f *table.Fetched, v version) (rows []replica.Row, err error) {
+// fetchedContent returns the content rows of version v that were fetched along with its row.
+func (s *Store) fetchedContent(f *table.Fetched, v version) (rows []replica.Row, err error) {
 	sorts, contents, err := table.JoinedAll(f, s.rows.contents)
 	for i, sort := range sorts {
-		if owner, ok := ownerOf(sort); !ok || !v.names(owner) {
+		if owner, ok := ownerOf(sort); !ok || !v.hasOwner(owner) {
 			continue
 		}
 		row, err := s.rows.contents.Row(sort, contents[i])
@@ -141,10 +144,10 @@ func (s *Store) contentIn(f *table.Fetched, v version) (rows []replica.Row, err 
 	return rows, err
 }
 
-// HeaderTagging names the stored header that has the tags of an object, as "key=value&…" in URL encoding.
+// HeaderTagging is the stored header that holds an object's tags, URL-encoded as "key=value&…".
 const HeaderTagging = "X-Amz-Tagging"
 
-// TaggingOf returns the value of HeaderTagging among stored headers, "" if there is none.
+// TaggingOf returns the value of HeaderTagging in headers, or "" if the header is absent.
 func TaggingOf(headers []Header) string {
 	for i := range headers {
 		if headers[i].Name == HeaderTagging {
@@ -154,7 +157,7 @@ func TaggingOf(headers []Header) string {
 	return ""
 }
 
-// WithTagging returns headers with this HeaderTagging instead of theirs; without one if tags is empty.
+// WithTagging returns a copy of headers with HeaderTagging set to tags, or removed if tags is empty.
 func WithTagging(headers []Header, tags string) []Header {
 	headers = slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return h.Name == HeaderTagging })
 	if tags != "" {
@@ -163,11 +166,13 @@ func WithTagging(headers []Header, tags string) []Header {
 	return headers
 }
 
-// SetTags replaces the tags of an object, or of one of its versions if name is not empty. They have the form
-// of HeaderTagging; empty removes them.
+// SetTags replaces the tags of an object, or of the version called name if name is not empty. tags has the
+// format of HeaderTagging; an empty string removes all tags.
 //
-// Errors and cost: as amend.
+// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked,
+// ErrConflict, *quorum.Error.
+// Cost: 2 round trips for an unversioned object, 3 for a version.
 func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) error {
 	versioned := b.Versioning != bucket.Unversioned
-	return s.amend(ctx, b.ID, k, name, versioned, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
+	return s.amendMetadata(ctx, b.ID, k, name, versioned, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
 }

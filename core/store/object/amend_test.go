@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestAmend: tags change on an object as it is, small or in blocks. Its content and time stay. A write that
-// follows replaces them, and a copy of the object does not depend on its changes.
-func TestAmend(t *testing.T) {
+// TestSetTagsPreservesContent: setting tags on an inline or block object preserves its content and
+// modification time. A later write replaces the tags, and a copy is independent of later tag changes.
+func TestSetTagsPreservesContent(t *testing.T) {
 	c := newTestCluster(t, 7, 4*kib)
 	a, b := c.nodes[0], c.nodes[1]
 	for _, data := range [][]byte{content(1, 100), content(2, 50*kib)} {

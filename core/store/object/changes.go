@@ -16,44 +16,44 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ChangeKind is what happened to an object.
+// ChangeKind identifies the operation that an entry of a bucket's change feed reports.
 type ChangeKind uint8
 
-// The kinds of changes.
+// Kinds of changes to objects and versions.
 const (
-	Created        ChangeKind = 1
-	CreatedInParts ChangeKind = 2 // by a multipart upload
-	Deleted        ChangeKind = 3 // in a bucket without versions
-	MarkerCreated  ChangeKind = 4 // a deletion in a bucket with versions
-	VersionDeleted ChangeKind = 5 // for good
-	Amended        ChangeKind = 6 // other tags, or another lock
+	Created          ChangeKind = 1
+	CreatedMultipart ChangeKind = 2 // a multipart upload was completed
+	Deleted          ChangeKind = 3 // an object was deleted from an unversioned bucket
+	MarkerCreated    ChangeKind = 4 // a deletion in a versioned bucket created a delete marker
+	VersionDeleted   ChangeKind = 5 // a version was permanently deleted
+	MetadataChanged  ChangeKind = 6 // the tags or the object lock changed
 )
 
-// Change is one change of an object, or of a version.
+// Change is an entry of a bucket's change feed: one change to an object or a version.
 type Change struct {
-	Key     Key
-	Kind    ChangeKind
-	Version string // its name, see Info.VersionName
-	Size    int64  // in bytes; 0 after a deletion, as ETag is empty then
-	ETag    string
-	At      time.Time
-	Order   []byte // position in the feed, 24 bytes
-	// Sequence orders the changes of a key: the later one has the greater value. All reports of one change
-	// have the same value. It has 32 bytes, and is nil for the kinds Listed and Rest.
+	Key      Key
+	Kind     ChangeKind
+	Version  string // client-visible version ID; see Info.VersionName
+	Size     int64  // in bytes; after a deletion Size is 0 and ETag is empty
+	ETag     string
+	At       time.Time
+	Position []byte // position in the feed, 24 bytes
+	// Sequence orders the changes to one key: a later change has a greater value, and duplicate reports of a
+	// change have equal values. It is 32 bytes long, or nil for the kinds BackfillKey and BackfillCursor.
 	Sequence []byte
-	// Provisional is true if the version may still get another id, because its write may be retried with a
-	// higher timestamp. A consumer that publishes the id calls MarkPublished first.
+	// Provisional is true if the version ID may still change because the write may be retried with a higher
+	// timestamp. A consumer must call MarkPublished before publishing such an ID.
 	Provisional bool
 
-	row changeRow // as it was read
+	row changeRow // the stored row, as read from the feed
 }
 
-// changeRow is a change that a consumer takes. Its sort key is
+// changeRow is a stored entry of one consumer's change feed. Its sort key is
 //
-//	consumer (1) | stamp (8) | id (16)
+//	consumer (1) | timestamp (8) | id (16)
 //
-// Each replica writes it when it merges what a client has changed, so it costs no message. It is then copied
-// as any row, and goes once it was taken, or has no consumer any more.
+// Each replica writes the row while merging the client's write, so the feed costs no extra message. The row
+// is then replicated like any other, and is collected once it is acknowledged or its consumer is removed.
 type changeRow struct {
 	Key     []byte     `cbor:"1,keyasint,omitempty"`
 	Kind    ChangeKind `cbor:"2,keyasint,omitempty"`
@@ -61,28 +61,28 @@ type changeRow struct {
 	Size    int64      `cbor:"4,keyasint,omitempty"`
 	ETag    etag       `cbor:"5,keyasint,omitempty"`
 	Stamp   hlc.Stamp  `cbor:"6,keyasint,omitempty"`
-	// Taken is when the consumer was done with it; 0: it is not.
-	Taken hlc.Stamp `cbor:"7,keyasint,omitempty"`
+	// Acked is when the consumer acknowledged the change, or 0 if it has not.
+	Acked hlc.Stamp `cbor:"7,keyasint,omitempty"`
 	// Sequence and Provisional are as in Change.
 	Sequence    []byte `cbor:"8,keyasint,omitempty"`
 	Provisional bool   `cbor:"9,keyasint,omitempty"`
-	// Published is when the consumer began to publish a provisional version id; 0: it has not.
+	// Published is when the consumer began to publish a provisional version ID, or 0 if it has not.
 	Published hlc.Stamp `cbor:"10,keyasint,omitempty"`
-	// Retracted is the timestamp of the retry that gave the version another id; 0: there was none.
+	// Retracted is the timestamp of the retry that gave the version a new ID, or 0 if there was no retry.
 	Retracted hlc.Stamp `cbor:"11,keyasint,omitempty"`
 }
 
 var kindChange = codec.Register(0x35, 1, "change row")
 
-// Join implements crdt.Lattice. Two rows of one change describe it in the same way, unless one of them has
-// nothing but the timestamps of its delivery.
+// Join implements crdt.Lattice. Two rows for the same change have equal descriptions, unless one of them
+// carries only delivery timestamps.
 func (c changeRow) Join(o changeRow) changeRow {
 	j := c
 	if cmp.Or(cmp.Compare(c.Kind, o.Kind), bytes.Compare(c.Key, o.Key),
 		bytes.Compare(c.Sequence, o.Sequence)) < 0 {
 		j = o
 	}
-	j.Taken, j.Published = max(c.Taken, o.Taken), max(c.Published, o.Published)
+	j.Acked, j.Published = max(c.Acked, o.Acked), max(c.Published, o.Published)
 	j.Retracted = max(c.Retracted, o.Retracted)
 	return j
 }
@@ -92,7 +92,7 @@ func (c changeRow) needsCorrection() bool {
 	return len(c.Sequence) > 0 && c.Published != 0 && c.Retracted != 0
 }
 
-// usageOfChange counts the encoded rows that wait for their consumer.
+// usageOfChange counts an encoded change row if its consumer has not yet acknowledged it.
 func usageOfChange(_, row []byte) (u merkle.Usage) {
 	if replica.PickUint(row, 7) == 0 {
 		u.Count = 1
@@ -103,14 +103,14 @@ func usageOfChange(_, row []byte) (u merkle.Usage) {
 func (r *Rows) registerChanges(to *replica.Registry) {
 	r.changes = replica.Register(to, replica.Def[changeRow]{ID: replica.Change, Name: "change",
 		Kind: kindChange, Version: 1, PKLen: pkLen, Join: changeRow.Join,
-		ListHooks: replica.ListHooks[changeRow]{Live: func(c changeRow) bool { return c.Taken == 0 }},
+		ListHooks: replica.ListHooks[changeRow]{Live: func(c changeRow) bool { return c.Acked == 0 }},
 		GCHooks: replica.GCHooks[changeRow]{
-			Newest: func(c changeRow) hlc.Stamp { return max(c.Stamp, c.Taken, c.Published) },
-			// Each may go, but for those that Retain keeps.
+			Newest: func(c changeRow) hlc.Stamp { return max(c.Stamp, c.Acked, c.Published) },
+			// Every change row is collectable unless Retain keeps it.
 			Tombstone: func(changeRow) bool { return true },
 			Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
 				all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
-				return c.Taken == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
+				return c.Acked == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
 			},
 		},
 		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.correctRetracted},
@@ -118,31 +118,32 @@ func (r *Rows) registerChanges(to *replica.Registry) {
 	})
 }
 
-// note adds a new state of a key, or of one of its versions, to the feed of each consumer. old is the row
-// that was here before the merge; nil: there was none.
-func (r *Rows) note(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
+// recordChange appends the new state of an object or version to the change feed of each of the bucket's
+// consumers. old is the local row before the merge, or nil if there was none.
+func (r *Rows) recordChange(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
 	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
-		return nil // whoever brought the row has noted it
+		return nil // the replica that sent the row has already recorded the change
 	}
-	all, err := r.writeLocks.Consumers(&tx.Reader, bucketOf(at.PK))
-	if err != nil || all == 0 {
+	consumers, err := r.writeLocks.Consumers(&tx.Reader, bucketOf(at.PK))
+	if err != nil || consumers == 0 {
 		return err
 	}
 	head := now.head()
-	c := changeRow{Key: key, Kind: now.change(), Version: now.name(), Stamp: head.Stamp,
-		Sequence: now.sequence(), Provisional: now.Kept == bucket.Versioned && !head.Conditional()}
+	c := changeRow{Key: key, Kind: now.changeKind(), Version: now.versionName(), Stamp: head.Stamp,
+		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.Conditional()}
 	switch {
-	case now.State == moved:
-		c, head.ID = changeRow{Stamp: now.Stamp, Taken: head.Stamp, Retracted: head.Stamp}, now.ID
+	case now.State == stateMoved:
+		c, head.ID = changeRow{Stamp: now.Stamp, Acked: head.Stamp, Retracted: head.Stamp}, now.ID
 	case old != nil && old.Winner.head().Compare(head) < 0:
-		// A plain write may be older than the conditional write that it replaces. The feed lists it later.
+		// An unconditional write may have an older timestamp than the conditional write it replaces, but must
+		// follow it in the feed.
 		c.Stamp = max(c.Stamp, old.Winner.head().Stamp+1)
 	}
 	if now.exists() {
 		c.Size, c.ETag = now.Size, now.ETag
 	}
-	for consumer := bucket.Notifier; consumer <= bucket.Copier; consumer <<= 1 {
-		if all&consumer == 0 {
+	for consumer := bucket.Notifier; consumer <= bucket.Replicator; consumer <<= 1 {
+		if consumers&consumer == 0 {
 			continue
 		}
 		if err := r.changes.Merge(tx, changeSort(consumer, c.Stamp, head.ID), c); err != nil {
@@ -152,50 +153,52 @@ func (r *Rows) note(tx *replica.Tx, at replica.Address, key []byte, old *objectR
 	return nil
 }
 
-// sequence returns the Change.Sequence of the change that produced this state. It depends on the state alone,
-// not on when or in which order a replica receives it.
+// changeSequence returns the Change.Sequence of the change that produced this state. It depends only on the
+// state, not on when or in which order a replica receives it.
 //
-// Writes of a key are ordered as their heads are, since that order decides which one wins. The deletion or
-// amendment of a version with an id competes with no write. It is placed at its own time, and in any case
-// after the creation of the version and its earlier amendments.
-func (v version) sequence() []byte {
+// Writes to a key are ordered by their heads, since that order selects the winner. The deletion or amendment
+// of a version with an ID competes with no write. It is ordered by its own timestamp, but always after the
+// version's creation and earlier amendments.
+func (v version) changeSequence() []byte {
 	h := v.head()
-	if h.Conditional() && v.Kept == bucket.Versioned && v.Amended != (replica.Head{}) {
+	if h.Conditional() && v.Versioning == bucket.Versioned && v.Amended != (replica.Head{}) {
 		h.Root.Stamp = max(h.Root.Stamp+1, h.Stamp)
 	}
-	order := version{ID: h.ID, Stamp: h.Stamp, Chain: h.Chain}.order()
+	order := version{ID: h.ID, Stamp: h.Stamp, Chain: h.Chain}.orderKey()
 	return order[:]
 }
 
-// correctRetracted follows every merge of a change row. If a version id was retracted after the consumer may
-// have published it, the feed reports the deletion of that id, so that a mirror does not keep it for ever.
+// correctRetracted is the merge hook of the change table. If a version ID was retracted after the consumer
+// may have published it, the hook appends a deletion of that ID to the feed, so that a mirror does not keep
+// it forever.
 func (r *Rows) correctRetracted(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
 	if !c.needsCorrection() || old != nil && old.needsCorrection() {
 		return nil
 	}
-	// The retry has the same id and timestamp, so the first timestamp tells the two rows apart.
+	// The retry's own row has the same ID and timestamp, so embed the original timestamp to make the sort key
+	// unique.
 	id := VersionID(at.Sort[len(at.Sort)-len(VersionID{}):])
 	binary.BigEndian.PutUint64(id[:], uint64(c.Stamp))
 	sequence := bytes.Clone(c.Sequence)
-	sequence[len(sequence)-1]++ // the second half is zero for a plain write
+	sequence[len(sequence)-1]++ // cannot overflow: the second half is zero for an unconditional write
 	return r.changes.Merge(tx, changeSort(bucket.Consumer(at.Sort[0]), c.Retracted, id),
 		changeRow{Key: c.Key, Kind: VersionDeleted, Version: c.Version, Stamp: c.Retracted,
 			Sequence: sequence})
 }
 
-// change is what the state of a key or version says that has happened.
-func (v version) change() ChangeKind {
+// changeKind returns the kind of change that produced this state of an object or version.
+func (v version) changeKind() ChangeKind {
 	switch {
-	case v.State == removed:
+	case v.State == stateRemoved:
 		return VersionDeleted
 	case v.Amended != replica.Head{}:
-		return Amended
-	case v.State == marker && v.Kept == bucket.Unversioned:
+		return MetadataChanged
+	case v.State == stateMarker && v.Versioning == bucket.Unversioned:
 		return Deleted
-	case v.State == marker:
+	case v.State == stateMarker:
 		return MarkerCreated
 	case v.Multipart:
-		return CreatedInParts
+		return CreatedMultipart
 	}
 	return Created
 }
@@ -204,19 +207,21 @@ func changeSort(c bucket.Consumer, at hlc.Stamp, id VersionID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{byte(c)}, uint64(at)), id[:]...)
 }
 
-// changesMax is how many changes a page has.
-const changesMax = 1000
+// changesPageMax is the maximum number of changes in one page of the feed.
+const changesPageMax = 1000
 
-// Changes returns changes of a bucket that a consumer has not taken, the oldest first: those after from, a
-// Change.Order, or from the start. next is nil at the end.
+// Changes returns a page of the bucket's changes that consumer c has not acknowledged, oldest first. The page
+// starts after from, a Change.Position, or at the start of the feed if from is nil. next is nil on the last
+// page.
 //
-// A change may appear late, before others that were read: if a replica was away, or a clock is behind. So a
-// consumer begins at the start now and then.
+// A change may appear at a position that has already been read, if a replica was offline or a clock is
+// behind. Consumers must therefore rescan from the start periodically.
 //
-// Errors: *quorum.Error. Cost: 1 round, and more if thousands were taken since from.
+// Errors: *quorum.Error.
+// Cost: 1 round trip, or more if thousands of acknowledged changes follow from.
 func (s *Store) Changes(ctx context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
 	page []Change, next []byte, err error) {
-	q := table.ListRequest{Subject: "changes", PK: pkOf(b), Prefix: []byte{byte(c)}, Max: changesMax}
+	q := table.ListRequest{Subject: "changes", PK: pkOf(b), Prefix: []byte{byte(c)}, Max: changesPageMax}
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
@@ -226,44 +231,45 @@ func (s *Store) Changes(ctx context.Context, b bucket.BucketID, c bucket.Consume
 	}
 	for _, item := range res.Items {
 		row := item.Value
-		one := Change{Key: Key(row.Key), Kind: row.Kind, Version: row.Version, Size: row.Size,
-			At: row.Stamp.Time(), Order: item.Sort[1:], Sequence: row.Sequence, Provisional: row.Provisional,
+		change := Change{Key: Key(row.Key), Kind: row.Kind, Version: row.Version, Size: row.Size,
+			At: row.Stamp.Time(), Position: item.Sort[1:], Sequence: row.Sequence, Provisional: row.Provisional,
 			row: row}
 		if row.ETag != nil {
-			one.ETag = row.ETag.String()
+			change.ETag = row.ETag.String()
 		}
-		page = append(page, one)
+		page = append(page, change)
 	}
 	if res.More {
-		next = page[len(page)-1].Order
+		next = page[len(page)-1].Position
 	}
 	return page, next, nil
 }
 
-// Take says that a consumer is done with changes, up to a page of them.
+// AckChanges records that consumer c has processed up to one page of changes, which removes them from its
+// feed.
 //
-// Errors: *quorum.Error. Cost: 1 round.
-func (s *Store) Take(ctx context.Context, b bucket.BucketID, c bucket.Consumer, page []Change) error {
+// Errors: *quorum.Error. Cost: 1 round trip.
+func (s *Store) AckChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, page []Change) error {
 	return s.markChanges(ctx, b, c, page, func(_ Change, now hlc.Stamp) changeRow {
-		return changeRow{Taken: now}
+		return changeRow{Acked: now}
 	})
 }
 
-// MarkPublished records that a consumer is about to publish the version ids of provisional changes, up to a
-// page of them. If such a version gets another id, the feed then reports the deletion of the first one.
-// Without this mark, the change only disappears from the feed.
+// MarkPublished records that consumer c is about to publish the version IDs of up to one page of provisional
+// changes. If a retry later gives such a version a new ID, the feed reports the deletion of the original ID.
+// Without this mark, the retracted change simply disappears from the feed.
 //
-// Errors: *quorum.Error. Cost: 1 round, or none if no change is provisional.
+// Errors: *quorum.Error. Cost: 1 round trip, or none if no change is provisional.
 func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.Consumer,
 	page []Change) error {
 	page = slices.DeleteFunc(slices.Clone(page), func(c Change) bool { return !c.Provisional })
 	return s.markChanges(ctx, b, c, page, func(c Change, now hlc.Stamp) changeRow {
-		c.row.Published = now // the whole row, since it stays in the feed, also at replicas that missed it
+		c.row.Published = now // write the whole row: it stays in the feed, and a replica may have missed it
 		return c.row
 	})
 }
 
-// markChanges merges a mark into the rows of some changes.
+// markChanges merges the row returned by mark into the stored row of each change in page.
 func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, page []Change,
 	mark func(c Change, now hlc.Stamp) changeRow) error {
 	if len(page) == 0 {
@@ -274,8 +280,8 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Con
 		return err
 	}
 	rows := make([]replica.Row, len(page))
-	for i, one := range page {
-		rows[i], err = s.rows.changes.Row(append([]byte{byte(c)}, one.Order...), mark(one, now))
+	for i, change := range page {
+		rows[i], err = s.rows.changes.Row(append([]byte{byte(c)}, change.Position...), mark(change, now))
 		if err != nil {
 			return err
 		}
@@ -285,10 +291,10 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Con
 	return err
 }
 
-// Waiting counts the changes of a bucket that a consumer has not taken.
+// ChangeBacklog returns the number of the bucket's changes that consumer c has not acknowledged.
 //
-// Errors: *quorum.Error. Cost: 1 round, however many there are.
-func (s *Store) Waiting(ctx context.Context, b bucket.BucketID, c bucket.Consumer) (int64, error) {
+// Errors: *quorum.Error. Cost: 1 round trip, regardless of the size of the backlog.
+func (s *Store) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.Consumer) (int64, error) {
 	all, err := s.tables.Usage(ctx, pkOf(b), "changes of bucket "+b.String(),
 		table.Span{Table: replica.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
 	if err != nil {

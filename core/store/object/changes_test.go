@@ -19,14 +19,14 @@ import (
 // changes returns what a consumer has not taken, in words, and takes it.
 func (n *testNode) changes(c bucket.Consumer) (text string) {
 	n.c.T.Helper()
-	names := map[ChangeKind]string{Created: "put", CreatedInParts: "parts", Deleted: "deleted",
-		MarkerCreated: "marker", VersionDeleted: "gone", Amended: "amended"}
+	names := map[ChangeKind]string{Created: "put", CreatedMultipart: "parts", Deleted: "deleted",
+		MarkerCreated: "marker", VersionDeleted: "gone", MetadataChanged: "amended"}
 	n.must(func(ctx context.Context, s *Store) error {
 		page, next, err := s.Changes(ctx, testBucket, c, nil)
 		if err != nil || next != nil {
 			return fmt.Errorf("%d changes, next %x: %w", len(page), next, err)
 		}
-		waiting, err := s.Waiting(ctx, testBucket, c)
+		waiting, err := s.ChangeBacklog(ctx, testBucket, c)
 		if err != nil || int(waiting) != len(page) {
 			return fmt.Errorf("%d changes, and %d wait: %w", len(page), waiting, err)
 		}
@@ -36,18 +36,18 @@ func (n *testNode) changes(c bucket.Consumer) (text string) {
 				n.c.T.Errorf("%+v", one)
 			}
 		}
-		return s.Take(ctx, testBucket, c, page)
+		return s.AckChanges(ctx, testBucket, c, page)
 	})
 	return strings.TrimSpace(text)
 }
 
-// TestChanges: a consumer gets each change of a bucket in order, and once it has taken it, no more. Other
-// consumers have a feed of their own, and buckets without consumers have none.
-func TestChanges(t *testing.T) {
+// TestChangeFeedDeliversInOrder: a consumer receives each change in order until it acknowledges it. Each
+// consumer has its own feed, and a bucket without consumers has none.
+func TestChangeFeedDeliversInOrder(t *testing.T) {
 	c := newTestCluster(t, 3, 1<<20)
 	a, b := c.nodes[0], c.nodes[1]
 	a.writes("before", "1")
-	c.setBucket(bucket.Unversioned, bucket.Notifier|bucket.Copier)
+	c.setBucket(bucket.Unversioned, bucket.Notifier|bucket.Replicator)
 	a.writes("a", "1")
 	b.writes("b", "22")
 	b.writes("a", "333")
@@ -63,7 +63,7 @@ func TestChanges(t *testing.T) {
 	if got := b.changes(bucket.Notifier); got != "put c 1" {
 		t.Errorf("later: %s", got)
 	}
-	if got := b.changes(bucket.Copier); got != want+" put c 1" {
+	if got := b.changes(bucket.Replicator); got != want+" put c 1" {
 		t.Errorf("the other consumer: %s", got)
 	}
 	c.setBucket(bucket.Unversioned, 0)
@@ -73,24 +73,25 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// TestChangesOfVersions: a change names the version that it made, changed, or deleted.
-func TestChangesOfVersions(t *testing.T) {
+// TestChangeFeedNamesVersions: a change carries the ID of the version that it created, amended or deleted.
+func TestChangeFeedNamesVersions(t *testing.T) {
 	c := newTestCluster(t, 4, 1<<20)
 	a, b := c.nodes[0], c.nodes[1]
 	a.writes("a", "1") // becomes the null version, which is no change
-	c.setBucket(bucket.Versioned, bucket.Copier)
+	c.setBucket(bucket.Versioned, bucket.Replicator)
 	second := a.writes("a", "22")
 	gone := b.removes("a", "").Version
 	b.removes("a", gone)
 	b.removes("a", NullVersion)
 	want := fmt.Sprintf("put a%s 2 marker a%s 0 gone a%[2]s 0 gone anull 0", second, gone)
-	if got := a.changes(bucket.Copier); got != want {
+	if got := a.changes(bucket.Replicator); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
 
-// TestChangeMissed: a replica that was away learns from the others what was changed, and what was taken.
-func TestChangeMissed(t *testing.T) {
+// TestChangeFeedAfterReplicaOutage: a replica that was offline catches up on both changes and
+// acknowledgements.
+func TestChangeFeedAfterReplicaOutage(t *testing.T) {
 	c := reclaimCluster(t, 5)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
 	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -110,9 +111,9 @@ func TestChangeMissed(t *testing.T) {
 	}
 }
 
-// TestChangesGo: changes wait for their consumer as long as there is one. Nothing is left of those that were
-// taken, nor of those that nobody wants any more.
-func TestChangesGo(t *testing.T) {
+// TestChangeRowsAreCollected: change rows are kept while their consumer exists, and are collected once they
+// are acknowledged or the consumer is removed.
+func TestChangeRowsAreCollected(t *testing.T) {
 	c := reclaimCluster(t, 6)
 	a := c.nodes[0]
 	rows := func(when string, want int) {
@@ -121,9 +122,9 @@ func TestChangesGo(t *testing.T) {
 		c.Run(20 * time.Minute)
 		for _, n := range c.nodes {
 			n.must(func(context.Context, *Store) error {
-				return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
+				return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
 					prefix := []byte{byte(bucket.Notifier)}
-					if got := len(n.store.rows.changes.Sorts(r, prefix, after(prefix))); got != want {
+					if got := len(n.store.rows.changes.SortKeys(r, prefix, prefixEnd(prefix))); got != want {
 						t.Errorf("%s: %d rows at %s, want %d", when, got, n.Name, want)
 					}
 					return nil
@@ -144,15 +145,16 @@ func TestChangesGo(t *testing.T) {
 	rows("no consumer", 0)
 }
 
-// TestLastChange: the last change of a key is that of its present state. A plain write may have an older
-// stamp than the conditional write that it replaces, since that has the place of what it replaced itself.
-func TestLastChange(t *testing.T) {
+// TestLastChangeMatchesCurrentState: a key's last change describes its current state, even if an
+// unconditional write has an older timestamp than the conditional write it replaces. That is possible because
+// a conditional write is ordered by the state it replaced.
+func TestLastChangeMatchesCurrentState(t *testing.T) {
 	c := newTestCluster(t, 7, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	first := version{ID: VersionID{1}, Stamp: 10, State: complete}
-	second := version{ID: VersionID{2}, Stamp: 30, State: complete, Chain: replica.Chain{
+	first := version{ID: VersionID{1}, Stamp: 10, State: stateComplete}
+	second := version{ID: VersionID{2}, Stamp: 30, State: stateComplete, Chain: replica.Chain{
 		Root: replica.Ballot{Stamp: first.Stamp, ID: first.ID}}}
-	third := version{ID: VersionID{3}, Stamp: 20, State: complete, Multipart: true}
+	third := version{ID: VersionID{3}, Stamp: 20, State: stateComplete, Multipart: true}
 	for _, n := range c.nodes[:2] {
 		for _, v := range []version{first, second, third} {
 			n.merge("a", v, nil)
@@ -184,7 +186,7 @@ func TestSequenceIgnoresArrivalOrder(t *testing.T) {
 	for i, arrivals := range [][]int{{0, 1, 2}, {0, 2, 3, 1}, {3, 2, 1, 0}} {
 		for _, n := range arrivals {
 			v := states[n]
-			v.State, v.ETag = complete, newETag(fmt.Sprint("state", n))
+			v.State, v.ETag = stateComplete, newETag(fmt.Sprint("state", n))
 			c.nodes[i].merge("a", v, nil)
 		}
 	}
@@ -208,14 +210,14 @@ func TestRetractedVersion(t *testing.T) {
 	for _, published := range []string{"never", "before the retry", "after the retry"} {
 		c := newTestCluster(t, 9, 1<<20)
 		c.setBucket(bucket.Versioned, bucket.Notifier)
-		a, tried := c.nodes[0], &restamped{}
+		a, tried := c.nodes[0], &stampHistory{}
 		attempt := func() (name string) {
 			a.must(func(ctx context.Context, s *Store) error {
 				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.Item{{
 					Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-						v := version{ID: VersionID{1}, Stamp: stamp, State: marker, Kept: bucket.Versioned}
-						name = v.name()
-						return tried.rows(s, "a", v)
+						v := version{ID: VersionID{1}, Stamp: stamp, State: stateMarker, Versioning: bucket.Versioned}
+						name = v.versionName()
+						return tried.buildAttemptRows(s, "a", v)
 					}}}})
 				return err
 			})

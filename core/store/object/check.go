@@ -8,14 +8,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// verifyObject says what is wrong with an object row at rest: whether what it says of its content agrees with
-// itself and with the payload.
+// verifyObject checks a stored object or version row for internal consistency: its state must be valid, and
+// its size must match its inline payload or the sum of its parts.
 func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) error {
 	v := o.Winner
 	switch v.State {
-	case complete, marker, removed, moved:
+	case stateComplete, stateMarker, stateRemoved, stateMoved:
 	case 0:
-		return nil // only uploads
+		return nil // the row holds no version
 	default:
 		return fmt.Errorf("its version %v is in state %d", v.ID, v.State)
 	}
@@ -24,7 +24,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 	}
 	if v.Inline {
 		p, ok, err := r.contents.Get(reader, contentSort(key, block.Owner(v.ID), 0))
-		if err == nil && ok && int64(len(p.Data)) != v.Size+v.overhead() {
+		if err == nil && ok && int64(len(p.Data)) != v.Size+v.cipherOverhead() {
 			err = fmt.Errorf("version %v is of %d bytes, its payload of %d", v.ID, v.Size, len(p.Data))
 		}
 		return err
@@ -41,7 +41,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 	return nil
 }
 
-// verifyContent says what is wrong with a content row at rest.
+// verifyContent checks that a stored content row has a valid sort key and a well-formed list of block hashes.
 func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 	if _, ok := ownerOf(at.Sort); !ok || len(c.Hashes)%hashLen != 0 || len(c.Hashes) > segmentBlocks*hashLen {
 		return fmt.Errorf("a key of %d bytes, %d bytes of hashes", len(at.Sort), len(c.Hashes))
@@ -49,7 +49,8 @@ func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 	return nil
 }
 
-// Owned reports whether a store at rest has content of an owner.
-func (r *Rows) Owned(at kv.Reader, ref block.Ref) bool {
-	return r.listed(replica.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
+// HasContent reports whether a metadata store holds a content row for the owner of ref. It reads the store
+// directly, for offline checks.
+func (r *Rows) HasContent(at kv.Reader, ref block.Ref) bool {
+	return r.hasContent(replica.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
 }

@@ -2,17 +2,18 @@ package object
 
 import "cmp"
 
-// HeaderClass is the stored header that names the storage class of an object. All classes are stored alike.
+// HeaderClass is the stored header that names an object's storage class. The class does not affect how the
+// object is stored.
 const HeaderClass = "X-Amz-Storage-Class"
 
-// Standard is the storage class of an object without that header.
-const Standard = "STANDARD"
+// ClassStandard is the storage class of an object that has no HeaderClass.
+const ClassStandard = "STANDARD"
 
 // ClassOf returns the storage class of an object with these headers.
-func ClassOf(headers []Header) string { return cmp.Or(class(headers), Standard) }
+func ClassOf(headers []Header) string { return cmp.Or(classHeader(headers), ClassStandard) }
 
-// class returns the storage class that stored headers name, "" for none.
-func class(headers []Header) string {
+// classHeader returns the value of HeaderClass in headers, or "" if the header is absent.
+func classHeader(headers []Header) string {
 	for i := range headers {
 		if headers[i].Name == HeaderClass {
 			return headers[i].Value

@@ -75,7 +75,7 @@ func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topolo
 	mutants ...string) *testCluster {
 	t.Helper()
 	o := simnet.DefaultOptions()
-	o.TCP.Initial, o.TCP.KeepWindow = 1<<16, true
+	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
 	c := &testCluster{blockSize: blockSize, gc: gc,
 		Cluster: testcluster.New(t, topo, roundTrip, testcluster.Seeded(seed, mutants...), o)}
 	for _, h := range c.Hosts {
@@ -223,7 +223,7 @@ func (n *testNode) wants(k Key, data []byte) {
 	n.must(func(ctx context.Context, s *Store) error {
 		got, err := get(ctx, s, k)
 		if err == nil && !bytes.Equal(got, data) {
-			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", quote(k), n.Name,
+			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", quoteKey(k), n.Name,
 				len(got),
 				len(data))
 		}
@@ -240,7 +240,7 @@ func (n *testNode) absent(k Key) {
 		return err
 	})
 	if !errors.Is(err, ErrNoSuchKey) {
-		n.c.T.Errorf("object %s at %s: %v, want it not to exist", quote(k), n.Name, err)
+		n.c.T.Errorf("object %s at %s: %v, want it not to exist", quoteKey(k), n.Name, err)
 	}
 }
 
@@ -257,7 +257,7 @@ func (n *testNode) rows() rowsAt {
 	n.c.T.Helper()
 	all := rowsAt{map[string]objectRow{}, map[VersionID]bool{}, map[string]garbageRow{}, 0, nil}
 	n.must(func(ctx context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
+		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
 			return errors.Join(
 				s.rows.objects.Scan(r, nil, nil, func(k []byte, v objectRow) bool {
 					all.objects[string(k)] = v

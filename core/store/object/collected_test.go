@@ -29,7 +29,7 @@ func (n *testNode) now() (stamp hlc.Stamp) {
 func (n *testNode) gcState() (gc replica.GCState) {
 	n.c.T.Helper()
 	n.must(func(context.Context, *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) (err error) {
+		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) (err error) {
 			gc, err = r.GCState()
 			return err
 		})
@@ -59,9 +59,9 @@ func (c *testCluster) collected(keys ...Key) {
 	}
 }
 
-// TestTombstonesGo: the tombstones of deleted objects go, also of keys that never were, with what the objects
-// had, and nothing else does. The keys can be written again.
-func TestTombstonesGo(t *testing.T) {
+// TestTombstonesAreCollected: garbage collection removes tombstones, including those of keys that never
+// existed, and the deleted objects' content, but no live data. The keys can be written again.
+func TestTombstonesAreCollected(t *testing.T) {
 	c := reclaimCluster(t, 41)
 	a := c.nodes[0]
 	big, small := content(1, 50*kib), []byte("small")
@@ -94,9 +94,9 @@ func TestTombstonesGo(t *testing.T) {
 	c.lingering()
 }
 
-// TestUploadBesideGarbageCollection: an upload takes a little less than it may, and is committed while
-// tombstones go.
-func TestUploadBesideGarbageCollection(t *testing.T) {
+// TestUploadDuringGarbageCollection: an upload that takes just under the time limit commits while tombstones
+// are being collected.
+func TestUploadDuringGarbageCollection(t *testing.T) {
 	c := reclaimCluster(t, 42)
 	a := c.nodes[0]
 	data := content(2, 50*kib)
@@ -120,12 +120,12 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 		rows = append(rows, row)
 	}
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
+		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
 			o, ok, err := s.rows.objects.Get(r, []byte(k))
 			if !ok || err != nil {
 				return errors.Join(err, errors.New("no story: it is not there"))
 			}
-			if _, err = s.rows.contentOf(r, []byte(k), o.Winner, take); err != nil {
+			if _, err = s.rows.forEachContentRow(r, []byte(k), o.Winner, take); err != nil {
 				return err
 			}
 			row, _, err := s.rows.objects.GetRow(r, []byte(k))
@@ -140,8 +140,8 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
 	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, _ *Store) error {
-		return n.tables.Change(ctx, func(open func([]byte) *replica.Tx) error {
-			_, err := open(pkOf(testBucket)).Offer(from, rows)
+		return n.tables.UpdateLocal(ctx, func(open func([]byte) *replica.Tx) error {
+			_, err := open(pkOf(testBucket)).MergeFrom(from, rows)
 			return err
 		})
 	})
@@ -150,9 +150,9 @@ func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
 	}
 }
 
-// TestLateCopy: an object is deleted, and its tombstone collected. Then comes a late copy of it, as a store
-// has it that was set back; also while an upload of the key is in progress.
-func TestLateCopy(t *testing.T) {
+// TestLateRowDoesNotResurrectObject: after an object's tombstone is collected, a stale row arrives, as from a
+// store that was rolled back. The test also covers an upload of the key being in progress.
+func TestLateRowDoesNotResurrectObject(t *testing.T) {
 	c := reclaimCluster(t, 45)
 	a, b := c.nodes[0], c.nodes[1]
 	a.must(func(ctx context.Context, s *Store) error {
@@ -174,9 +174,9 @@ func TestLateCopy(t *testing.T) {
 	}
 }
 
-// TestContentOfWhatIsGone: a read meets an object, and its repair comes to replicas that have forgotten its
-// deletion since. It does not bring the content there by itself.
-func TestContentOfWhatIsGone(t *testing.T) {
+// TestReadRepairSkipsCollectedContent: read repair reaches replicas that have since collected the object's
+// tombstone. It must not leave the content there without its row.
+func TestReadRepairSkipsCollectedContent(t *testing.T) {
 	c := reclaimCluster(t, 48)
 	a, b := c.nodes[0], c.nodes[1]
 	a.must(func(ctx context.Context, s *Store) error {

@@ -16,119 +16,120 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Complete makes the object of its parts. Repeated with the same parts it returns the same object, and wins
-// over nothing that was written since.
+// CompleteUpload assembles the listed parts of a multipart upload into an object. It is idempotent: a retry
+// with the same parts returns the same object and never overwrites a later write.
 //
-// Rounds: 2, and more for thousands of parts.
-// Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, those of
-// Combine, *quorum.Error.
-func (s *Store) Complete(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
+// Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, any error from
+// o.Combine, *quorum.Error.
+// Cost: 2 round trips, or more for thousands of parts.
+func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
 	b, w := in.ID, s.newWrite(in, k, WriteOptions{Condition: o.Condition})
-	if err := checkOrder(o.Parts); err != nil {
+	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
-	up, all, err := s.listed(ctx, b, k, id, o.Parts)
+	up, attempts, err := s.readListedParts(ctx, b, k, id, o.Parts)
 	if err != nil {
 		return Info{}, err
 	}
 	vid := completedID(id, o.Parts)
-	if err := unlockParts(b, k, id, up, all, o.SSEC); err != nil {
+	if err := decryptPartSums(b, k, id, up, attempts, o.SSEC); err != nil {
 		return Info{}, err
 	}
 	if up.State >= uploadCompleted {
-		return s.completed(ctx, b, k, id, up, vid)
+		return s.repeatCompletion(ctx, b, k, id, up, vid)
 	}
-	v, infos, err := assemble(all, o)
+	v, infos, err := assembleParts(attempts, o)
 	if err != nil {
 		return Info{}, err
 	}
-	sums, err := o.Combine(id.info(k, up), infos)
+	sums, err := o.Combine(id.uploadInfo(k, up), infos)
 	if err != nil {
 		return Info{}, err
 	}
 	v.ID, v.Headers, v.ETag, v.Checksums = vid, up.Headers, newETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
-	v.keepSums(infos)
+	v.storePartSums(infos)
 	if o.SSEC != nil {
-		if v.EncryptedSums, err = encryptSums(o.SSEC, v.subject(b, k), v.hideSums()); err != nil {
+		if v.EncryptedSums, err = encryptSums(o.SSEC, v.objectScope(b, k), v.extractPartSums()); err != nil {
 			return Info{}, err
 		}
 	}
-	for up.Try == 0 {
-		up.Try = s.env.Rand("object/id").Uint64()
+	for up.CompletionNonce == 0 {
+		up.CompletionNonce = s.env.Rand("object/id").Uint64()
 	}
-	up.Size, up.PartsCharge = 0, int64(len(all))*PartCharge(k)
-	for _, a := range all {
+	up.Size, up.PartsCharge = 0, int64(len(attempts))*PartCharge(k)
+	for _, a := range attempts {
 		up.Size += a.Size
 	}
-	info, err := s.commitWith(ctx, w, v, nil, nil, func(stamped version) ([]replica.Row, error) {
-		return s.doneRow(k, id, up, stamped)
+	info, err := s.commitWithRows(ctx, w, v, nil, nil, func(stamped version) ([]replica.Row, error) {
+		return s.completedUploadRow(k, id, up, stamped)
 	})
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return info, err
 	}
-	if err = refusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
+	if err = mapRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
-		info, err = s.outrun(ctx, b, k, id, vid)
+		info, err = s.resolveCompletionRace(ctx, b, k, id, vid)
 	}
 	if !o.Condition.IsSet() { // other replicas may have stored the object
-		err = quorum.Incomplete("object "+quote(k), err)
+		err = quorum.Incomplete("object "+quoteKey(k), err)
 	}
 	return info, err
 }
 
-func (s *Store) doneRow(k Key, id UploadID, up uploadRow, v version) ([]replica.Row, error) {
-	up.State, up.Done, up.Ended = uploadCompleted, &v, v.Stamp
+func (s *Store) completedUploadRow(k Key, id UploadID, up uploadRow, v version) ([]replica.Row, error) {
+	up.State, up.Completion, up.Ended = uploadCompleted, &v, v.Stamp
 	row, err := s.rows.uploads.Row(uploadSort(k, id), up)
 	return []replica.Row{row}, err
 }
 
-// completed answers a repeated Complete: it makes sure that the first one's batch is at a write quorum, as it
-// was stamped.
-func (s *Store) completed(ctx context.Context, b bucket.BucketID, k Key, id UploadID, up uploadRow,
+// repeatCompletion handles a retried CompleteUpload. It ensures that the original completion's rows are
+// stored at a write quorum with their original timestamp.
+func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, id UploadID, up uploadRow,
 	vid VersionID) (Info, error) {
-	if up.Done == nil || up.Done.ID != vid {
-		return Info{}, conflict(k, id)
+	if up.Completion == nil || up.Completion.ID != vid {
+		return Info{}, uploadConflictError(k, id)
 	}
-	rows, err := s.doneRow(k, id, up, *up.Done)
+	rows, err := s.completedUploadRow(k, id, up, *up.Completion)
 	if err != nil {
 		return Info{}, err
 	}
-	state, err := s.rowsOf(k, *up.Done)
+	state, err := s.buildRows(k, *up.Completion)
 	if err != nil {
 		return Info{}, err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(k), PK: pkOf(b),
+	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
 		Origin: replica.WriteBack, Items: []table.Item{{With: append(rows, state...)}}})
 	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == refusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
-		err = nil // it was completed, and since then replaced
+		err = nil // the upload was completed and the object has since been overwritten
 	}
-	return up.Done.info(k), refusal(err)
+	return up.Completion.objectInfo(k), mapRefusal(err)
 }
 
-// outrun answers a Complete that another one was faster than.
-func (s *Store) outrun(ctx context.Context, b bucket.BucketID, k Key, id UploadID, vid VersionID) (Info,
+// resolveCompletionRace rereads the upload after CompleteUpload lost to a concurrent completion. It succeeds
+// if the winner listed the same parts.
+func (s *Store) resolveCompletionRace(ctx context.Context, b bucket.BucketID, k Key, id UploadID, vid VersionID) (Info,
 	error) {
-	up, f, err := s.upload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
+	up, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
 	if err != nil {
 		return Info{}, err
 	}
 	f.Close()
 	if up.State < uploadCompleted {
-		return Info{}, conflict(k, id)
+		return Info{}, uploadConflictError(k, id)
 	}
-	return s.completed(ctx, b, k, id, up, vid)
+	return s.repeatCompletion(ctx, b, k, id, up, vid)
 }
 
-func conflict(k Key, id UploadID) error {
-	return fmt.Errorf("upload %v of %s: %w", id, quote(k), ErrUploadConflict)
+func uploadConflictError(k Key, id UploadID) error {
+	return fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrUploadConflict)
 }
 
-// completedID names the version that an upload becomes with a list of parts, so that a retry makes the same
-// version.
+// completedID derives the version ID of a completed upload from the upload ID and the part list, so that a
+// retry produces the same version.
 func completedID(id UploadID, parts []PartRef) VersionID {
 	h := blake3.New()
 	h.Write([]byte("granary complete"))
@@ -143,8 +144,9 @@ func completedID(id UploadID, parts []PartRef) VersionID {
 	return VersionID(h.Sum(nil)[:16])
 }
 
-// checkOrder checks the numbers of listed parts.
-func checkOrder(parts []PartRef) error {
+// checkPartOrder checks that the part list is not empty and that its part numbers are in range and strictly
+// ascending.
+func checkPartOrder(parts []PartRef) error {
 	if len(parts) == 0 {
 		return fmt.Errorf("no parts listed: %w", ErrInvalidPart)
 	}
@@ -159,12 +161,12 @@ func checkOrder(parts []PartRef) error {
 	return nil
 }
 
-// assemble finds the listed parts among the attempts, which are ordered by number: the newest of the number
-// whose ETag the list gives.
-func assemble(all []attempt, o CompleteOptions) (v version, infos []PartInfo, err error) {
-	v = version{State: complete, Multipart: true}
+// assembleParts builds the version of a completed upload. For each listed part it selects the newest attempt
+// with the given number and ETag. attempts must be sorted by part number.
+func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos []PartInfo, err error) {
+	v = version{State: stateComplete, Multipart: true}
 	for i, ref := range o.Parts {
-		a, ok := pick(all, ref)
+		a, ok := findAttempt(attempts, ref)
 		if !ok {
 			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: not uploaded, or other content",
 				ref.Number, ref.ETag, ErrInvalidPart)
@@ -173,7 +175,7 @@ func assemble(all []attempt, o CompleteOptions) (v version, infos []PartInfo, er
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: all but the last need %d", ref.Number,
 				a.Size, ErrPartTooSmall, PartSizeMin)
 		}
-		p := part{Number: a.Number, Owner: a.owner, Size: a.Size}
+		p := objectPart{Number: a.Number, Owner: a.owner, Size: a.Size}
 		if v.BlockSize == 0 {
 			v.BlockSize = a.blockSize
 		}
@@ -194,20 +196,21 @@ func assemble(all []attempt, o CompleteOptions) (v version, infos []PartInfo, er
 	return v, infos, nil
 }
 
-func pick(all []attempt, ref PartRef) (found attempt, ok bool) {
-	i, _ := slices.BinarySearchFunc(all, ref.Number,
-		func(a attempt, n int) int { return cmp.Compare(a.Number, n) })
-	for ; i < len(all) && all[i].Number == ref.Number; i++ {
-		a := all[i]
-		if a.ETag == ref.ETag && agree(a.Checksums, ref.Checksums) && (!ok || found.stamp <= a.stamp) {
+func findAttempt(attempts []partAttempt, ref PartRef) (found partAttempt, ok bool) {
+	i, _ := slices.BinarySearchFunc(attempts, ref.Number,
+		func(a partAttempt, n int) int { return cmp.Compare(a.Number, n) })
+	for ; i < len(attempts) && attempts[i].Number == ref.Number; i++ {
+		a := attempts[i]
+		if a.ETag == ref.ETag && checksumsMatch(a.Checksums, ref.Checksums) && (!ok || found.stamp <= a.stamp) {
 			found, ok = a, true
 		}
 	}
 	return found, ok
 }
 
-// agree reports whether every checksum that the client repeats is the part's.
-func agree(have, want []Checksum) bool {
+// checksumsMatch reports whether each checksum in want equals the checksum of the same algorithm in have, if
+// there is one.
+func checksumsMatch(have, want []Checksum) bool {
 	for _, w := range want {
 		for _, h := range have {
 			if h.Algo == w.Algo && h.Value != w.Value {

@@ -11,137 +11,142 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ErrPrecondition means that the present object does not meet the condition of a write.
+// ErrPrecondition means that the current object does not satisfy the condition of a write.
 var ErrPrecondition = errors.New("the precondition does not hold")
 
-// ErrConflict means that other conditional writes of the object were faster. Certainly nothing was written.
+// ErrConflict means that a conditional write lost to concurrent conditional writes of the same object. The
+// write definitely did not take effect and may be retried.
 var ErrConflict = table.ErrConflict
 
-// Condition is what must be true of the present object for a write to happen. The zero Condition always is.
+// Condition is a precondition on the current object for a write or deletion, as in If-Match and
+// If-None-Match. The zero Condition always holds.
 type Condition struct {
-	// Absent: there is no object.
+	// Absent requires that the object does not exist.
 	Absent bool
-	// ETag: there is an object with this ETag; "*" stands for any.
+	// ETag, if not empty, requires an existing object with this ETag; "*" matches any ETag.
 	ETag string
-	// Request identifies the client's request, the same in each of its attempts; nil: unknown. A write whose
-	// first attempt succeeded succeeds again, although the condition does not hold any more.
-	Request []byte
-	// state, if not zero: the object is as it was with this head.
-	state replica.Head
+	// RequestID identifies the client's request across retries, or is nil if unknown. If an earlier attempt
+	// succeeded, the retry also succeeds, even though the condition no longer holds.
+	RequestID []byte
+	// expectedHead, if not zero, requires that the object row still has this head.
+	expectedHead replica.Head
 }
 
 // IsSet reports whether c restricts a write.
 func (c Condition) IsSet() bool { return c.Absent || c.ETag != "" }
 
-// Judge returns why a write must not happen while an object has an ETag, "" if there is none; nil if it may.
+// Check evaluates the condition against the ETag of the current object, where "" means that no object exists.
+// It returns nil if the write may proceed.
 //
 // Errors: ErrPrecondition, ErrNoSuchKey.
-func (c Condition) Judge(k Key, etag string) error {
+func (c Condition) Check(k Key, etag string) error {
 	switch {
 	case c.Absent && etag == "", c.ETag != "" && etag != "" && (c.ETag == "*" || c.ETag == etag):
 		return nil
 	case c.ETag != "" && etag == "":
-		return fmt.Errorf("object %s: %w", quote(k), ErrNoSuchKey)
+		return fmt.Errorf("object %s: %w", quoteKey(k), ErrNoSuchKey)
 	}
-	return fmt.Errorf("object %s: %w", quote(k), ErrPrecondition)
+	return fmt.Errorf("object %s: %w", quoteKey(k), ErrPrecondition)
 }
 
-// doneBefore is the error of a write that an earlier attempt of the same request has made.
-type doneBefore struct{ version }
+// alreadyAppliedError aborts a conditional write that an earlier attempt of the same request has already
+// applied. It carries the version written by that attempt.
+type alreadyAppliedError struct{ version }
 
 // Error implements error.
-func (doneBefore) Error() string { return "an earlier attempt succeeded" }
+func (alreadyAppliedError) Error() string { return "an earlier attempt succeeded" }
 
-// repeats reports whether a version was written by an earlier attempt of the request that writes v.
-func (v version) repeats(now version) bool {
-	same := len(v.Request) > 0 && string(v.Request) == string(now.Request)
-	return v.ID == now.ID || same && v.State == now.State && v.ETag.String() == now.ETag.String()
+// isRetryOf reports whether current was written by an earlier attempt of the request that is writing v.
+func (v version) isRetryOf(current version) bool {
+	same := len(v.RequestID) > 0 && string(v.RequestID) == string(current.RequestID)
+	return v.ID == current.ID || same && v.State == current.State && v.ETag.String() == current.ETag.String()
 }
 
-// CheckCondition refuses a write whose condition does not hold, before its content is read. It does not
-// promise that the write will happen.
+// CheckCondition rejects a write whose condition does not hold before the request body is read. Success does
+// not guarantee that the write will succeed.
 //
 // Errors: ErrPrecondition, ErrNoSuchKey, *quorum.Error.
-// Rounds: none if the nearest replica says that the condition holds, else 1.
+// Cost: no quorum read if the condition holds at the nearest replica, otherwise 1 round trip.
 func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c Condition) error {
 	if !c.IsSet() {
 		return nil
 	}
 	var failed error
 	for _, level := range []table.Consistency{table.Eventual, table.Monotonic} {
-		v, f, err := s.find(table.WithConsistency(ctx, level), b, k, "", objectArgs{})
+		v, f, err := s.findVersion(table.WithConsistency(ctx, level), b, k, "", objectArgs{})
 		if err != nil && !errors.Is(err, ErrNoSuchKey) {
 			return err
 		}
 		if err == nil {
 			f.Close()
 		}
-		if failed = c.Judge(k, v.ETag.String()); failed == nil || len(c.Request) > 0 &&
-			string(c.Request) == string(v.Request) {
+		if failed = c.Check(k, v.ETag.String()); failed == nil || len(c.RequestID) > 0 &&
+			string(c.RequestID) == string(v.RequestID) {
 			return nil
 		}
 	}
 	return failed
 }
 
-// writeIf writes a version if the condition holds for the present one. rows makes the batch of the version
-// with its place in the order.
+// writeIf writes version v if the current object satisfies c. rows builds the row batch once the version has
+// been assigned its head.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v version,
 	rows func(version) ([]replica.Row, error)) (version, error) {
-	row, err := rowOf(b, k, "", objectArgs{Data: true})
+	row, err := rowQuery(b, k, "", objectArgs{WithContent: true})
 	if err != nil {
 		return v, err
 	}
-	v.Request = c.Request
-	var made []replica.Row
-	write := table.Conditional{Subject: "object " + quote(k), Row: row, ID: v.ID, Began: v.Began,
-		Judge: func(f *table.Fetched) error {
+	v.RequestID = c.RequestID
+	var batch []replica.Row
+	write := table.Conditional{Subject: "object " + quoteKey(k), Row: row, ID: v.ID, Began: v.Began,
+		Check: func(f *table.Fetched) error {
 			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
 			if err != nil {
 				return err
 			}
-			if err = c.Judge(k, now.Winner.ETag.String()); err == nil && c.state != (replica.Head{}) &&
-				c.state != now.Winner.head() {
-				err = errPassed
+			if err = c.Check(k, now.Winner.ETag.String()); err == nil && c.expectedHead != (replica.Head{}) &&
+				c.expectedHead != now.Winner.head() {
+				err = errStateChanged
 			}
-			if err != nil && v.repeats(now.Winner) {
-				return doneBefore{now.Winner}
+			if err != nil && v.isRetryOf(now.Winner) {
+				return alreadyAppliedError{now.Winner}
 			}
 			return err
 		},
-		Make: func(h replica.Head) (_ []replica.Row, err error) {
-			made, err = rows(v.at(h))
-			return made, err
+		Build: func(h replica.Head) (_ []replica.Row, err error) {
+			batch, err = rows(v.withHead(h))
+			return batch, err
 		}}
 	var head replica.Head
 	durable := false
-	if v.Kept == bucket.Unversioned {
+	if v.Versioning == bucket.Unversioned {
 		head, err = s.tables.WriteIf(ctx, write)
 	} else {
 		head, durable, err = s.tables.WriteLasting(ctx, write)
 	}
-	var before doneBefore
-	if errors.As(err, &before) {
+	var applied alreadyAppliedError
+	if errors.As(err, &applied) {
 		s.env.Sometimes("a conditional write was repeated", true)
-		if v = before.version; v.Amended != (replica.Head{}) { // its row was stored before it was changed
+		// the version has been amended, so its row is already stored
+		if v = applied.version; v.Amended != (replica.Head{}) {
 			return v, nil
 		}
-		made, err = s.rowsOf(k, v)
+		batch, err = s.buildRows(k, v)
 	} else {
-		v = v.at(head)
+		v = v.withHead(head)
 	}
-	// Only a reader that misses a version with an id looks for an open write. One that finds an older null
-	// version, or the open upload, does not.
-	if err != nil || v.Kept == bucket.Unversioned || durable && v.Kept == bucket.Versioned && !v.Multipart {
+	// A reader looks for an in-flight write only when a version with an ID is missing. A reader that finds an
+	// older null version or a still open upload does not, so those rows must reach a quorum before we return.
+	if err != nil || v.Versioning == bucket.Unversioned || durable && v.Versioning == bucket.Versioned && !v.Multipart {
 		return v, err
 	}
-	err = s.save(ctx, b, "version of object "+quote(k), made[:len(made)-1]...)
-	return v, quorum.Incomplete("object "+quote(k), err)
+	err = s.saveRows(ctx, b, "version of object "+quoteKey(k), batch[:len(batch)-1]...)
+	return v, quorum.Incomplete("object "+quoteKey(k), err)
 }
 
-// at returns the version with its place in the order.
-func (v version) at(h replica.Head) version {
-	v.Stamp, v.Chain, v.Amended, v.Copied = h.Stamp, h.Chain, replica.Head{}, 0
-	v.Guarded, v.Bypass, v.Pending = false, false, false
+// withHead returns v as a new write with head h, clearing the fields left by earlier amendments.
+func (v version) withHead(h replica.Head) version {
+	v.Stamp, v.Chain, v.Amended, v.SourceAmended = h.Stamp, h.Chain, replica.Head{}, 0
+	v.LockChanged, v.Bypass, v.Pending = false, false, false
 	return v
 }

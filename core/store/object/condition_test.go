@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestConditions: every kind of write of an object, small and in blocks, keeps its condition. A repeated
-// request is answered as the first time.
+// TestConditions: every kind of object write, inline or in blocks, honors its condition. A retried request
+// receives the original response.
 func TestConditions(t *testing.T) {
 	c := newTestCluster(t, 4, 4*kib)
 	a, b := c.nodes[0], c.nodes[1]
@@ -30,10 +30,10 @@ func TestConditions(t *testing.T) {
 	for _, data := range [][]byte{small, large} {
 		k := Key("k" + tagOf(data))
 		write(a, k, data, Condition{ETag: "*"}, ErrNoSuchKey)
-		write(a, k, data, Condition{Absent: true, Request: request}, nil)
+		write(a, k, data, Condition{Absent: true, RequestID: request}, nil)
 		write(b, k, small, absent, ErrPrecondition)
-		write(b, k, data, Condition{Absent: true, Request: request}, nil) // its answer was lost
-		write(b, k, content(3, 9), Condition{Absent: true, Request: request}, ErrPrecondition)
+		write(b, k, data, Condition{Absent: true, RequestID: request}, nil) // its answer was lost
+		write(b, k, content(3, 9), Condition{Absent: true, RequestID: request}, ErrPrecondition)
 		b.wants(k, data)
 		write(b, k, large, Condition{ETag: tagOf(data)}, nil)
 		a.wants(k, large)
@@ -48,8 +48,8 @@ func TestConditions(t *testing.T) {
 			}
 		}
 		erase(Condition{ETag: tagOf(content(3, 9))}, ErrPrecondition)
-		erase(Condition{ETag: tagOf(large), Request: request}, nil)
-		erase(Condition{ETag: tagOf(large), Request: request}, nil)
+		erase(Condition{ETag: tagOf(large), RequestID: request}, nil)
+		erase(Condition{ETag: tagOf(large), RequestID: request}, nil)
 		erase(Condition{ETag: "*"}, ErrNoSuchKey)
 		c.Run(time.Second)
 		b.absent(k)
@@ -90,12 +90,12 @@ func TestConditionalComplete(t *testing.T) {
 	c.quiet()
 }
 
-// TestCopyOfConditional: a copy is a write of its own. It replaces what is there, however its source was
-// written, and a request that wrote the source has not written the copy.
+// TestCopyOfConditional: a copy is an independent write. It overwrites the destination regardless of how its
+// source was written, and does not inherit the source's request ID.
 func TestCopyOfConditional(t *testing.T) {
 	c := newTestCluster(t, 6, 4*kib)
 	a, b := c.nodes[0], c.nodes[1]
-	request := Condition{Absent: true, Request: []byte("request")}
+	request := Condition{Absent: true, RequestID: []byte("request")}
 	write := func(ctx context.Context, s *Store, k Key, data []byte, cond Condition) error {
 		_, err := putWith(ctx, s, plainBucket, k, data, WriteOptions{Condition: cond})
 		return err

@@ -13,11 +13,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Copy stores the source under another key. headers replace those of the source unless nil. Blocks are not
-// copied: the new object refers to them.
+// Copy stores the source object under key k. A non-nil headers replaces the source's headers. Unless src.Body
+// is set, blocks are not copied: the new object adds references to them.
 //
-// Rounds: 2 for inline content, 3 with blocks.
-// Errors: those of Get for the source, of Check, and of Put.
+// Errors: as Get for the source and as Put for the destination, and any error from src.Check.
+// Cost: 2 round trips for inline content, 3 with blocks.
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
 	w := s.newWrite(b, k, opts)
@@ -25,10 +25,10 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		return Info{}, err
 	}
 	if src.Body != nil {
-		if err := s.copies.Acquire(ctx, limit.Of(ctx)); err != nil {
+		if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 			return Info{}, err
 		}
-		defer s.copies.Release(limit.Of(ctx), 1)
+		defer s.copies.Release(limit.ClientFrom(ctx), 1)
 	}
 	o, err := s.get(ctx, src.Bucket, src.Key, GetOptions{SSEC: src.SSEC, Version: src.Version},
 		src.Body != nil)
@@ -43,12 +43,12 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		return Info{}, fmt.Errorf("source of %d bytes: %w: at most %d in one copy", o.version.Size,
 			ErrTooLarge, int64(PutMax))
 	}
-	kept := o.version.Headers
+	stored := o.version.Headers
 	if headers != nil {
-		kept = *headers
+		stored = *headers
 	}
 	if o.version.EncryptedSums != nil && src.Body == nil {
-		return Info{}, fmt.Errorf("copy of %s by reference: %w", quote(src.Key), ErrEncrypted)
+		return Info{}, fmt.Errorf("copy of %s by reference: %w", quoteKey(src.Key), ErrEncrypted)
 	}
 	if src.Body != nil {
 		r, err := o.Open(ctx, 0, o.version.Size)
@@ -56,10 +56,10 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 			return Info{}, err
 		}
 		defer r.Close()
-		return s.Put(ctx, b, k, kept, o.version.Size, src.Body(r), w.WriteOptions)
+		return s.Put(ctx, b, k, stored, o.version.Size, src.Body(r), w.WriteOptions)
 	}
 	v := o.version
-	v.ID, v.Headers, v.Upload, v.Began, v.Request = s.newID(), kept, nil, 0, nil
+	v.ID, v.Headers, v.Upload, v.Began, v.RequestID = s.newID(), stored, nil, 0, nil
 	v.Lock = Lock{}
 	if src.Sums != nil {
 		if v.Checksums, err = src.Sums(o.Info(), o.Parts()); err != nil {
@@ -72,84 +72,86 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		if err != nil {
 			return Info{}, err
 		}
-		return s.commit(ctx, w, v, []replica.Row{payload}, nil)
+		return s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
 	}
 	return s.copyBlocks(ctx, w, o, v)
 }
 
-// copyBlocks refers to the source's blocks under new owners, one for each stretch, and commits.
+// copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
 func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
 	var err error
 	if v.Began, err = s.clock.Now(ctx); err != nil {
 		return Info{}, err
 	}
-	e := s.newBoundedTasks(ctx)
-	defer e.abandon()
+	tasks := s.newBoundedTasks(ctx)
+	defer tasks.cancelAndWait()
 	v.Parts = nil
-	for i, p := range o.version.parts() {
+	for i, p := range o.version.partList() {
 		owner := block.Owner(v.ID)
 		if len(o.version.Parts) > 0 {
-			owner = v.ID.part(i)
+			owner = v.ID.partOwner(i)
 			copied := p
 			copied.Owner = owner
 			v.Parts = append(v.Parts, copied)
 		}
 		ref := block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key)}
-		if err := s.copyStretch(ctx, e, o, p, ref, v.Began); err != nil {
+		if err := s.copyPartBlocks(ctx, tasks, o, p, ref, v.Began); err != nil {
 			return Info{}, err
 		}
 	}
-	if err := e.wait(); err != nil {
+	if err := tasks.wait(); err != nil {
 		return Info{}, err
 	}
-	return s.commit(ctx, w, v, nil, nil)
+	return s.commitVersion(ctx, w, v, nil, nil)
 }
 
-// part is the owner of a stretch of a copy.
-func (v VersionID) part(i int) block.Owner {
+// partOwner derives the block owner of part i of a copied object from the copy's version ID.
+func (v VersionID) partOwner(i int) block.Owner {
 	binary.BigEndian.PutUint32(v[12:], uint32(i))
 	return block.Owner(v)
 }
 
-// copyStretch starts to refer to one stretch's blocks, and to store their list.
-func (s *Store) copyStretch(ctx context.Context, e boundedTasks, o *Object, p part, ref block.Ref,
+// copyPartBlocks starts tasks that add references to the blocks of one source part and store its block list.
+func (s *Store) copyPartBlocks(ctx context.Context, tasks boundedTasks, o *Object, p objectPart, ref block.Ref,
 	began hlc.Stamp) error {
 	size := o.version.blockSize(p)
 	blocks := int((p.Size + size - 1) / size)
 	var hashes []byte
 	for i := range blocks {
-		h, err := o.hashAt(place{owner: p.Owner, block: i})(ctx)
+		h, err := o.hashResolver(blockPosition{owner: p.Owner, block: i})(ctx)
 		if err != nil {
 			return err
 		}
-		if err := e.slot(ctx); err != nil {
+		if err := tasks.acquireSlot(ctx); err != nil {
 			return err
 		}
-		e.spawn("refer to block", func(ctx context.Context) error {
-			defer e.slots.Release(1)
+		tasks.spawn("refer to block", func(ctx context.Context) error {
+			defer tasks.slots.Release(1)
 			return s.blocks.Refer(ctx, h, ref)
 		})
 		if hashes = append(hashes, h[:]...); (i+1)%segmentBlocks != 0 && i < blocks-1 {
 			continue
 		}
 		segment := contentRow{Hashes: hashes, Began: began}
-		e.spawn("put block list", func(ctx context.Context) error {
-			return s.saveList(ctx, ref, i/segmentBlocks, segment)
+		tasks.spawn("put block list", func(ctx context.Context) error {
+			return s.saveSegment(ctx, ref, i/segmentBlocks, segment)
 		})
 		hashes = nil
 	}
 	return nil
 }
 
-// CopyPart is PutPart from an object, or a range of one; its content passes through this node.
+// CopyPart uploads part n from an existing object or a byte range of it. The content streams through this
+// node.
 //
-// Errors: those of Get for the source, of Check, and of PutPart; ErrInvalidRange.
+// Errors: as Get for the source and as PutPart for the destination; ErrInvalidRange; any error from
+// src.Check.
 func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int,
 	src CopySource) (PartInfo, error) {
-	if err := s.copies.Acquire(ctx, limit.Of(ctx)); err != nil {
+	if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 		return PartInfo{}, err
 	}
-	defer s.copies.Release(limit.Of(ctx), 1)
+	defer s.copies.Release(limit.ClientFrom(ctx), 1)
 	o, err := s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
 		Version: src.Version})
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"granary/core/rt"
 )
 
-// TestCrowd: more requests than there is memory for. All have known content, so that every replica verifies
-// what it has while it holds what arrived. Some are copies that pass through the nodes. All of them end well
-// (invariants 1 to 4 of core/store/block), and one replica that has gone silent does not stop the others.
-func TestCrowd(t *testing.T) {
+// TestRequestsExceedingMemoryComplete runs more requests than fit in memory. All write existing content, so
+// each replica verifies its stored block while holding the received one, and some are streaming copies. All
+// must succeed (invariants 1 to 4 of core/store/block), and one unresponsive replica must not stall the
+// others.
+func TestRequestsExceedingMemoryComplete(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		c := newTestCluster(t, 31, 0)
 		data := content(3, 50*kib)

@@ -1,17 +1,28 @@
-// Package object keeps objects: versions with their content in a row or in blocks, multipart uploads,
-// listings and copies.
+// Package object implements the S3 object model on top of replicated tables and the block store: reads,
+// writes, conditional writes, copies, listings, multipart uploads, versioning, object lock, SSE-C encryption,
+// lifecycle expiration and a per-bucket change feed.
 //
-// An object row holds the winning version. The bytes are in a content row of the same batch, up to InlineMax
-// bytes, or blocks listed by owners: the version itself for a plain object, one attempt of an UploadPart for
-// a part. The contract:
+// Store is the entry point. A node calls RegisterTables, creates the Store with New, and calls Store.Start to
+// run its background jobs. Any node can coordinate a request for any bucket.
 //
-//  1. A write becomes visible with one row batch, merged only when everything it refers to is durable. That
-//     batch does not depend on the client any more.
-//  2. A read joins a read quorum of rows, and delivers only verified content of the version that won.
-//     What cannot be delivered whole ends in an error, never early.
-//  3. A replaced version's blocks are noted as garbage in the transaction that replaced it.
-//  4. Garbage goes when all replicas know what replaced it, and all reads from before have ended; see
-//     DESIGN.md.
+// # Data model
 //
-// Memory is bounded by the buffers of package block; nothing holds a whole object.
+// Each key has an object row that holds its current version; a versioned bucket also has one row per version.
+// An object of up to InlineMax bytes is stored inline, in a content row written in the same batch. A larger
+// object is split into blocks (package block), and its content rows list the block hashes. Every block list
+// and block reference belongs to an owner: the version for a single-part object, or one UploadPart attempt
+// for a part of a multipart upload.
+//
+// # Guarantees
+//
+//  1. A write becomes visible atomically through one row batch, which replicas merge only when all data it
+//     refers to is durable. That batch no longer depends on the client.
+//  2. A read merges the rows of a read quorum and returns only verified content of the winning version. A
+//     failed read returns an error, never a truncated body.
+//  3. The blocks of an overwritten version are recorded as garbage in the transaction that overwrites it.
+//  4. Garbage is collected only after all replicas have the overwriting version and all earlier reads have
+//     ended.
+//
+// Memory use is bounded by the buffers of package block; a large object is never held in memory as a whole.
+// Costs are given in round trips to a quorum of replicas. DESIGN.md describes the invariants and protocols.
 package object

@@ -13,7 +13,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Kinds of errors of content that is encrypted under a customer's key, for errors.Is.
+// Errors for SSE-C (server-side encryption with customer-provided keys), for use with errors.Is.
 var (
 	ErrEncrypted    = errors.New("the content is encrypted: the customer's key is needed")
 	ErrNotEncrypted = errors.New("the content is not encrypted, but a customer's key was sent")
@@ -21,18 +21,20 @@ var (
 	ErrUploadKey    = errors.New("the upload was begun with another customer's key")
 )
 
-// subject is what an encrypted message belongs to. Elsewhere the message cannot be decrypted.
-type subject struct {
-	block.Ref       // of the owner
-	size      int64 // of the owner's content; 0 where it is not known before the end
+// cipherScope binds an encrypted message to the object or part it belongs to. The message cannot be decrypted
+// under any other scope.
+type cipherScope struct {
+	block.Ref       // identifies the owner of the content
+	size      int64 // bytes of the owner's content; 0 if not known until the body ends
 }
 
-// sumsOf stands for the sums among the numbers of an owner's blocks.
-const sumsOf = 1<<32 - 1
+// checksumsIndex is the message number reserved for an owner's encrypted checksums. Other message numbers are
+// block indexes.
+const checksumsIndex = 1<<32 - 1
 
-// context returns the associated data of message n of the subject. All fields but the last have a fixed
-// length, so that different messages never have the same context.
-func (a subject) context(n int) []byte {
+// associatedData returns the AEAD associated data for message n of the scope. All fields except the last have
+// a fixed length, so distinct messages never share associated data.
+func (a cipherScope) associatedData(n int) []byte {
 	b := make([]byte, 0, 64+len(a.Key))
 	b = append(append(append(b, a.Owner[:]...), a.Bucket[:]...), a.Upload[:]...)
 	b = binary.BigEndian.AppendUint32(b, uint32(a.Part))
@@ -41,18 +43,18 @@ func (a subject) context(n int) []byte {
 	return append(b, a.Key...)
 }
 
-// encrypt encrypts message n of a subject in place. Without a key it returns the message as it is.
-func (s *Store) encrypt(key *ssec.Key, a subject, n int, message []byte) []byte {
+// encryptMessage encrypts message n of a scope in place. With a nil key it returns the message unchanged.
+func (s *Store) encryptMessage(key *ssec.Key, a cipherScope, n int, message []byte) []byte {
 	if key == nil {
 		return message
 	}
-	return key.Seal(s.env.Secret(ssec.SaltSize), a.context(n), message)
+	return key.Seal(s.env.Secret(ssec.SaltSize), a.associatedData(n), message)
 }
 
-// encryptSums encrypts checksums, with which anybody could confirm a guess of the content. The result also
-// tells the right key from others; without a key it is nil. The same arguments give the same result, so that
-// two concurrent completions of an upload make the same version.
-func encryptSums(key *ssec.Key, a subject, sums []Checksum) ([]byte, error) {
+// encryptSums encrypts checksums, which would otherwise let anyone confirm a guess of the plaintext. The
+// ciphertext also serves to verify the SSE-C key; it is nil if key is nil. Encryption is deterministic, so
+// that two concurrent completions of an upload produce the same version.
+func encryptSums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, error) {
 	if key == nil {
 		return nil, nil
 	}
@@ -60,87 +62,87 @@ func encryptSums(key *ssec.Key, a subject, sums []Checksum) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	context := a.context(sumsOf)
-	return key.Seal(key.Salt(context, raw), context, raw), nil
+	context := a.associatedData(checksumsIndex)
+	return key.Seal(key.DeriveSalt(context, raw), context, raw), nil
 }
 
-// decryptSums checks the key of content, and returns the decrypted checksums; have, if the content is not
-// encrypted.
+// decryptSums verifies the SSE-C key and returns the decrypted checksums. For unencrypted content it returns
+// plain.
 //
 // Errors: ErrEncrypted, ErrNotEncrypted, ErrWrongKey.
-func decryptSums(key *ssec.Key, a subject, encrypted []byte, have []Checksum) (sums []Checksum, err error) {
+func decryptSums(key *ssec.Key, a cipherScope, encrypted []byte, plain []Checksum) (sums []Checksum, err error) {
 	switch {
 	case key == nil && encrypted == nil:
-		return have, nil
+		return plain, nil
 	case key == nil:
 		return nil, ErrEncrypted
 	case encrypted == nil:
 		return nil, ErrNotEncrypted
 	}
-	raw, err := key.Open(a.context(sumsOf), bytes.Clone(encrypted))
+	raw, err := key.Open(a.associatedData(checksumsIndex), bytes.Clone(encrypted))
 	if err != nil {
 		return nil, ErrWrongKey
 	}
 	return sums, codec.Unmarshal(raw, &sums)
 }
 
-// uploadSubject is that of an upload itself, and of the object that it becomes.
-func uploadSubject(b bucket.BucketID, k Key, id [16]byte) subject {
-	return subject{Ref: block.Ref{Owner: id, Bucket: b, Key: string(k), Upload: id}}
+// uploadScope returns the cipher scope of a multipart upload, which the completed object shares.
+func uploadScope(b bucket.BucketID, k Key, id [16]byte) cipherScope {
+	return cipherScope{Ref: block.Ref{Owner: id, Bucket: b, Key: string(k), Upload: id}}
 }
 
-// unlock checks the customer's key of an upload.
+// checkSSECKey verifies that key is the SSE-C key with which the upload was created.
 //
 // Errors: ErrEncrypted, ErrNotEncrypted, ErrUploadKey.
-func (u uploadRow) unlock(b bucket.BucketID, k Key, id UploadID, key *ssec.Key) error {
-	_, err := decryptSums(key, uploadSubject(b, k, id), u.EncryptedSums, nil)
+func (u uploadRow) checkSSECKey(b bucket.BucketID, k Key, id UploadID, key *ssec.Key) error {
+	_, err := decryptSums(key, uploadScope(b, k, id), u.EncryptedSums, nil)
 	if err == ErrWrongKey {
 		return ErrUploadKey
 	}
 	return err
 }
 
-// uploadID is the upload that the version was, zero for none.
+// uploadID returns the ID of the multipart upload that created the version, or zero for a single-part object.
 func (v version) uploadID() (id UploadID) {
 	copy(id[:], v.Upload)
 	return id
 }
 
-// subject is that of an object as a whole.
-func (v version) subject(b bucket.BucketID, k Key) subject {
+// objectScope returns the cipher scope of the object as a whole, which protects its checksums.
+func (v version) objectScope(b bucket.BucketID, k Key) cipherScope {
 	if v.Multipart {
-		return uploadSubject(b, k, v.uploadID())
+		return uploadScope(b, k, v.uploadID())
 	}
-	return subject{Ref: block.Ref{Owner: block.Owner(v.ID), Bucket: b, Key: string(k)}, size: v.Size}
+	return cipherScope{Ref: block.Ref{Owner: block.Owner(v.ID), Bucket: b, Key: string(k)}, size: v.Size}
 }
 
-// partSubject is that of the blocks at a place.
-func (v version) partSubject(b bucket.BucketID, k Key, at place) subject {
-	a := subject{Ref: block.Ref{Owner: at.owner, Bucket: b, Key: string(k)}}
+// partScope returns the cipher scope of the blocks of the part that contains position at.
+func (v version) partScope(b bucket.BucketID, k Key, at blockPosition) cipherScope {
+	a := cipherScope{Ref: block.Ref{Owner: at.owner, Bucket: b, Key: string(k)}}
 	if v.Multipart {
-		a.Upload, a.Part, a.size = v.uploadID(), at.part, at.total
+		a.Upload, a.Part, a.size = v.uploadID(), at.part, at.ownerSize
 	}
 	return a
 }
 
-// unlock checks the customer's key of a version, and reads its checksums.
+// decryptChecksums verifies the version's SSE-C key and restores its checksums, including those of its parts.
 //
-// Errors: as decryptSums; block.ErrCorrupt for parts that are not as they were put together.
-func (v *version) unlock(b bucket.BucketID, k Key, key *ssec.Key) (err error) {
+// Errors: as decryptSums; block.ErrCorrupt if the part list has been tampered with.
+func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err error) {
 	if v.EncryptedSums != nil && v.Multipart {
 		last := 0
 		for _, p := range v.Parts {
 			if p.Number <= last {
-				return fmt.Errorf("object %s: part %d after part %d: %w", quote(k), p.Number, last,
+				return fmt.Errorf("object %s: part %d after part %d: %w", quoteKey(k), p.Number, last,
 					block.ErrCorrupt)
 			}
 			last = p.Number
 		}
 		if last == 0 || len(v.Upload) != len(UploadID{}) {
-			return fmt.Errorf("object %s: no parts of an upload: %w", quote(k), block.ErrCorrupt)
+			return fmt.Errorf("object %s: no parts of an upload: %w", quoteKey(k), block.ErrCorrupt)
 		}
 	}
-	v.Checksums, err = decryptSums(key, v.subject(b, k), v.EncryptedSums, v.Checksums)
+	v.Checksums, err = decryptSums(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)
 	if whole := len(v.Checksums) - len(v.Parts); v.EncryptedSums != nil && v.Multipart && whole > 0 {
 		v.Parts = slices.Clone(v.Parts)
 		for i := range v.Parts {
@@ -151,9 +153,9 @@ func (v *version) unlock(b bucket.BucketID, k Key, key *ssec.Key) (err error) {
 	return err
 }
 
-// hideSums takes the checksums of the parts, which would tell the content, from the parts. It returns those
-// of the whole and, if there are any, one for each part behind them.
-func (v version) hideSums() []Checksum {
+// extractPartSums clears the plaintext checksums of the parts, which would leak information about the
+// content. It returns the object's checksums followed, if there are any, by one checksum per part.
+func (v version) extractPartSums() []Checksum {
 	sums := slices.Clone(v.Checksums)
 	for i := range v.Parts {
 		if len(v.Checksums) > 0 {
@@ -164,36 +166,37 @@ func (v version) hideSums() []Checksum {
 	return sums
 }
 
-// decrypt returns the content of the block at a place, or of the payload, in place of what is stored.
+// decryptBlock decrypts the block at position at, or the inline payload, in place. Unencrypted content is
+// returned unchanged.
 //
 // Errors: block.ErrCorrupt.
-func (o *Object) decrypt(at place, stored []byte) ([]byte, error) {
+func (o *Object) decryptBlock(at blockPosition, stored []byte) ([]byte, error) {
 	if o.version.EncryptedSums == nil {
 		return stored, nil
 	}
-	content, err := o.ssec.Open(o.version.partSubject(o.bucket, o.key, at).context(at.block), stored)
+	content, err := o.ssec.Open(o.version.partScope(o.bucket, o.key, at).associatedData(at.block), stored)
 	if err != nil {
-		return nil, fmt.Errorf("object %s, block %d: %w: %w", quote(o.key), at.block, block.ErrCorrupt, err)
+		return nil, fmt.Errorf("object %s, block %d: %w: %w", quoteKey(o.key), at.block, block.ErrCorrupt, err)
 	}
 	return content, nil
 }
 
-// unlockParts checks the customer's key of an upload, if one was brought, and reads the checksums of its
-// parts.
+// decryptPartSums verifies the upload's SSE-C key, if the request provided one, and decrypts the checksums of
+// its parts.
 //
 // Errors: ErrNotEncrypted, ErrUploadKey.
-func unlockParts(b bucket.BucketID, k Key, id UploadID, up uploadRow, all []attempt, key *ssec.Key) error {
+func decryptPartSums(b bucket.BucketID, k Key, id UploadID, up uploadRow, attempts []partAttempt, key *ssec.Key) error {
 	if key == nil {
 		return nil
 	}
-	if err := up.unlock(b, k, id, key); err != nil {
+	if err := up.checkSSECKey(b, k, id, key); err != nil {
 		return err
 	}
-	for i := range all {
-		a := &all[i]
-		about := subject{size: a.Size,
+	for i := range attempts {
+		a := &attempts[i]
+		scope := cipherScope{size: a.Size,
 			Ref: block.Ref{Owner: a.owner, Bucket: b, Key: string(k), Upload: id, Part: a.Number}}
-		sums, err := decryptSums(key, about, a.encryptedSums, nil)
+		sums, err := decryptSums(key, scope, a.encryptedSums, nil)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", a.Number, err)
 		}
@@ -202,16 +205,18 @@ func unlockParts(b bucket.BucketID, k Key, id UploadID, up uploadRow, all []atte
 	return nil
 }
 
-// overhead is how much longer each of the version's blocks, or its payload, is than the content in it.
-func (v version) overhead() int64 {
+// cipherOverhead returns the number of bytes that encryption adds to each of the version's blocks or to its
+// inline payload.
+func (v version) cipherOverhead() int64 {
 	if v.EncryptedSums == nil {
 		return 0
 	}
 	return ssec.Overhead
 }
 
-// room is how much content a block holds.
-func (s *Store) room(key *ssec.Key) int64 {
+// blockCapacity returns the number of plaintext bytes that fit in one block, allowing for encryption
+// overhead.
+func (s *Store) blockCapacity(key *ssec.Key) int64 {
 	if key == nil {
 		return s.blockSize
 	}

@@ -41,7 +41,7 @@ func putSecret(ctx context.Context, s *Store, k Key, data []byte, key *ssec.Key)
 	return err
 }
 
-// TestEncryptedRanges: any range of an encrypted object of any size is that of its content.
+// TestEncryptedRanges: every range of an encrypted object of any size decrypts to the matching plaintext.
 func TestEncryptedRanges(t *testing.T) {
 	const room = 4*kib - ssec.Overhead
 	c := newTestCluster(t, 60, 4*kib)
@@ -75,8 +75,8 @@ func TestEncryptedRanges(t *testing.T) {
 	c.quiet()
 }
 
-// TestEncryptedParts: parts of an encrypted upload come in any order, twice, and only with its key; the whole
-// can be put together without.
+// TestEncryptedParts: parts of an encrypted upload may arrive in any order and more than once, but require
+// the upload's key. Completion does not require the key.
 func TestEncryptedParts(t *testing.T) {
 	c := newTestCluster(t, 61, 256*kib)
 	one, two := content(1, PartSizeMin+77), content(2, 999)
@@ -101,7 +101,7 @@ func TestEncryptedParts(t *testing.T) {
 				return fmt.Errorf("part with another key: %v", err)
 			}
 			var sums int
-			info, err := s.Complete(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
+			info, err := s.CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
 				Parts: []PartRef{{Number: 1, ETag: tagOf(one)}, {Number: 2, ETag: tagOf(two)}},
 				Combine: func(up UploadInfo, parts []PartInfo) (Sums, error) {
 					for _, p := range parts {
@@ -140,8 +140,8 @@ func TestEncryptedParts(t *testing.T) {
 	c.quiet()
 }
 
-// TestEncryptedKeys: content opens for its key only, and a key for its content only; copies go from one key
-// to another.
+// TestEncryptedKeys: an encrypted object is readable only with its key, a key is rejected for other objects,
+// and a copy can change the key.
 func TestEncryptedKeys(t *testing.T) {
 	c := newTestCluster(t, 62, 64*kib)
 	data := content(5, 200*kib)
@@ -194,7 +194,7 @@ func TestEncryptedKeys(t *testing.T) {
 	c.quiet()
 }
 
-// TestEncryptedAtRest: disks and metadata hold nothing of the content, its digests or the key.
+// TestEncryptedAtRest: neither disks nor metadata contain the plaintext, its digests or the key.
 func TestEncryptedAtRest(t *testing.T) {
 	c := newTestCluster(t, 63, 64*kib)
 	text := bytes.Repeat([]byte("the content of a secret object. "), 4*kib)
@@ -212,7 +212,7 @@ func TestEncryptedAtRest(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = s.Complete(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
+		_, err = s.CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				return Sums{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: "sum of all"}}}, nil
@@ -241,18 +241,18 @@ func TestEncryptedAtRest(t *testing.T) {
 
 // swapBlocks puts the second block of an open object in the place of the first.
 func swapBlocks(o *Object) {
-	hashes, _ := o.known[0].hashes.Get(o.ctx)
+	hashes, _ := o.segments[0].hashes.Get(o.ctx)
 	hashes = bytes.Clone(hashes)
 	copy(hashes, hashes[hashLen:])
-	id := o.known[0].id
-	o.known = nil
-	o.learn(id, hashes)
-	o.guess.drop(o.s)
-	o.guess = nil
+	id := o.segments[0].id
+	o.segments = nil
+	o.cacheSegment(id, hashes)
+	o.prefetch.release(o.s)
+	o.prefetch = nil
 }
 
-// TestEncryptedTampering: who can write to the disks but has no key cannot make a reader take other bytes, or
-// fewer.
+// TestEncryptedTampering: an attacker with write access to the disks but no key cannot make a reader accept
+// modified or truncated content.
 func TestEncryptedTampering(t *testing.T) {
 	c := newTestCluster(t, 64, 64*kib)
 	data := content(1, 200*kib)
@@ -276,7 +276,7 @@ func TestEncryptedTampering(t *testing.T) {
 			}
 			defer o.Close()
 			x.change(o)
-			if err := o.version.unlock(testBucket, "k", aliceKey); err != nil {
+			if err := o.version.decryptChecksums(testBucket, "k", aliceKey); err != nil {
 				return err
 			}
 			_, err = readRange(ctx, o, 0, o.version.Size)

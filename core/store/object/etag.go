@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// etag is an ETag as rows store it, with half as many bytes as clients see:
+// etag is the stored form of an ETag. Packing the leading hexadecimal digits halves its size:
 //
-//	n, 1 byte | n bytes, in hexadecimal for clients | text, such as "-3"
+//	n, 1 byte | n bytes, shown to clients in hexadecimal | text suffix, such as "-3"
 type etag []byte
 
 func newETag(text string) etag {
 	n := len(text) - len(strings.TrimLeft(text, "0123456789abcdef"))
-	raw, _ := hex.DecodeString(text[:min(n, 2*0xff)&^1]) // all of it is hexadecimal
+	raw, _ := hex.DecodeString(text[:min(n, 2*0xff)&^1]) // cannot fail: the input is all hexadecimal digits
 	return append(append(etag{byte(len(raw))}, raw...), text[2*len(raw):]...)
 }
 
-// String returns what clients see.
+// String returns the ETag as clients see it, without quotes.
 func (e etag) String() string {
 	if len(e) == 0 || int(e[0]) >= len(e) {
 		return ""

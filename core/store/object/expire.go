@@ -20,58 +20,64 @@ import (
 )
 
 const (
-	// expireRows is how many rows one page of a walk reads, and some more to the end of a key or an upload.
-	expireRows = 1000
-	// expireMax bounds what one page finds. More versions of a key wait for the next pass.
-	expireMax = 10_000
-	// expireTasks is how much expires at a time.
+	// expirePageRows is the number of rows read per page of a lifecycle scan. A page may read more to finish
+	// the current key or upload.
+	expirePageRows = 1000
+	// expirePageItems is the maximum number of expired items per page. Further versions of the same key wait
+	// for the next pass.
+	expirePageItems = 10_000
+	// expireTasks is the number of items deleted concurrently.
 	expireTasks = 16
-	// expirePages is how many pages one answer about a replica covers.
-	expirePages = 100
+	// previewPages is the number of pages that a replica scans per preview request.
+	previewPages = 100
 )
 
-// Expired counts what the lifecycle rules of a bucket say is to go, of a part of it.
-type Expired struct {
+// ExpirationStats counts the objects, versions and uploads that lifecycle rules expire in one scanned range
+// of a bucket.
+type ExpirationStats struct {
 	Objects  int64 `cbor:"1,keyasint,omitempty"`
-	Versions int64 `cbor:"2,keyasint,omitempty"` // also delete markers
+	Versions int64 `cbor:"2,keyasint,omitempty"` // includes delete markers
 	Uploads  int64 `cbor:"3,keyasint,omitempty"`
-	Bytes    int64 `cbor:"4,keyasint,omitempty"` // that come free
-	// Next is where the next part begins; nil: that was the last one.
+	Bytes    int64 `cbor:"4,keyasint,omitempty"` // space freed, in bytes
+	// Next is the cursor at which the scan resumes, or nil if the scan is complete.
 	Next []byte `cbor:"5,keyasint,omitempty"`
 }
 
-// expiring is one thing that is to go.
-type expiring struct {
-	key     Key
-	name    string       // of a version that goes for good; empty: the object is deleted
-	head    replica.Head // the state that was judged
-	last    bool         // the version is a delete marker that nothing is behind
-	upload  *UploadID    // nil: it is no upload
-	size    int64        // bytes that come free
-	ignored bool
+// expiredItem is an object, version or multipart upload that a lifecycle rule has expired.
+type expiredItem struct {
+	key        Key
+	name       string       // version to delete permanently; empty to delete the current object
+	head       replica.Head // head of the row when the rules were evaluated
+	loneMarker bool         // the version is a delete marker with no older versions
+	upload     *UploadID    // nil unless the item is a multipart upload
+	size       int64        // bytes freed by the deletion
+	skipped    bool
 }
 
-// walk is a walk over the rows of a bucket at a replica: those of objects, then those of uploads.
-type walk struct {
-	s    *Store
-	b    *bucket.Bucket
-	now  time.Time
-	rows int
-	due  []expiring
-	next []byte
+// lifecycleScan evaluates lifecycle rules on one page of a bucket's local rows: first objects, then multipart
+// uploads.
+type lifecycleScan struct {
+	s       *Store
+	b       *bucket.Bucket
+	now     time.Time
+	rows    int
+	expired []expiredItem
+	next    []byte
 }
 
-// The first byte of a place in a walk; a sort key follows.
+// Phases of a lifecycle scan. A scan cursor is the phase byte followed by a sort key.
 const (
-	walkObjects = iota
-	walkUploads
+	scanPhaseObjects = iota
+	scanPhaseUploads
 )
 
-// PrefixOf returns the hash prefix of a bucket, which says where its objects are.
+// PrefixOf returns the hash prefix of a bucket, which determines the partition that stores its object
+// metadata.
 func PrefixOf(b bucket.BucketID) layout.Prefix { return layout.PrefixOf(pkOf(b)) }
 
-// plan returns the replicas of a bucket that may be read, and the plan of the read.
-func (s *Store) plan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
+// readPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
+// read.
+func (s *Store) readPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
 	view, err := s.topology.View(PrefixOf(b))
 	if err != nil {
 		return nil, migration.Plan{}, err
@@ -79,101 +85,104 @@ func (s *Store) plan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
 	return view.ReadSet().Nodes, view.Plan(), nil
 }
 
-// page reads the next part of a bucket.
+// scanLifecyclePage evaluates lifecycle rules on the page of local rows that starts at cursor from.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
-func (s *Store) page(b *bucket.Bucket, now time.Time, from []byte, plan migration.Plan) (*walk, error) {
-	w := &walk{s: s, b: b, now: now}
-	return w, s.tables.Local(pkOf(b.ID), func(r *replica.Reader) error {
+func (s *Store) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
+	plan migration.Plan) (*lifecycleScan, error) {
+	w := &lifecycleScan{s: s, b: b, now: now}
+	return w, s.tables.ViewLocal(pkOf(b.ID), func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), plan); err != nil {
 			return err
 		}
 		if len(from) == 0 {
-			from = []byte{walkObjects}
+			from = []byte{scanPhaseObjects}
 		}
-		if from[0] == walkObjects {
-			return w.objects(r, from[1:])
+		if from[0] == scanPhaseObjects {
+			return w.scanObjects(r, from[1:])
 		}
-		return w.uploads(r, from[1:])
+		return w.scanUploads(r, from[1:])
 	})
 }
 
-// full reports whether the page ends before a row, and notes where the next one begins.
-func (w *walk) full(kind byte, sort []byte) bool {
-	if w.rows < expireRows && len(w.due) < expireMax {
+// pageFull reports whether the page must end before the given row, and if so records that row as the next
+// cursor.
+func (w *lifecycleScan) pageFull(kind byte, sort []byte) bool {
+	if w.rows < expirePageRows && len(w.expired) < expirePageItems {
 		return false
 	}
 	w.next = append([]byte{kind}, sort...)
 	return true
 }
 
-// objects judges objects with their versions.
-func (w *walk) objects(r *replica.Reader, from []byte) error {
-	w.next = []byte{walkUploads}
+// scanObjects evaluates the lifecycle rules on each object and its versions, starting at sort key from.
+func (w *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
+	w.next = []byte{scanPhaseUploads}
 	var failed error
 	err := w.s.rows.objects.Scan(r, from, nil, func(sort []byte, o objectRow) bool {
-		if len(w.b.Lifecycle) == 0 || w.full(walkObjects, sort) {
+		if len(w.b.Lifecycle) == 0 || w.pageFull(scanPhaseObjects, sort) {
 			return false
 		}
 		w.rows++
-		if o.Winner.kept() || o.Winner.exists() {
-			failed = w.object(r, Key(sort), o.Winner)
+		if o.Winner.isListable() || o.Winner.exists() {
+			failed = w.evaluateObject(r, Key(sort), o.Winner)
 		}
 		return failed == nil
 	})
 	return errors.Join(err, failed)
 }
 
-// object judges an object.
-func (w *walk) object(r *replica.Reader, k Key, current version) error {
-	judged := w.b.Lifecycle.Object(w.s.lifecycleDay, w.now, string(k))
-	var newest version // its own row: the object row has another head if the version was restored
+// evaluateObject applies the lifecycle rules to one key and collects its expired object and versions.
+func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version) error {
+	evaluator := w.b.Lifecycle.NewEvaluator(w.s.lifecycleDay, w.now, string(k))
+	var newest version // taken from the version row, since the object row of a restored version has a different head
 	add := func(v version) {
 		if newest.State == 0 {
 			newest = v
 		}
 		tags, _ := tagging.Parse(TaggingOf(v.Headers))
-		due := judged.Add(lifecycle.Version{Marker: v.State == marker, Size: v.Size, Tags: tags,
+		due := evaluator.AddVersion(lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
 			Modified: v.Stamp.Time()})
-		if due && len(w.due) < expireMax && v.Lock.mayGo(w.s.now(), false) == nil {
-			w.due = append(w.due, expiring{key: k, name: v.name(), head: v.head(), size: v.Size})
+		if due && len(w.expired) < expirePageItems && v.Lock.checkDelete(w.s.readClocks(), false) == nil {
+			w.expired = append(w.expired, expiredItem{key: k, name: v.versionName(), head: v.head(), size: v.Size})
 		}
 	}
-	if current.Kept == bucket.Unversioned {
+	if current.Versioning == bucket.Unversioned {
 		add(current)
-	} else if err := w.versions(r, k, add); err != nil {
+	} else if err := w.forEachVersion(r, k, add); err != nil {
 		return err
 	}
-	switch judged.Newest() {
+	switch evaluator.CurrentAction() {
 	case lifecycle.Expire:
-		e := expiring{key: k, head: current.head()}
+		e := expiredItem{key: k, head: current.head()}
 		if w.b.Versioning == bucket.Unversioned {
 			e.size = current.Size
 		}
-		w.due = append(w.due, e)
-	case lifecycle.Drop:
-		w.due = append(w.due, expiring{key: k, name: newest.name(), head: newest.head(), last: true})
+		w.expired = append(w.expired, e)
+	case lifecycle.RemoveMarker:
+		w.expired = append(w.expired, expiredItem{key: k, name: newest.versionName(), head: newest.head(),
+			loneMarker: true})
 	}
 	return nil
 }
 
-// versions calls f for the versions of a key, the newest first. The null version has the first row, wherever
-// it belongs.
-func (w *walk) versions(r *replica.Reader, k Key, f func(version)) error {
+// forEachVersion calls f for each version of a key, newest first. The null version is stored first regardless
+// of its age, so it is held back until its turn.
+func (w *lifecycleScan) forEachVersion(r *replica.Reader, k Key, f func(version)) error {
 	var null *version
 	prefix := escapeKey(k)
-	err := w.s.rows.versions.Scan(r, prefix, after(prefix), func(_ []byte, o objectRow) bool {
+	err := w.s.rows.versions.Scan(r, prefix, prefixEnd(prefix), func(_ []byte, o objectRow) bool {
 		w.rows++
 		v := o.Winner
-		if !v.kept() {
+		if !v.isListable() {
 			return true
 		}
-		if v.Kept != bucket.Versioned {
+		if v.Versioning != bucket.Versioned {
 			null = &v
 			return true
 		}
 		if null != nil {
-			if a, b := null.order(), v.order(); bytes.Compare(a[:], b[:]) > 0 {
+			if a, b := null.orderKey(), v.orderKey(); bytes.Compare(a[:], b[:]) > 0 {
 				f(*null)
 				null = nil
 			}
@@ -187,23 +196,24 @@ func (w *walk) versions(r *replica.Reader, k Key, f func(version)) error {
 	return err
 }
 
-// uploads judges uploads in progress, whose parts follow them.
-func (w *walk) uploads(r *replica.Reader, from []byte) error {
-	var open *expiring
+// scanUploads evaluates the lifecycle rules on incomplete multipart uploads. Each upload row is followed by
+// the rows of its parts.
+func (w *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
+	var open *expiredItem
 	var began, last time.Time
 	end := func() {
-		if open != nil && w.b.Lifecycle.DueUpload(w.s.lifecycleDay, w.now, string(open.key), began, last) {
-			w.due = append(w.due, *open)
+		if open != nil && w.b.Lifecycle.ShouldAbortUpload(w.s.lifecycleDay, w.now, string(open.key), began, last) {
+			w.expired = append(w.expired, *open)
 		}
 		open = nil
 	}
 	err := w.s.rows.uploads.Scan(r, from, nil, func(sort []byte, u uploadRow) bool {
 		if k, id, ok := splitUpload(sort); ok {
-			if end(); w.full(walkUploads, sort) {
+			if end(); w.pageFull(scanPhaseUploads, sort) {
 				return false
 			}
-			if u.open() {
-				open, began, last = &expiring{key: k, upload: &id}, u.Created.Time(), u.Created.Time()
+			if u.isOpen() {
+				open, began, last = &expiredItem{key: k, upload: &id}, u.Created.Time(), u.Created.Time()
 			}
 		} else if open != nil && u.Part != nil {
 			open.size += u.Part.Size
@@ -218,73 +228,75 @@ func (w *walk) uploads(r *replica.Reader, from []byte) error {
 	return err
 }
 
-// count adds what is to go.
-func (e *Expired) count(due []expiring) {
-	for _, one := range due {
+// addItems adds the expired items to the totals, except items that were skipped.
+func (e *ExpirationStats) addItems(due []expiredItem) {
+	for _, item := range due {
 		switch {
-		case one.ignored:
+		case item.skipped:
 			continue
-		case one.upload != nil:
+		case item.upload != nil:
 			e.Uploads++
-		case one.name != "":
+		case item.name != "":
 			e.Versions++
 		default:
 			e.Objects++
 		}
-		e.Bytes += one.size
+		e.Bytes += item.size
 	}
 }
 
-// Expire deletes what the lifecycle rules of a bucket say is to go, of the next part of it. This node must be
-// a replica. What was changed or replaced since stays. Two nodes that do it at once do no harm.
+// Expire scans the page of a bucket that starts at cursor from and deletes the objects, versions and uploads
+// that its lifecycle rules have expired. This node must be a replica of the bucket. Items modified or
+// overwritten since the scan are skipped, and concurrent calls on different nodes are safe.
 //
-// Errors: migration.ErrOldLayout and migration.ErrSyncing of a node that does not have all objects,
-// *quorum.Error. Some may be gone by then.
-func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Expired, error) {
-	_, plan, err := s.plan(b.ID)
+// Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
+// *quorum.Error, after which some items may already be deleted.
+func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (ExpirationStats, error) {
+	_, plan, err := s.readPlan(b.ID)
 	if err != nil {
-		return Expired{}, err
+		return ExpirationStats{}, err
 	}
-	page, err := s.page(b, now, from, plan)
+	page, err := s.scanLifecyclePage(b, now, from, plan)
 	if err != nil {
-		return Expired{}, err
+		return ExpirationStats{}, err
 	}
-	err = rt.Each(ctx, s.env, "expire", expireTasks, len(page.due), func(ctx context.Context, i int) error {
-		return s.expire(ctx, b, &page.due[i])
+	err = rt.Each(ctx, s.env, "expire", expireTasks, len(page.expired), func(ctx context.Context, i int) error {
+		return s.expireItem(ctx, b, &page.expired[i])
 	})
-	done := Expired{Next: page.next}
+	done := ExpirationStats{Next: page.next}
 	if err == nil {
-		done.count(page.due)
+		done.addItems(page.expired)
 	}
 	return done, err
 }
 
-// expire deletes one thing, if it still is as it was judged.
-func (s *Store) expire(ctx context.Context, b *bucket.Bucket, e *expiring) (err error) {
+// expireItem deletes one expired item, unless it has changed since the rules were evaluated.
+func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem) (err error) {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	switch {
 	case e.upload != nil:
-		err = s.Abort(ctx, b.ID, e.key, *e.upload)
+		err = s.AbortUpload(ctx, b.ID, e.key, *e.upload)
 	case e.name != "":
 		err = s.expireVersion(ctx, b, e)
 	default:
-		err = s.removeIf(ctx, b, e.key, Condition{ETag: "*", state: e.head}).Err
+		err = s.removeIf(ctx, b, e.key, Condition{ETag: "*", expectedHead: e.head}).Err
 	}
-	for _, changed := range []error{errPassed, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
+	for _, changed := range []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
 		bucket.ErrClosed} {
 		if errors.Is(err, changed) {
-			e.ignored = true
+			e.skipped = true
 			return nil
 		}
 	}
 	return err
 }
 
-// expireVersion deletes a version for good. This replica may not know that it is the newest one again, nor
-// all that is behind a delete marker: so a quorum is asked.
-func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiring) error {
-	v, f, err := s.state(ctx, b.ID, e.key, e.name, objectArgs{})
+// expireVersion permanently deletes an expired version. It first rereads the key's versions at a quorum,
+// because this replica may have missed that the version is current again, or that older versions remain
+// behind a delete marker.
+func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredItem) error {
+	v, f, err := s.readState(ctx, b.ID, e.key, e.name, objectArgs{})
 	if err != nil {
 		return err
 	}
@@ -293,14 +305,15 @@ func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiring
 	if err != nil {
 		return err
 	}
-	of := slices.DeleteFunc(all.Versions, func(o VersionEntry) bool { return o.Key != e.key })
-	if v.head() != e.head || len(of) == 0 || (of[0].Version == e.name) != e.last || e.last && len(of) > 1 {
-		return errPassed
+	keyVersions := slices.DeleteFunc(all.Versions, func(o VersionEntry) bool { return o.Key != e.key })
+	if v.head() != e.head || len(keyVersions) == 0 || (keyVersions[0].Version == e.name) != e.loneMarker ||
+		e.loneMarker && len(keyVersions) > 1 {
+		return errStateChanged
 	}
 	return s.Remove(ctx, b, []Removal{{Key: e.key, Version: e.name}})[0].Err
 }
 
-type expiringRequest struct {
+type previewRequest struct {
 	Bucket     bucket.BucketID   `cbor:"1,keyasint"`
 	Versioning bucket.Versioning `cbor:"2,keyasint,omitempty"`
 	Rules      lifecycle.Rules   `cbor:"3,keyasint,omitempty"`
@@ -309,22 +322,23 @@ type expiringRequest struct {
 	Plan       migration.Plan    `cbor:"6,keyasint"`
 }
 
-// methodExpiring goes from the node that previews a lifecycle to a replica of the bucket: it counts what
-// would go.
-var methodExpiring = rpc.NewMethod[expiringRequest, Expired]("object.expiring", rpc.Meta)
+// methodPreviewExpiration asks a replica of a bucket to count the items that a lifecycle configuration would
+// expire.
+var methodPreviewExpiration = rpc.NewMethod[previewRequest, ExpirationStats]("object.expiring", rpc.Meta)
 
-func (s *Store) handleExpiring(ctx context.Context, _ rt.NodeID, req *expiringRequest) (*Expired, error) {
+func (s *Store) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *previewRequest) (*ExpirationStats,
+	error) {
 	b := &bucket.Bucket{ID: req.Bucket, Versioning: req.Versioning, Lifecycle: req.Rules}
-	resp := &Expired{Next: req.From}
-	for range expirePages {
+	resp := &ExpirationStats{Next: req.From}
+	for range previewPages {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		page, err := s.page(b, time.UnixMilli(req.Now).UTC(), resp.Next, req.Plan)
+		page, err := s.scanLifecyclePage(b, time.UnixMilli(req.Now).UTC(), resp.Next, req.Plan)
 		if err != nil {
 			return nil, err
 		}
-		resp.count(page.due)
+		resp.addItems(page.expired)
 		if resp.Next = page.next; page.next == nil {
 			break
 		}
@@ -332,24 +346,25 @@ func (s *Store) handleExpiring(ctx context.Context, _ rt.NodeID, req *expiringRe
 	return resp, nil
 }
 
-// Expiring counts what Expire would delete, of a large part of a bucket, as one of its replicas sees it.
+// PreviewExpiration counts the items that Expire would delete, without deleting them. Each call covers up to
+// 100 pages starting at cursor from, as seen by one replica.
 //
-// Errors: *quorum.Error if none answers.
-func (s *Store) Expiring(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Expired,
+// Errors: *quorum.Error if no replica responds.
+func (s *Store) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (ExpirationStats,
 	error) {
-	nodes, plan, err := s.plan(b.ID)
+	nodes, plan, err := s.readPlan(b.ID)
 	if err != nil {
-		return Expired{}, err
+		return ExpirationStats{}, err
 	}
 	failed := &quorum.Error{Op: "preview", Subject: fmt.Sprintf("lifecycle of bucket %q", b.Name)}
-	req := &expiringRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
+	req := &previewRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
 		From: from, Plan: plan}
 	for _, node := range s.topology.Nearest(nodes) {
-		resp, err := methodExpiring.Call(ctx, s.endpoint, node, req)
+		resp, err := methodPreviewExpiration.Call(ctx, s.endpoint, node, req)
 		if err == nil {
 			return *resp, nil
 		}
 		failed.Causes = append(failed.Causes, quorum.Cause{Node: s.topology.Describe(node), Err: err})
 	}
-	return Expired{}, failed
+	return ExpirationStats{}, failed
 }

@@ -27,7 +27,7 @@ func (e *expiry) at(n, other *testNode) string {
 	n.c.T.Helper()
 	n.c.Run(time.Second)
 	walk := func(n *testNode, step func(*Store) func(context.Context, *bucket.Bucket, time.Time,
-		[]byte) (Expired, error)) (all Expired) {
+		[]byte) (ExpirationStats, error)) (all ExpirationStats) {
 		n.must(func(ctx context.Context, s *Store) error {
 			now := n.Env.Wall().Add(time.Duration(e.days) * 24 * time.Hour)
 			for from := []byte(nil); ; {
@@ -41,11 +41,11 @@ func (e *expiry) at(n, other *testNode) string {
 		})
 		return all
 	}
-	preview := walk(other, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (Expired,
+	preview := walk(other, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (ExpirationStats,
 		error) {
-		return s.Expiring
+		return s.PreviewExpiration
 	})
-	done := walk(n, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (Expired, error) {
+	done := walk(n, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (ExpirationStats, error) {
 		return s.Expire
 	})
 	if fmt.Sprint(preview) != fmt.Sprint(done) {
@@ -55,7 +55,8 @@ func (e *expiry) at(n, other *testNode) string {
 		done.Uploads, done.Bytes)
 }
 
-// TestExpire: days pass, and what the rules say goes, nothing else, although a node is down.
+// TestExpire: as days pass, exactly the objects that the lifecycle rules select are deleted, although a node
+// is down.
 func TestExpire(t *testing.T) {
 	c := newTestCluster(t, 31, 16*kib)
 	a, b := c.nodes[0], c.nodes[1]
@@ -93,8 +94,8 @@ func TestExpire(t *testing.T) {
 	a.wants("a", []byte("stays"))
 }
 
-// TestExpireReplaced: an object that is replaced while it expires stays. So does one that was replaced or
-// tagged while the node that judges was away.
+// TestExpireReplaced: an object survives expiration if it is overwritten concurrently, or was overwritten or
+// tagged while the evaluating node was offline.
 func TestExpireReplaced(t *testing.T) {
 	for seed := range uint64(8) {
 		c := newTestCluster(t, 32+seed, 0)
@@ -140,8 +141,8 @@ func TestExpireReplaced(t *testing.T) {
 	}
 }
 
-// TestExpireVersions: where versions are kept, an expired object leaves a delete marker. Replaced versions go
-// for good, and in the end the marker.
+// TestExpireVersions: in a versioned bucket, an expired object leaves a delete marker. Noncurrent versions
+// are deleted permanently, and finally so is the marker.
 func TestExpireVersions(t *testing.T) {
 	c := newTestCluster(t, 41, 0)
 	a, b := c.nodes[0], c.nodes[1]
@@ -194,7 +195,7 @@ func TestExpireLocked(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	c.setVersioning(bucket.Versioned)
 	held := a.writes("k", "held")
-	a.must(func(ctx context.Context, s *Store) error { return s.SetHold(ctx, testBucket, "k", held, true) })
+	a.must(func(ctx context.Context, s *Store) error { return s.SetLegalHold(ctx, testBucket, "k", held, true) })
 	a.writes("k", "newer")
 	c.Run(time.Second)
 	e := expires(lifecycle.Rule{NoncurrentDays: 1})
@@ -202,14 +203,14 @@ func TestExpireLocked(t *testing.T) {
 	if got := e.at(a, b); got != "0 objects, 0 versions, 0 uploads, 0 bytes" {
 		t.Errorf("expired: %s", got)
 	}
-	a.must(func(ctx context.Context, s *Store) error { return s.SetHold(ctx, testBucket, "k", held, false) })
+	a.must(func(ctx context.Context, s *Store) error { return s.SetLegalHold(ctx, testBucket, "k", held, false) })
 	if got := e.at(a, b); got != "0 objects, 1 versions, 0 uploads, 4 bytes" {
 		t.Errorf("expired: %s", got)
 	}
 }
 
-// TestExpireStaleVersions: a node has missed a deletion, so that an old version is current again. It does not
-// take that for a replaced one, nor a delete marker for a lone one.
+// TestExpireStaleVersions: a node has missed the deletion that made an old version current again. It must not
+// expire that version as noncurrent, nor treat a delete marker as the key's only version.
 func TestExpireStaleVersions(t *testing.T) {
 	c := newTestCluster(t, 42, 0)
 	a, last := c.nodes[0], c.nodes[2]

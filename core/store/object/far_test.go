@@ -30,8 +30,8 @@ func (c *testCluster) open() {
 	}
 }
 
-// Blocks go to far nodes in pieces, and come back whole.
-func TestFarBlocksGoInPieces(t *testing.T) {
+// Blocks are sent to distant nodes in pieces and are read back intact.
+func TestRemoteBlocksAreStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(9, 2<<20+11)
@@ -52,8 +52,8 @@ func TestFarBlocksGoInPieces(t *testing.T) {
 	}
 }
 
-// Of many blocks at once few go in pieces, and all arrive.
-func TestManyFarBlocksGoWhole(t *testing.T) {
+// When many blocks are sent concurrently, few are split into pieces, and all arrive.
+func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(9, 24<<20)
@@ -74,9 +74,9 @@ func TestManyFarBlocksGoWhole(t *testing.T) {
 	}
 }
 
-// A line that dies while pieces are under way costs neither the write, which the other node completes, nor
-// memory; when it is healed blocks take it again.
-func TestLanesDieUnderABlock(t *testing.T) {
+// A link that fails while pieces are in flight leaks no memory and does not fail the write, which the other
+// node completes. The link is used again after it recovers.
+func TestLinkFailureDuringStripedWrite(t *testing.T) {
 	for seed := range uint64(4) {
 		c := opened(t, seed)
 		data := content(8, 1<<20)
@@ -111,9 +111,9 @@ func TestLanesDieUnderABlock(t *testing.T) {
 	}
 }
 
-// Where both copies leave by one slow way, the one that makes the quorum goes first: a write waits for one
-// passage of its block, not two, and the third replica gets it all the same.
-func TestQuorumGoesFirst(t *testing.T) {
+// When both copies share one slow uplink, the copy that completes the quorum is sent first. The write waits
+// for one transfer instead of two, and the third replica still receives the block.
+func TestQuorumCopyIsSentFirst(t *testing.T) {
 	topo := flat()
 	topo.Zones[0].Up = 100e6 // 86 ms for a block and its headers
 	c := newClusterOf(t, 1, 0, topo, table.GC{})

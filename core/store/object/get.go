@@ -16,7 +16,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// What a read asks of the replicas.
+// Names of the fetch functions that replicas run for object reads.
 const (
 	fetchObject  = "object"
 	fetchVersion = "version"
@@ -25,17 +25,17 @@ const (
 
 // objectArgs are the arguments of fetchObject.
 type objectArgs struct {
-	Key    []byte `cbor:"1,keyasint"`
-	Data   bool   `cbor:"2,keyasint,omitempty"` // content will be read, from Offset or of Part
-	Offset int64  `cbor:"3,keyasint,omitempty"`
-	Part   int    `cbor:"4,keyasint,omitempty"`
-	Sort   []byte `cbor:"5,keyasint,omitempty"` // of the version, for fetchVersion
+	Key         []byte `cbor:"1,keyasint"`
+	WithContent bool   `cbor:"2,keyasint,omitempty"` // also fetch the content row needed to read from Offset or Part
+	Offset      int64  `cbor:"3,keyasint,omitempty"`
+	Part        int    `cbor:"4,keyasint,omitempty"`
+	Sort        []byte `cbor:"5,keyasint,omitempty"` // sort key of the version row; only for fetchVersion
 }
 
-// rowOf names the row of an object, or that of one of its versions, and the read of it.
+// rowQuery builds the query for an object row, or for a version row if version is not empty.
 //
 // Errors: ErrBadVersion.
-func rowOf(b bucket.BucketID, k Key, version string, args objectArgs) (row replica.RowQuery, err error) {
+func rowQuery(b bucket.BucketID, k Key, version string, args objectArgs) (row replica.RowQuery, err error) {
 	row = replica.RowQuery{Table: replica.Object, PK: pkOf(b), Sort: []byte(k)}
 	row.Query.Name = fetchObject
 	if version != "" {
@@ -50,8 +50,8 @@ func rowOf(b bucket.BucketID, k Key, version string, args objectArgs) (row repli
 	return row, err
 }
 
-// fetchObject returns an object's row and, if its content is wanted, the content row that it
-// begins in.
+// fetchObject runs at a replica. It returns an object row and, if requested, the content row at which the
+// read starts.
 func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args objectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
@@ -61,7 +61,7 @@ func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error
 	if !ok || err != nil {
 		return nil, err
 	}
-	if !args.Data {
+	if !args.WithContent {
 		return []replica.Row{row}, nil
 	}
 	o, err := s.rows.objects.Decode(row.Value)
@@ -71,8 +71,8 @@ func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error
 	return s.withContent(r, row, o.Winner, args)
 }
 
-// fetchVersion is fetchObject for a version. An object that was written before there were versions is the
-// null version, and has no row as such.
+// fetchVersion is like fetchObject for a version row. An object that predates versioning has no version row,
+// so one is synthesized for it as the null version.
 func (s *Store) fetchVersion(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args objectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
@@ -82,38 +82,39 @@ func (s *Store) fetchVersion(r *replica.Reader, raw []byte) ([]replica.Row, erro
 	if null := append(escapeKey(Key(args.Key)), sortNull); err == nil && bytes.Equal(args.Sort, null) {
 		var now objectRow
 		now, _, err = s.rows.objects.Get(r, args.Key)
-		if now.Winner.State != 0 && now.Winner.Kept == bucket.Unversioned {
-			o, ok = o.joinVersion(objectRow{Winner: now.Winner.nullVersion()}), true
+		if now.Winner.State != 0 && now.Winner.Versioning == bucket.Unversioned {
+			o, ok = o.joinVersion(objectRow{Winner: now.Winner.asNullVersion()}), true
 		}
 	}
 	if !ok || err != nil {
 		return nil, err
 	}
 	row, err := s.rows.versions.Row(args.Sort, o)
-	if err != nil || !args.Data {
+	if err != nil || !args.WithContent {
 		return []replica.Row{row}, err
 	}
 	return s.withContent(r, row, o.Winner, args)
 }
 
-// withContent returns a row, and the content row of its version that a read begins with.
+// withContent returns row followed by the content row of version v at which the read starts.
 func (s *Store) withContent(r *replica.Reader, row replica.Row, v version, args objectArgs) ([]replica.Row, error) {
 	rows := []replica.Row{row}
-	if sort, ok := v.contentAt(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
+	if sort, ok := v.firstContentSort(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
 		return appendRow(rows, s.rows.contents, r, sort)
 	}
 	return rows, nil
 }
 
-// pruneContent keeps the content of versions that lost from being sent to replicas.
-func (s *Store) pruneContent(f *table.Fetched, of *replica.Table[objectRow]) {
-	rows, versions, err := table.JoinedAll(f, of)
+// pruneContent removes the content rows of losing versions from a fetch result, so that read repair does not
+// send them to replicas.
+func (s *Store) pruneContent(f *table.Fetched, rowTable *replica.Table[objectRow]) {
+	rows, versions, err := table.JoinedAll(f, rowTable)
 	if err != nil || len(rows) != 1 {
 		return
 	}
 	owners := map[block.Owner]bool{}
 	if v := versions[0].Winner; v.exists() {
-		for _, o := range v.owners() {
+		for _, o := range v.blockOwners() {
 			owners[o] = true
 		}
 	}
@@ -137,22 +138,24 @@ func (s *Store) fetchSegment(r *replica.Reader, sort []byte) ([]replica.Row, err
 	return appendRow(nil, s.rows.contents, r, sort)
 }
 
-// place is a byte of an object's content: where its block is listed, and where it lies in the block.
-type place struct {
-	owner  block.Owner
-	block  int   // among the owner's
-	within int64 // byte of the block
-	size   int64 // of the block, unless it is the owner's last
-	left   int64 // bytes of the owner's content from here on
-	part   int   // the number of the owner's part
-	total  int64 // bytes of the owner's content
+// blockPosition locates a byte of an object: the owner and block that contain it, and its offset within that
+// block.
+type blockPosition struct {
+	owner     block.Owner
+	block     int   // index in the owner's block list
+	offset    int64 // byte offset within the block
+	blockSize int64 // size of each of the owner's blocks except the last
+	remaining int64 // bytes from this position to the end of the owner's content
+	part      int   // part number of the owner
+	ownerSize int64 // total bytes of the owner's content
 }
 
-// bytes is the size of the block at a place.
-func (at place) bytes() int64 { return min(at.size, at.within+at.left) }
+// blockLen returns the plaintext length of the block that contains the position.
+func (at blockPosition) blockLen() int64 { return min(at.blockSize, at.offset+at.remaining) }
 
-// begin returns the first byte that o asks for, -1 for an offset outside the object.
-func (v version) begin(o GetOptions) int64 {
+// startOffset returns the offset of the first byte that o requests, or -1 if the requested part does not
+// exist.
+func (v version) startOffset(o GetOptions) int64 {
 	if o.Part > 0 {
 		off, _, err := v.partRange(o.Part)
 		if err != nil {
@@ -166,36 +169,38 @@ func (v version) begin(o GetOptions) int64 {
 	return o.Offset
 }
 
-// locate finds a byte of the content; ok is false outside of it, and for inline content.
-func (v version) locate(off int64) (at place, ok bool) {
+// locateOffset returns the block position of byte off; ok is false if off is out of range or the content is
+// inline.
+func (v version) locateOffset(off int64) (at blockPosition, ok bool) {
 	if off < 0 || off >= v.Size || v.Inline {
 		return at, false
 	}
-	for _, p := range v.parts() {
+	for _, p := range v.partList() {
 		if size := v.blockSize(p); off < p.Size && size > 0 {
-			return place{owner: p.Owner, block: int(off / size), within: off % size, size: size,
-				left: p.Size - off, part: p.Number, total: p.Size}, true
+			return blockPosition{owner: p.Owner, block: int(off / size), offset: off % size, blockSize: size,
+				remaining: p.Size - off, part: p.Number, ownerSize: p.Size}, true
 		}
 		off -= p.Size
 	}
 	return at, false
 }
 
-// contentAt is the sort key of the content row that a read begins with; ok is false if it needs none.
-func (v version) contentAt(key []byte, o GetOptions) (sort []byte, ok bool) {
+// firstContentSort returns the sort key of the first content row that a read needs; ok is false if it needs
+// none.
+func (v version) firstContentSort(key []byte, o GetOptions) (sort []byte, ok bool) {
 	if v.exists() && v.Inline {
 		return contentSort(key, block.Owner(v.ID), 0), true
 	}
-	at, ok := v.locate(v.begin(o))
+	at, ok := v.locateOffset(v.startOffset(o))
 	if !ok || !v.exists() {
 		return nil, false
 	}
-	segment := at.segment()
+	segment := at.segmentID()
 	return contentSort(key, segment.owner, segment.number), true
 }
 
 func (v version) partRange(n int) (off, length int64, err error) {
-	for i, p := range v.parts() {
+	for i, p := range v.partList() {
 		if i+1 == n && !v.Multipart || p.Number == n && v.Multipart {
 			return off, p.Size, nil
 		}
@@ -204,56 +209,60 @@ func (v version) partRange(n int) (off, length int64, err error) {
 	return 0, 0, fmt.Errorf("part %d: %w", n, ErrInvalidPart)
 }
 
-// Object is an object found for reading. It belongs to one task, which closes it.
+// Object is a handle for reading one version of an object, returned by Store.Get. It is not safe for
+// concurrent use, and the caller must close it.
 type Object struct {
-	s       *Store
-	ctx     context.Context
-	cancel  context.CancelFunc
-	bucket  bucket.BucketID
-	key     Key
-	ssec    *ssec.Key // of encrypted content
-	version version
-	payload []byte
-	known   []knownSegment
-	guess   *guess
+	s        *Store
+	ctx      context.Context
+	cancel   context.CancelFunc
+	bucket   bucket.BucketID
+	key      Key
+	ssec     *ssec.Key // SSE-C key; nil for unencrypted content
+	version  version
+	payload  []byte
+	segments []cachedSegment
+	prefetch *prefetchedBlock
 }
 
-// Info describes the object.
-func (o *Object) Info() Info { return o.version.info(o.key) }
+// Info returns the object's metadata.
+func (o *Object) Info() Info { return o.version.objectInfo(o.key) }
 
-// Parts describes the parts of the object in order, without ETags and times. A plain object is its part 1.
+// Parts returns the object's parts in order, without ETags or modification times. A single-part object is
+// reported as part 1.
 func (o *Object) Parts() []PartInfo { return o.version.describeParts() }
 
-// Head describes an object, or a version of it if version is not empty: 1 round.
+// Head returns the metadata of an object, or of a specific version if version is not empty.
 //
-// Errors: ErrNoSuchKey, ErrBadKey, *DeleteMarker, *quorum.Error; for a version ErrBadVersion and
+// Errors: ErrNoSuchKey, ErrBadKey, *DeleteMarkerError, *quorum.Error; for a version, also ErrBadVersion and
 // ErrNoSuchVersion.
+// Cost: 1 round trip.
 func (s *Store) Head(ctx context.Context, b bucket.BucketID, k Key, version string) (Info, error) {
-	v, f, err := s.find(ctx, b, k, version, objectArgs{})
+	v, f, err := s.findVersion(ctx, b, k, version, objectArgs{})
 	if err != nil {
 		return Info{}, err
 	}
 	f.Close()
-	return v.info(k), nil
+	return v.objectInfo(k), nil
 }
 
-// Get finds an object for reading, together with what the first bytes asked for by opts need: 1 round. The
-// first block is fetched while the replicas are being asked, if it is near, and is used if they agree on it.
+// Get looks up an object for reading. The same round trip fetches the inline payload or block list needed for
+// the first bytes that opts requests. If the first block is stored nearby, it is prefetched during the quorum
+// read and used if the quorum confirms the version.
 //
 // Errors: as Head; ErrEncrypted, ErrNotEncrypted, ErrWrongKey.
 func (s *Store) Get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) (*Object, error) {
 	return s.get(ctx, b, k, opts, true)
 }
 
-// get is Get that fetches no block ahead of the answers unless eager.
+// get implements Get. It prefetches the first block only if eager is set.
 func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions, eager bool) (*Object,
 	error) {
 	o := &Object{s: s, bucket: b, key: k, ssec: opts.SSEC}
 	o.ctx, o.cancel = s.env.WithCancel(ctx)
 	if eager && opts.Version == "" {
-		o.guess = s.speculate(o.ctx, b, k, opts)
+		o.prefetch = s.prefetchFirstBlock(o.ctx, b, k, opts)
 	}
-	v, f, err := s.find(ctx, b, k, opts.Version, objectArgs{Data: true, Offset: opts.Offset,
+	v, f, err := s.findVersion(ctx, b, k, opts.Version, objectArgs{WithContent: true, Offset: opts.Offset,
 		Part: opts.Part})
 	if err != nil {
 		o.Close()
@@ -261,11 +270,11 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	}
 	defer f.Close()
 	o.version = v
-	if err = o.version.unlock(b, k, opts.SSEC); err == nil {
-		err = o.take(ctx, f, opts)
+	if err = o.version.decryptChecksums(b, k, opts.SSEC); err == nil {
+		err = o.awaitFirstContent(ctx, f, opts)
 	}
 	if err == nil && v.Inline {
-		o.payload, err = o.decrypt(place{owner: block.Owner(v.ID)}, o.payload)
+		o.payload, err = o.decryptBlock(blockPosition{owner: block.Owner(v.ID)}, o.payload)
 	}
 	if err != nil {
 		o.Close()
@@ -274,37 +283,40 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	return o, nil
 }
 
-// ErrDeleteMarker means that a version that was asked for is a delete marker.
+// ErrDeleteMarker means that the requested version is a delete marker.
 var ErrDeleteMarker = errors.New("the version is a delete marker")
 
-// DeleteMarker is the error for an object that has been deleted, but whose versions were kept. Its kind is
-// ErrDeleteMarker if the marker itself was asked for, else ErrNoSuchKey.
-type DeleteMarker struct {
-	Key     Key
-	Version string
-	Stamp   hlc.Stamp
-	Asked   bool // by its version
+// DeleteMarkerError reports that a request found a delete marker. It wraps ErrDeleteMarker if the marker was
+// requested by version ID, and ErrNoSuchKey otherwise.
+type DeleteMarkerError struct {
+	Key       Key
+	Version   string
+	Stamp     hlc.Stamp
+	Requested bool // the request named the marker's version ID
 }
 
 // Error implements error.
-func (m *DeleteMarker) Error() string { return fmt.Sprintf("object %s: a delete marker", quote(m.Key)) }
+func (m *DeleteMarkerError) Error() string {
+	return fmt.Sprintf("object %s: a delete marker", quoteKey(m.Key))
+}
 
-// Unwrap returns the kind.
-func (m *DeleteMarker) Unwrap() error {
-	if m.Asked {
+// Unwrap returns ErrDeleteMarker or ErrNoSuchKey.
+func (m *DeleteMarkerError) Unwrap() error {
+	if m.Requested {
 		return ErrDeleteMarker
 	}
 	return ErrNoSuchKey
 }
 
-// find reads an object's row, or that of a version, at a quorum. The caller closes what was fetched.
-func (s *Store) find(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
+// findVersion reads an object row, or the row of the version called name, at a quorum, and fails unless it
+// holds an existing object. The caller must close the fetch result.
+func (s *Store) findVersion(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
 	*table.Fetched, error) {
-	v, f, err := s.state(ctx, b, k, name, args)
-	if err == nil && v.State == 0 && conditionalName(name) {
+	v, f, err := s.readState(ctx, b, k, name, args)
+	if err == nil && v.State == 0 && isConditionalName(name) {
 		f.Close()
 		if err = s.finishCreation(ctx, b, k); err == nil {
-			v, f, err = s.state(ctx, b, k, name, args)
+			v, f, err = s.readState(ctx, b, k, name, args)
 		}
 	}
 	if err != nil {
@@ -314,7 +326,7 @@ func (s *Store) find(ctx context.Context, b bucket.BucketID, k Key, name string,
 		err = s.reconcileForRead(ctx, b, k, v)
 	}
 	if err == nil && !v.exists() {
-		err = v.missing(k, name)
+		err = v.notFoundError(k, name)
 	}
 	if err != nil {
 		f.Close()
@@ -323,38 +335,41 @@ func (s *Store) find(ctx context.Context, b bucket.BucketID, k Key, name string,
 	return v, f, nil
 }
 
-// missing is the error of a request for an object, or for the version of a name, that is in state v.
-func (v version) missing(k Key, name string) error {
+// notFoundError returns the error for a request that found state v, a tombstone or delete marker, instead of
+// an object. name is the requested version ID, if any.
+func (v version) notFoundError(k Key, name string) error {
 	switch {
-	case v.kept():
-		return &DeleteMarker{Key: k, Version: v.name(), Stamp: v.Stamp, Asked: name != ""}
+	case v.isListable():
+		return &DeleteMarkerError{Key: k, Version: v.versionName(), Stamp: v.Stamp, Requested: name != ""}
 	case name != "":
-		return fmt.Errorf("version %.80q of object %s: %w", name, quote(k), ErrNoSuchVersion)
+		return fmt.Errorf("version %.80q of object %s: %w", name, quoteKey(k), ErrNoSuchVersion)
 	}
-	return fmt.Errorf("object %s: %w", quote(k), ErrNoSuchKey)
+	return fmt.Errorf("object %s: %w", quoteKey(k), ErrNoSuchKey)
 }
 
-// state is find for a version in any state. It returns the zero version if there is no row.
-func (s *Store) state(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
+// readState reads an object or version row at a quorum and returns it in any state, including tombstones. It
+// returns the zero version if there is no row.
+func (s *Store) readState(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
 	*table.Fetched, error) {
 	if err := CheckKey(k); err != nil {
 		return version{}, nil, err
 	}
-	// A monotonic read may have to bring the object to more replicas, and no row goes without its content.
-	args.Data = args.Data || table.ConsistencyOf(ctx) == table.Monotonic
-	query, err := rowOf(b, k, name, args)
+	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
+	// content.
+	args.WithContent = args.WithContent || table.ConsistencyOf(ctx) == table.Monotonic
+	query, err := rowQuery(b, k, name, args)
 	if err != nil {
 		return version{}, nil, err
 	}
-	f, err := s.tables.FetchRow(ctx, query, "object "+quote(k))
+	f, err := s.tables.FetchRow(ctx, query, "object "+quoteKey(k))
 	if err != nil {
 		return version{}, nil, err
 	}
-	of := s.rows.objects
+	rowTable := s.rows.objects
 	if name != "" {
-		of = s.rows.versions
+		rowTable = s.rows.versions
 	}
-	row, _, err := table.Joined(f, of, query.Sort)
+	row, _, err := table.Joined(f, rowTable, query.Sort)
 	if err != nil {
 		f.Close()
 		return version{}, nil, err
@@ -362,29 +377,30 @@ func (s *Store) state(ctx context.Context, b bucket.BucketID, k Key, name string
 	return row.Winner, f, nil
 }
 
-// take gets from the replies what the first bytes need; while no replica that replied has it, it waits for
-// the others.
-func (o *Object) take(ctx context.Context, f *table.Fetched, opts GetOptions) error {
+// awaitFirstContent loads the first content row of the read from the replies. If no reply so far contains it,
+// it waits for the remaining replicas.
+func (o *Object) awaitFirstContent(ctx context.Context, f *table.Fetched, opts GetOptions) error {
 	for {
-		found, err := o.has(f, opts)
+		found, err := o.loadFirstContent(f, opts)
 		if found || err != nil {
 			return err
 		}
-		if !f.More(ctx) {
-			return &quorum.Error{Op: "read", Subject: "content of object " + quote(o.key), Need: 1, Got: 0,
-				Of:     f.Asked(),
-				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errMissing}}}
+		if !f.AwaitReply(ctx) {
+			return &quorum.Error{Op: "read", Subject: "content of object " + quoteKey(o.key), Need: 1, Got: 0,
+				Of:     f.ReplicaCount(),
+				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errContentMissing}}}
 		}
 		o.s.env.Sometimes("winner's content came from a later reply", true)
 	}
 }
 
-var errMissing = errors.New("has the object's row but not its content")
+var errContentMissing = errors.New("has the object's row but not its content")
 
-// has looks for what the first bytes need in the replies so far.
-func (o *Object) has(f *table.Fetched, opts GetOptions) (bool, error) {
+// loadFirstContent loads the first content row of the read from the replies received so far, and reports
+// whether it was found.
+func (o *Object) loadFirstContent(f *table.Fetched, opts GetOptions) (bool, error) {
 	v := o.version
-	sort, needed := v.contentAt([]byte(o.key), opts)
+	sort, needed := v.firstContentSort([]byte(o.key), opts)
 	if !needed {
 		return true, nil
 	}
@@ -394,57 +410,59 @@ func (o *Object) has(f *table.Fetched, opts GetOptions) (bool, error) {
 	}
 	if v.Inline {
 		o.payload = content.Data
-		return int64(len(content.Data)) == v.Size+v.overhead(), nil
+		return int64(len(content.Data)) == v.Size+v.cipherOverhead(), nil
 	}
-	at, _ := v.locate(v.begin(opts))
-	if _, ok := hashIn(content.Hashes, at); !ok {
+	at, _ := v.locateOffset(v.startOffset(opts))
+	if _, ok := hashInSegment(content.Hashes, at); !ok {
 		return false, nil
 	}
-	o.learn(at.segment(), content.Hashes)
+	o.cacheSegment(at.segmentID(), content.Hashes)
 	return true, nil
 }
 
-// Close gives back what the object holds.
+// Close cancels outstanding fetches and releases the object's buffers.
 func (o *Object) Close() {
 	o.cancel()
-	if o.guess != nil {
-		o.guess.drop(o.s)
-		o.guess = nil
+	if o.prefetch != nil {
+		o.prefetch.release(o.s)
+		o.prefetch = nil
 	}
 }
 
-// guess is the first block that a read will want, going by this node's own row.
-type guess struct {
+// prefetchedBlock is the first block of a read, fetched speculatively based on this node's copy of the object
+// row.
+type prefetchedBlock struct {
 	owner  block.Owner
-	block  int // among the owner's; an owner never has other blocks
+	block  int // index in the owner's block list, which never changes
 	future *pendingBlock
 }
 
-// speculate starts to fetch the first block of a read on the word of the local row, if it costs no round
-// trip.
-func (s *Store) speculate(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) *guess {
+// prefetchFirstBlock starts to fetch the first block of a read based on the local object row. It returns nil
+// unless the block is available without a round trip.
+func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) *prefetchedBlock {
 	var v version
 	var segment contentRow
-	err := s.tables.Local(pkOf(b), func(r *replica.Reader) error {
+	err := s.tables.ViewLocal(pkOf(b), func(r *replica.Reader) error {
 		row, _, err := s.rows.objects.Get(r, []byte(k))
 		v = row.Winner
-		if sort, ok := v.contentAt([]byte(k), opts); ok && err == nil && !v.Inline {
+		if sort, ok := v.firstContentSort([]byte(k), opts); ok && err == nil && !v.Inline {
 			segment, _, err = s.rows.contents.Get(r, sort)
 		}
 		return err
 	})
-	at, ok := v.locate(v.begin(opts))
+	at, ok := v.locateOffset(v.startOffset(opts))
 	if err != nil || !ok {
 		return nil
 	}
-	h, ok := hashIn(segment.Hashes, at)
-	if !ok || !s.blocks.Near(h) {
+	h, ok := hashInSegment(segment.Hashes, at)
+	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}
-	return &guess{owner: at.owner, block: at.block, future: s.startBlock(ctx, at.bytes()+v.overhead(),
+	return &prefetchedBlock{owner: at.owner, block: at.block, future: s.startBlock(ctx, at.blockLen()+
+		v.cipherOverhead(),
 		func(context.Context) (block.Hash, error) { return h, nil })}
 }
 
-func (g *guess) drop(s *Store) { g.future.drop(s) }
+func (g *prefetchedBlock) release(s *Store) { g.future.release(s) }
 
-func quote(k Key) string { return fmt.Sprintf("%q", string(k)) }
+func quoteKey(k Key) string { return fmt.Sprintf("%q", string(k)) }

@@ -10,36 +10,37 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Holdings is what a node keeps of objects, for whoever looks for leaks from outside.
+// Holdings is an inventory of a node's object metadata, used by tests to detect leaks.
 type Holdings struct {
-	// Needs are the blocks of the objects and of the open uploads that this node knows, by owner.
+	// Needs maps each owner of a local object or open upload to its block hashes.
 	Needs map[block.Owner][]block.Hash
-	// Loose names rows that belong to nothing of it.
-	Loose []string
-	// Usage is how full each bucket is, by its rows.
+	// Orphans describes the local rows that belong to no object or open upload.
+	Orphans []string
+	// Usage is the usage of each bucket, recomputed from its local rows.
 	Usage map[bucket.BucketID]Usage
 }
 
-// holdingsPage is how many rows one transaction of Holdings reads.
+// holdingsPage is the number of rows that a full table scan reads per transaction.
 const holdingsPage = 1024
 
-// Holdings lists what this node keeps.
+// Holdings returns an inventory of this node's object metadata. It is intended for tests.
 //
-// Errors: those of the store. Cost: all rows of objects, and memory for them: it is meant for tests.
+// Errors: any error from the metadata store.
+// Cost: reads all object rows and holds the result in memory.
 func (s *Store) Holdings() (Holdings, error) {
 	h := &holdings{s: s, Holdings: Holdings{Needs: map[block.Owner][]block.Hash{},
 		Usage: map[bucket.BucketID]Usage{}}, lists: map[string][]byte{}}
-	err := each(s, s.rows.contents, func(at replica.Address, c contentRow) {
+	err := forEachRow(s, s.rows.contents, func(at replica.Address, c contentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
-	for _, f := range []func() error{h.uploads, h.objects, h.garbage} {
+	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage} {
 		if err == nil {
 			err = f()
 		}
 	}
 	for sort := range h.lists { //det:ok sorted by whoever reports it
 		if owner, _ := ownerOf([]byte(sort)); h.Needs[owner] == nil {
-			h.loose("content of owner %x of key %s", owner, quote(keyOf([]byte(sort))))
+			h.addOrphan("content of owner %x of key %s", owner, quoteKey(keyOf([]byte(sort))))
 		}
 	}
 	return h.Holdings, err
@@ -51,17 +52,17 @@ type holdings struct {
 	lists map[string][]byte
 }
 
-func (h *holdings) loose(format string, args ...any) {
-	h.Loose = append(h.Loose, fmt.Sprintf(format, args...))
+func (h *holdings) addOrphan(format string, args ...any) {
+	h.Orphans = append(h.Orphans, fmt.Sprintf(format, args...))
 }
 
-// use adds to the usage of the bucket of a row.
-func (h *holdings) use(at replica.Address, u Usage) {
+// addUsage adds u to the usage of the bucket that contains the row at the given address.
+func (h *holdings) addUsage(at replica.Address, u Usage) {
 	b := bucketOf(at.PK)
-	h.Usage[b] = h.Usage[b].Add(u)
+	h.Usage[b] = h.Usage[b].AddVersion(u)
 }
 
-// chargeOf returns what quotas charge for a decoded row.
+// chargeOf returns the metadata bytes that a decoded row counts toward quotas.
 func chargeOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
 	row, err := t.Row(at.Sort, v)
 	if err != nil {
@@ -70,8 +71,8 @@ func chargeOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
 	return replica.RowCharge(len(at.Sort), len(row.Value))
 }
 
-// each calls f for all rows of a table at this node.
-func each[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) error {
+// forEachRow calls f for every local row of table t.
+func forEachRow[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) error {
 	for from, more := []byte(nil), true; more; more = from != nil {
 		var err error
 		if from, err = t.Walk(s.tables.Store, from, holdingsPage, f); err != nil {
@@ -81,8 +82,9 @@ func each[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) erro
 	return nil
 }
 
-// need notes the blocks that an owner's lists name.
-func (h *holdings) need(key Key, owner block.Owner, blocks int) {
+// addNeededBlocks records the block hashes in an owner's block list, and reports the owner if the list is
+// incomplete.
+func (h *holdings) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	hashes := []block.Hash{}
 	for i := 0; i < blocks; i += segmentBlocks {
 		raw := h.lists[string(contentSort([]byte(key), owner, i/segmentBlocks))]
@@ -91,79 +93,79 @@ func (h *holdings) need(key Key, owner block.Owner, blocks int) {
 		}
 	}
 	if len(hashes) < blocks {
-		h.loose("owner %x of key %s, of whose %d blocks %d are listed here", owner, quote(key), blocks,
+		h.addOrphan("owner %x of key %s, of whose %d blocks %d are listed here", owner, quoteKey(key), blocks,
 			len(hashes))
 	}
 	h.Needs[owner] = hashes
 }
 
-func (h *holdings) uploads() error {
+func (h *holdings) scanUploads() error {
 	open := map[string]bool{}
-	err := each(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
-		if u.open() {
-			h.use(at, Usage{Uploads: 1, Metadata: chargeOf(h.s.rows.uploads, at, u)})
+	err := forEachRow(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
+		if u.isOpen() {
+			h.addUsage(at, Usage{Uploads: 1, Metadata: chargeOf(h.s.rows.uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
 		}
 	})
 	if err != nil {
 		return err
 	}
-	return each(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
-		if u.Part == nil || len(at.Sort) < partTail {
+	return forEachRow(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
+		if u.Part == nil || len(at.Sort) < partSuffixLen {
 			return
 		}
-		n, owner := attemptOf(at.Sort)
-		if !open[string(at.PK)+string(uploadOf(at.Sort))] {
-			h.loose("attempt %x at part %d of an upload that is not open", owner, n)
+		n, owner := splitPartSort(at.Sort)
+		if !open[string(at.PK)+string(uploadSortOfPart(at.Sort))] {
+			h.addOrphan("attempt %x at part %d of an upload that is not open", owner, n)
 			return
 		}
-		h.use(at, Usage{UploadBytes: u.Part.Size, Metadata: PartCharge(keyOf(at.Sort))})
-		h.need(keyOf(at.Sort), owner, blocksOf(u.Part.Size, u.Part.BlockSize))
+		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartCharge(keyOf(at.Sort))})
+		h.addNeededBlocks(keyOf(at.Sort), owner, blockCount(u.Part.Size, u.Part.BlockSize))
 	})
 }
 
-func (h *holdings) objects() error {
+func (h *holdings) scanObjects() error {
 	return errors.Join(
-		each(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
+		forEachRow(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
 			if v := o.Winner; v.exists() {
-				h.use(at, Usage{Objects: 1})
-				if v.Kept == bucket.Unversioned {
-					h.use(at, Usage{Bytes: v.Size})
+				h.addUsage(at, Usage{Objects: 1})
+				if v.Versioning == bucket.Unversioned {
+					h.addUsage(at, Usage{Bytes: v.Size})
 				}
 			}
-			if o.Winner.kept() {
-				h.use(at, Usage{Metadata: chargeOf(h.s.rows.objects, at, o)})
+			if o.Winner.isListable() {
+				h.addUsage(at, Usage{Metadata: chargeOf(h.s.rows.objects, at, o)})
 			}
-			h.version(Key(at.Sort), o.Winner)
+			h.addVersion(Key(at.Sort), o.Winner)
 		}),
-		each(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
-			h.version(keyOf(at.Sort), o.Winner)
+		forEachRow(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
+			h.addVersion(keyOf(at.Sort), o.Winner)
 			if o.Winner.exists() {
-				h.use(at, Usage{Bytes: o.Winner.Size})
+				h.addUsage(at, Usage{Bytes: o.Winner.Size})
 			}
 			if o.Winner.Pending {
-				h.loose("pending change of version %v of key %s", o.Winner.ID, quote(keyOf(at.Sort)))
+				h.addOrphan("pending change of version %v of key %s", o.Winner.ID, quoteKey(keyOf(at.Sort)))
 			}
-			if o.Winner.kept() {
-				h.use(at, Usage{Versions: 1, Metadata: chargeOf(h.s.rows.versions, at, o)})
+			if o.Winner.isListable() {
+				h.addUsage(at, Usage{Versions: 1, Metadata: chargeOf(h.s.rows.versions, at, o)})
 			} else {
-				h.loose("tombstone of version %v of key %s", o.Winner.ID, quote(keyOf(at.Sort)))
+				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID, quoteKey(keyOf(at.Sort)))
 			}
 		}))
 }
 
-func (h *holdings) version(k Key, v version) {
+func (h *holdings) addVersion(k Key, v version) {
 	if !v.exists() {
 		return
 	}
-	for _, p := range v.parts() {
-		h.need(k, p.Owner, blocksOf(p.Size, v.blockSize(p)))
+	for _, p := range v.partList() {
+		h.addNeededBlocks(k, p.Owner, blockCount(p.Size, v.blockSize(p)))
 	}
 }
 
-func (h *holdings) garbage() error {
-	return each(h.s, h.s.rows.garbage, func(at replica.Address, g garbageRow) {
+func (h *holdings) scanGarbage() error {
+	return forEachRow(h.s, h.s.rows.garbage, func(at replica.Address, g garbageRow) {
 		k, id, _ := splitGarbage(at.Sort)
-		h.loose("garbage %x of key %s", id, quote(k))
+		h.addOrphan("garbage %x of key %s", id, quoteKey(k))
 	})
 }

@@ -18,12 +18,13 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// List returns a page of a listing: 1 round on converged data. A monotonic one brings what replicas do not
-// have alike to a write quorum and looks again, until they have.
+// List returns one page of a bucket's objects in key order. A monotonic listing writes back any rows on which
+// replicas disagree to a write quorum, and repeats until they agree.
 //
 // Errors: ErrBadToken, *quorum.Error.
+// Cost: 1 round trip if the replicas have converged.
 func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page, error) {
-	from, err := q.from()
+	from, err := q.resumePoint()
 	if err != nil || q.Max == 0 {
 		return Page{}, err
 	}
@@ -40,7 +41,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 			page.Prefixes = append(page.Prefixes, page.NextKey)
 			continue
 		}
-		e, err := entryOf(Key(page.NextKey), item.Value)
+		e, err := decodeEntry(Key(page.NextKey), item.Value)
 		if err != nil {
 			return Page{}, fmt.Errorf("listed object %q: %w", item.Sort, err)
 		}
@@ -52,28 +53,28 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 	return page, nil
 }
 
-// listObjects reads a page of object rows. Writes during a monotonic listing make replicas differ again. So
-// from the second look on, the page may end before the first key in which they differ.
+// listObjects reads a page of object rows. Concurrent writes can keep replicas diverging during a monotonic
+// listing, so from the second attempt on, the page may be cut short before the first diverged key.
 func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, error), q table.ListRequest) (
 	table.ListResult[V], error) {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	for held := false; ; held = true {
+	for retried := false; ; retried = true {
 		res, err := table.ListAs(ctx, s.tables, s.rows.objects, q, decode)
 		if err != nil || len(res.Diverged) == 0 || table.ConsistencyOf(ctx) != table.Monotonic {
 			return res, err
 		}
-		if held && res.CutDiverged() {
+		if retried && res.CutDiverged() {
 			return res, nil
 		}
-		if err := s.holdAll(ctx, bucketOf(q.PK), res.Diverged); err != nil {
+		if err := s.writeBackKeys(ctx, bucketOf(q.PK), res.Diverged); err != nil {
 			return res, err
 		}
 	}
 }
 
-// holdAll reads keys monotonically, all at once, so that a write quorum holds what is read.
-func (s *Store) holdAll(ctx context.Context, b bucket.BucketID, keys [][]byte) error {
+// writeBackKeys reads the keys concurrently and monotonically, which brings their rows to a write quorum.
+func (s *Store) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]byte) error {
 	return rt.Each(ctx, s.env, "hold listed object", len(keys), len(keys),
 		func(ctx context.Context, i int) error {
 			_, err := s.Head(ctx, b, Key(keys[i]), "")
@@ -84,12 +85,12 @@ func (s *Store) holdAll(ctx context.Context, b bucket.BucketID, keys [][]byte) e
 		})
 }
 
-func (q ListQuery) from() (table.Resume, error) {
+func (q ListQuery) resumePoint() (table.Resume, error) {
 	if q.Token == "" {
 		switch {
 		case q.After == "":
 			return table.Resume{}, nil
-		case q.afterGroup():
+		case q.afterCommonPrefix():
 			return table.AfterPrefix([]byte(q.After)), nil
 		}
 		return table.AfterKey([]byte(q.After)), nil
@@ -105,38 +106,39 @@ func (q ListQuery) from() (table.Resume, error) {
 	return from, nil
 }
 
-// afterGroup reports whether After is itself a common prefix of this listing, as ListObjects v1 sends it
-// back: what it stands for was delivered.
-func (q ListQuery) afterGroup() bool {
+// afterCommonPrefix reports whether After is itself a common prefix of this listing, as a ListObjects v1
+// marker can be. All keys under that prefix must then be skipped.
+func (q ListQuery) afterCommonPrefix() bool {
 	rest, ok := strings.CutPrefix(q.After, q.Prefix)
 	i := strings.Index(rest, q.Delimiter)
 	return ok && q.Delimiter != "" && i >= 0 && i+len(q.Delimiter) == len(rest)
 }
 
-func (v version) entry(k Key) Entry {
+func (v version) listEntry(k Key) Entry {
 	e := Entry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: v.Stamp.Time(), Class: cmp.Or(v.Class,
-		Standard)}
+		ClassStandard)}
 	if len(v.Checksums) > 0 {
 		e.Checksum = v.Checksums[0].Algo
 	}
 	return e
 }
 
-// entryOf is version.entry of an encoded object row. It decodes only what an entry has.
-func entryOf(k Key, row []byte) (Entry, error) {
-	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // fields of version
+// decodeEntry is equivalent to version.listEntry on an encoded object row, but decodes only the fields that
+// an Entry needs.
+func decodeEntry(k Key, row []byte) (Entry, error) {
+	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // CBOR keys of the version fields
 	var f [class + 1][]byte
 	err := replica.PickFields(f[:], replica.PickAt(row, 1))
 	return Entry{Key: k, Size: int64(replica.PickUint(f[size])),
 		ETag:     etag(replica.PickBytes(f[tag])).String(),
 		Modified: hlc.Stamp(replica.PickUint(f[stamp])).Time(),
 		Checksum: string(replica.PickBytes(replica.PickFirst(f[checksums]), 1)),
-		Class:    cmp.Or(string(replica.PickBytes(f[class])), Standard)}, err
+		Class:    cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }
 
-// Empty reports whether a read quorum knows of no complete object, and of no version or delete marker, in a
-// bucket: 2 rounds.
-func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (bool, error) {
+// IsEmpty reports whether a bucket contains no objects, versions or delete markers, according to a read
+// quorum. It takes 2 round trips.
+func (s *Store) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
 	for _, of := range []*replica.Table[objectRow]{s.rows.objects, s.rows.versions} {
 		page, err := table.ListRows(ctx, s.tables, of, table.ListRequest{Subject: "objects", PK: pkOf(b),
 			Max: 1})
@@ -147,18 +149,19 @@ func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (bool, error) {
 	return true, nil
 }
 
-// ListUploads returns a page of the uploads in progress, ordered by key, then upload id: 1 round on converged
-// data. The markers are those of the page before, empty for the first page.
+// ListUploads returns one page of the multipart uploads in progress, ordered by key and then upload ID. The
+// markers come from the previous page and are empty for the first page.
 //
-// Errors: ErrBadToken for an upload marker that is no upload id, *quorum.Error.
+// Errors: ErrBadToken if uploadMarker is not an upload ID; *quorum.Error.
+// Cost: 1 round trip if the replicas have converged.
 func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, delimiter, keyMarker,
 	uploadMarker string, max int) (UploadsPage, error) {
-	from, err := uploadsFrom(keyMarker, uploadMarker, prefix, delimiter)
+	from, err := uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter)
 	if err != nil || max == 0 {
 		return UploadsPage{}, err
 	}
 	if !utf8.ValidString(delimiter) {
-		delimiter = "" // in no key, but it might be in an escaped one
+		delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 	res, err := table.ListRows(ctx, s.tables, s.rows.uploads, table.ListRequest{Subject: "uploads",
 		PK:     pkOf(b),
@@ -175,19 +178,19 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 			continue
 		}
 		k, id, _ := splitUpload(item.Sort)
-		page.Uploads = append(page.Uploads, id.info(k, item.Value))
+		page.Uploads = append(page.Uploads, id.uploadInfo(k, item.Value))
 		page.NextKey, page.NextUpload = string(k), id.String()
 	}
 	return page, nil
 }
 
-// uploadsFrom is the place behind a marker: behind all uploads of the key if there is no upload marker, or
-// behind the common prefix that the key marker then is.
-func uploadsFrom(keyMarker, uploadMarker, prefix, delimiter string) (table.Resume, error) {
+// uploadsResumePoint returns the position after the given markers. Without an upload marker, that is after
+// all uploads of keyMarker, or after all keys under it if keyMarker is a common prefix.
+func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (table.Resume, error) {
 	switch {
 	case keyMarker == "":
 		return table.Resume{}, nil
-	case uploadMarker == "" && ListQuery{After: keyMarker, Prefix: prefix, Delimiter: delimiter}.afterGroup():
+	case uploadMarker == "" && ListQuery{After: keyMarker, Prefix: prefix, Delimiter: delimiter}.afterCommonPrefix():
 		return table.AfterPrefix(escapePrefix(keyMarker)), nil
 	case uploadMarker == "":
 		return table.AfterPrefix(escapeKey(Key(keyMarker))), nil

@@ -8,19 +8,20 @@ import (
 	"granary/core/store/table"
 )
 
-// Start returns the key, or the common prefix, behind which the page begins.
+// Start returns the key or common prefix after which the requested page begins.
 //
 // Errors: ErrBadToken.
 func (q ListQuery) Start() (after string, prefix bool, err error) {
-	from, err := q.from()
+	from, err := q.resumePoint()
 	key, prefix := from.After()
 	return string(key), prefix, err
 }
 
-// Merge returns the first entries and common prefixes of two pages that answer one query: p of List, and o of
-// another store. Entries of p win. The result ends where a truncated page does; for o that is its NextKey.
-func (p Page) Merge(o Page, most int) Page {
-	all := map[string]*Entry{} // nil: a common prefix
+// Merge combines two pages for the same query, p from List and o from another object store, into a page of at
+// most maxEntries entries and common prefixes. If both contain a key, p wins. The result extends no further
+// than a truncated input page, which for o ends at its NextKey.
+func (p Page) Merge(o Page, maxEntries int) Page {
+	all := map[string]*Entry{} // a nil entry is a common prefix
 	for _, page := range []Page{o, p} {
 		for i, e := range page.Entries {
 			all[string(e.Key)] = &page.Entries[i]
@@ -29,11 +30,11 @@ func (p Page) Merge(o Page, most int) Page {
 			all[prefix] = nil
 		}
 	}
-	end, _, _ := ListQuery{Token: p.NextToken}.Start() // List made the token
-	out := Page{Truncated: p.Truncated || o.Truncated || len(all) > most}
+	end, _, _ := ListQuery{Token: p.NextToken}.Start() // cannot fail: the token came from List
+	out := Page{Truncated: p.Truncated || o.Truncated || len(all) > maxEntries}
 	token := p.NextToken
 	for n, name := range slices.Sorted(maps.Keys(all)) {
-		if n == most || p.Truncated && name > end || o.Truncated && name > o.NextKey {
+		if n == maxEntries || p.Truncated && name > end || o.Truncated && name > o.NextKey {
 			break
 		}
 		next := table.AfterKey([]byte(name))

@@ -18,34 +18,34 @@ import (
 type VersionEntry struct {
 	Entry
 	ID      VersionID
-	Version string // its name, see Info.VersionName
-	Latest  bool   // it is the present state of the key
-	Marker  bool   // it is a delete marker, without size and ETag
+	Version string // client-visible version ID; see Info.VersionName
+	Latest  bool   // this is the key's current version
+	Marker  bool   // this is a delete marker, which has no size or ETag
 }
 
-// VersionsQuery asks for a page of the versions in a bucket. The markers are those of the page before, empty
-// for the first page. Without a VersionMarker, the page begins behind all versions of KeyMarker.
+// VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
+// empty for the first page. Without a VersionMarker, the page begins after all versions of KeyMarker.
 type VersionsQuery struct {
 	Prefix, Delimiter        string
 	KeyMarker, VersionMarker string
-	Max                      int // entries and common prefixes together, 1 to PageMax
+	Max                      int // maximum number of entries plus common prefixes, 1 to PageMax
 }
 
-// VersionsPage is a page of versions, ordered by key, the newest first, and of common prefixes in ascending
-// order.
+// VersionsPage is one page of a version listing. Versions are ordered by key and then newest first; common
+// prefixes are in ascending order.
 type VersionsPage struct {
 	Versions    []VersionEntry
 	Prefixes    []string
 	Truncated   bool
-	NextKey     string // the last key or prefix delivered; set when Truncated
-	NextVersion string // the name of the last version, empty after a prefix
+	NextKey     string // last key or common prefix of the page; set when Truncated
+	NextVersion string // version ID of the last entry; empty if the page ends with a common prefix
 }
 
-// listedVersion is a version with its place in a listing, or a common prefix.
+// listedVersion is a version or common prefix together with its sort position in a version listing.
 type listedVersion struct {
 	key    string
 	prefix bool
-	order  versionOrder // the greatest comes first
+	order  versionOrder // listed in descending order
 	version
 }
 
@@ -53,34 +53,36 @@ func (a listedVersion) compare(b listedVersion) int {
 	return cmp.Or(strings.Compare(a.key, b.key), bytes.Compare(b.order[:], a.order[:]))
 }
 
-// oldest is greater than every version of a key.
-func oldest(key string) listedVersion { return listedVersion{key: key} }
+// endOfKey returns a listing position that sorts after every version of key.
+func endOfKey(key string) listedVersion { return listedVersion{key: key} }
 
-// ListVersions returns a page of the versions of objects: 2 rounds on converged data, and one more for a page
-// that begins between two versions of a key.
+// ListVersions returns one page of a bucket's versions and delete markers.
 //
-// Errors: ErrBadVersion for an invalid version marker, *quorum.Error.
+// Errors: ErrBadVersion for an invalid version marker; *quorum.Error.
+// Cost: 2 round trips if the replicas have converged, and one more if the page begins between two versions of
+// a key.
 func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
 	if q.Max == 0 {
 		return VersionsPage{}, nil
 	}
-	from, all, err := s.versionsFrom(ctx, b, q)
+	from, all, err := s.versionsResumePoint(ctx, b, q)
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	// In this order: a plain object that is replaced meanwhile becomes a version.
-	plain, end, err := s.listPlain(ctx, b, q)
+	// List unversioned objects first: if one is overwritten meanwhile, it becomes a version and appears in
+	// the second listing.
+	unversioned, end, err := s.listUnversioned(ctx, b, q)
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	kept, last, err := s.listKept(ctx, b, q, from)
+	stored, last, err := s.listStoredVersions(ctx, b, q, from)
 	if err != nil {
 		return VersionsPage{}, err
 	}
 	if end == nil || last != nil && last.compare(*end) < 0 {
 		end = last
 	}
-	all = append(append(all, kept...), plain...)
+	all = append(append(all, stored...), unversioned...)
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
 	if end != nil {
@@ -90,30 +92,30 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		}
 		all = all[:n]
 	}
-	return q.page(all, end), nil
+	return q.buildPage(all, end), nil
 }
 
-// page makes a page of versions in order, which are complete up to end; nil: there are no others.
-func (q VersionsQuery) page(all []listedVersion, end *listedVersion) (page VersionsPage) {
+// buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.
+func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page VersionsPage) {
 	if end != nil {
-		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.name()
+		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.versionName()
 	}
 	if len(all) > q.Max {
 		all, page.Truncated = all[:q.Max], true
 	}
-	before := ""
+	prevKey := ""
 	if q.VersionMarker != "" {
-		before = q.KeyMarker
+		prevKey = q.KeyMarker
 	}
 	for _, v := range all {
-		page.NextKey, page.NextVersion = v.key, v.name()
+		page.NextKey, page.NextVersion = v.key, v.versionName()
 		if v.prefix {
 			page.Prefixes = append(page.Prefixes, v.key)
 			continue
 		}
-		page.Versions = append(page.Versions, VersionEntry{Entry: v.entry(Key(v.key)), ID: v.ID,
-			Version: v.name(), Latest: v.key != before, Marker: v.State == marker})
-		before = v.key
+		page.Versions = append(page.Versions, VersionEntry{Entry: v.listEntry(Key(v.key)), ID: v.ID,
+			Version: v.versionName(), Latest: v.key != prevKey, Marker: v.State == stateMarker})
+		prevKey = v.key
 	}
 	if !page.Truncated {
 		page.NextKey, page.NextVersion = "", ""
@@ -121,18 +123,19 @@ func (q VersionsQuery) page(all []listedVersion, end *listedVersion) (page Versi
 	return page
 }
 
-// lists reports whether the versions of a key belong to the listing.
-func (q VersionsQuery) lists(key string) bool {
+// includesKey reports whether key is listed individually: it matches the prefix and is not rolled up into a
+// common prefix.
+func (q VersionsQuery) includesKey(key string) bool {
 	rest, ok := strings.CutPrefix(key, q.Prefix)
 	return ok && (q.Delimiter == "" || !strings.Contains(rest, q.Delimiter))
 }
 
-// versionsFrom returns where a page of versions begins. The null version of the key in which it begins is
-// first in the table, wherever it belongs; so it comes here if it belongs to the page.
-func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.Resume,
+// versionsResumePoint returns the table position at which a page of versions begins. The null version of the
+// marker key is stored first regardless of its age, so it is returned separately if it belongs on the page.
+func (s *Store) versionsResumePoint(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.Resume,
 	null []listedVersion, err error) {
 	if q.VersionMarker == "" {
-		from, err = uploadsFrom(q.KeyMarker, "", q.Prefix, q.Delimiter)
+		from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
 		return from, nil, err
 	}
 	k := Key(q.KeyMarker)
@@ -140,7 +143,7 @@ func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if err != nil {
 		return from, nil, err
 	}
-	v, f, err := s.state(ctx, b, k, NullVersion, objectArgs{})
+	v, f, err := s.readState(ctx, b, k, NullVersion, objectArgs{})
 	if err != nil {
 		return from, nil, err
 	}
@@ -150,26 +153,27 @@ func (s *Store) versionsFrom(ctx context.Context, b bucket.BucketID, q VersionsQ
 			return from, nil, err
 		}
 	}
-	nullSort := v.order().sort(k)
+	nullSort := v.orderKey().sortKey(k)
 	switch {
-	case q.VersionMarker == NullVersion && v.kept():
+	case q.VersionMarker == NullVersion && v.isListable():
 		sort = nullSort
-	case v.kept() && bytes.Compare(nullSort, sort) > 0 && q.lists(q.KeyMarker):
-		null = append(null, listedVersion{key: q.KeyMarker, order: v.order(), version: v})
+	case v.isListable() && bytes.Compare(nullSort, sort) > 0 && q.includesKey(q.KeyMarker):
+		null = append(null, listedVersion{key: q.KeyMarker, order: v.orderKey(), version: v})
 	}
 	return table.AfterKey(sort), null, nil
 }
 
-// listKept returns versions that have rows of their own. They are complete up to end; nil: all are here.
-func (s *Store) listKept(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.Resume) (
+// listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
+// or entirely if end is nil.
+func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.Resume) (
 	all []listedVersion, end *listedVersion, err error) {
 	if !utf8.ValidString(q.Delimiter) {
-		q.Delimiter = "" // in no key, but it might be in an escaped one
+		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
 	}
 	for {
 		res, err := s.listVersionRows(ctx, b, table.ListRequest{Subject: "versions",
 			PK: pkOf(b), Prefix: escapePrefix(q.Prefix), Delimiter: escapePrefix(q.Delimiter), From: from,
-			Max: q.Max + 1}) // one more, since a null version comes first and may belong to another page
+			Max: q.Max + 1}) // one extra, since a null version is stored first but may belong on another page
 		if err != nil {
 			return nil, nil, err
 		}
@@ -179,25 +183,26 @@ func (s *Store) listKept(ctx context.Context, b bucket.BucketID, q VersionsQuery
 				continue
 			}
 			v := item.Value.Winner
-			all = append(all, listedVersion{key: string(keyOf(item.Sort)), order: v.order(), version: v})
+			all = append(all, listedVersion{key: string(keyOf(item.Sort)), order: v.orderKey(), version: v})
 		}
 		if !res.More {
 			return all, nil, nil
 		}
-		if last := all[len(all)-1]; last.prefix || last.Kept == bucket.Versioned {
+		if last := all[len(all)-1]; last.prefix || last.Versioning == bucket.Versioned {
 			return all, &last, nil
 		}
-		from = res.Next // after a null version, newer ones of the key may follow
+		from = res.Next // newer versions of the key may follow its null version
 	}
 }
 
-// listVersionRows lists rows of versions. It finishes the pending deletions that it passes, since the page
+// listVersionRows lists version rows. It finishes any pending deletions in the scanned range, since the page
 // reveals them.
 func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
 	table.ListResult[objectRow], error) {
 	var keys []Key
 	q.Observe = func(sort, row []byte) {
-		if state(replica.PickUint(row, 1, 3)) == removed && replica.PickAt(row, 1, 25) != nil { // Pending
+		// version.Pending
+		if versionState(replica.PickUint(row, 1, 3)) == stateRemoved && replica.PickAt(row, 1, 25) != nil {
 			keys = append(keys, keyOf(sort))
 		}
 	}
@@ -205,14 +210,15 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 	if keys = slices.Compact(keys); err != nil || len(keys) == 0 {
 		return res, err
 	}
-	return res, rt.Each(ctx, s.env, "finish deletion", removesMax, len(keys),
+	return res, rt.Each(ctx, s.env, "finish deletion", versionDeletesMax, len(keys),
 		func(ctx context.Context, i int) error { return s.reconcileForRead(ctx, b, keys[i], version{}) })
 }
 
-// listPlain is listKept for objects that were written before there were versions, and not replaced since.
-func (s *Store) listPlain(ctx context.Context, b bucket.BucketID, q VersionsQuery) (all []listedVersion,
+// listUnversioned is like listStoredVersions for objects that predate versioning and have not been
+// overwritten since.
+func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery) (all []listedVersion,
 	end *listedVersion, err error) {
-	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.from()
+	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.resumePoint()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -222,14 +228,14 @@ func (s *Store) listPlain(ctx context.Context, b bucket.BucketID, q VersionsQuer
 		v := item.Value.Winner
 		if item.Prefix {
 			all = append(all, listedVersion{key: string(item.Sort), prefix: true})
-		} else if v.Kept == bucket.Unversioned {
-			v.Kept = bucket.Suspended
-			all = append(all, listedVersion{key: string(item.Sort), order: v.order(), version: v})
+		} else if v.Versioning == bucket.Unversioned {
+			v.Versioning = bucket.Suspended
+			all = append(all, listedVersion{key: string(item.Sort), order: v.orderKey(), version: v})
 		}
 	}
 	if !res.More || err != nil {
 		return all, nil, err
 	}
-	last := oldest(string(res.Items[len(res.Items)-1].Sort))
+	last := endOfKey(string(res.Items[len(res.Items)-1].Sort))
 	return all, &last, nil
 }

@@ -11,177 +11,179 @@ import (
 	"granary/core/store/bucket"
 )
 
-// ErrLocked means that a version must stay as it is: it is retained, or on legal hold.
+// ErrLocked means that a retention period or legal hold forbids the deletion or change of a version.
 var ErrLocked = errors.New("the version is locked")
 
-// Lock keeps a version from being deleted. The zero Lock does not.
+// Lock is the S3 Object Lock state of a version: its retention period and legal hold. The zero Lock does not
+// prevent deletion.
 type Lock struct {
-	// Mode and Until are the retention.
+	// Mode and Until are the retention mode and the retain-until date.
 	Mode  bucket.RetentionMode `cbor:"1,keyasint,omitempty"`
 	Until int64                `cbor:"2,keyasint,omitempty"` // ms since the Unix epoch
-	// Reading is that of the compliance clock at that date. The retention is over when both have passed.
-	Reading time.Duration `cbor:"3,keyasint,omitempty"`
-	// Hold is a legal hold, which has no end.
-	Hold bool `cbor:"4,keyasint,omitempty"`
-	// Released says that the legal hold was taken off.
-	Released bool `cbor:"5,keyasint,omitempty"`
+	// ComplianceEnd is the value that the compliance clock will have at Until. The compliance clock counts
+	// cluster uptime and is immune to wall clock jumps. The retention expires only when both Until and
+	// ComplianceEnd have passed.
+	ComplianceEnd time.Duration `cbor:"3,keyasint,omitempty"`
+	// LegalHold prevents deletion until the hold is removed.
+	LegalHold bool `cbor:"4,keyasint,omitempty"`
+	// HoldReleased is set if the legal hold was explicitly turned off.
+	HoldReleased bool `cbor:"5,keyasint,omitempty"`
 }
 
-// overflowedReading is the Reading that earlier builds stored for any date, because of an integer overflow.
-// New retentions stay below it.
-const overflowedReading = time.Duration(math.MaxInt64)
+// overflowedComplianceEnd is the ComplianceEnd that earlier builds stored for every date because of an
+// integer overflow. New retentions always store a smaller value.
+const overflowedComplianceEnd = time.Duration(math.MaxInt64)
 
-// reading returns the compliance clock's reading at the end of the retention. It is zero if the stored one
-// has overflowed, so that the date alone decides.
-func (l Lock) reading() time.Duration {
-	if l.Reading == overflowedReading {
+// validComplianceEnd returns ComplianceEnd, or zero if the stored value overflowed, in which case only the
+// date applies.
+func (l Lock) validComplianceEnd() time.Duration {
+	if l.ComplianceEnd == overflowedComplianceEnd {
 		return 0
 	}
-	return l.Reading
+	return l.ComplianceEnd
 }
 
-// Date is the end of the retention, in UTC.
-func (l Lock) Date() time.Time { return time.UnixMilli(l.Until).UTC() }
+// RetainUntil returns the end of the retention period, in UTC.
+func (l Lock) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC() }
 
-// moment is what a node's clocks show.
-type moment struct {
+// clockReading is a node's wall clock and compliance clock, read at the same time.
+type clockReading struct {
 	wall       time.Time
 	compliance time.Duration
 }
 
-func (s *Store) now() moment {
-	return moment{s.env.Wall(), s.topology.RetentionTime()}
+func (s *Store) readClocks() clockReading {
+	return clockReading{s.env.Wall(), s.topology.RetentionTime()}
 }
 
-// retains reports whether the retention is not over.
-func (l Lock) retains(now moment) bool {
-	return l.Mode != bucket.NoRetention && (now.wall.Before(l.Date()) || now.compliance < l.reading())
+// isRetained reports whether the retention period is still in effect.
+func (l Lock) isRetained(now clockReading) bool {
+	return l.Mode != bucket.NoRetention && (now.wall.Before(l.RetainUntil()) || now.compliance < l.validComplianceEnd())
 }
 
-// mayGo returns why a version with this lock must not be deleted. bypass ends a retention in governance mode.
-//
-// Errors: ErrLocked.
-func (l Lock) mayGo(now moment, bypass bool) error {
+// checkDelete returns an error wrapping ErrLocked if the lock forbids deleting the version. bypass overrides
+// a retention in governance mode.
+func (l Lock) checkDelete(now clockReading, bypass bool) error {
 	switch {
-	case l.Hold:
+	case l.LegalHold:
 		return fmt.Errorf("%w: it is on legal hold", ErrLocked)
-	case l.retains(now) && !(bypass && l.Mode == bucket.Governance):
-		return fmt.Errorf("%w: it is retained until %s (%v)", ErrLocked, l.Date().Format(time.RFC3339),
+	case l.isRetained(now) && !(bypass && l.Mode == bucket.Governance):
+		return fmt.Errorf("%w: it is retained until %s (%v)", ErrLocked, l.RetainUntil().Format(time.RFC3339),
 			l.Mode)
 	}
 	return nil
 }
 
-// mayBecome returns why the retention must not be replaced by that of next. Without bypass it can only be
-// made longer.
-//
-// Errors: ErrLocked.
-func (l Lock) mayBecome(next Lock, now moment, bypass bool) error {
-	longer := next.Mode == l.Mode && next.Until >= l.Until && next.reading() >= l.reading()
-	l.Hold = false
+// checkRetentionChange returns an error wrapping ErrLocked if the retention may not be replaced by that of
+// next. Without bypass, an active retention can only be extended.
+func (l Lock) checkRetentionChange(next Lock, now clockReading, bypass bool) error {
+	longer := next.Mode == l.Mode && next.Until >= l.Until && next.validComplianceEnd() >= l.validComplianceEnd()
+	l.LegalHold = false
 	if longer {
 		return nil
 	}
-	return l.mayGo(now, bypass)
+	return l.checkDelete(now, bypass)
 }
 
-// mayReplace returns why the row of a version must not be replaced by another state of it. The coordinator
-// asks before it proposes that, and each replica in the transaction that accepts it.
+// checkReplace checks that the object lock permits replacing version state old with next. The coordinator
+// calls it before proposing the change, and each replica calls it in the transaction that accepts the
+// proposal.
 //
 // Errors: ErrNoSuchVersion, ErrLocked.
-func (r *Rows) mayReplace(k Key, old, next version) error {
+func (r *Rows) checkReplace(k Key, old, next version) error {
 	switch {
-	case next.State == moved:
+	case next.State == stateMoved:
 		return nil
-	case next.State == removed && !old.kept():
-		return fmt.Errorf("version of object %s: %w", quote(k), ErrNoSuchVersion)
+	case next.State == stateRemoved && !old.isListable():
+		return fmt.Errorf("version of object %s: %w", quoteKey(k), ErrNoSuchVersion)
 	}
 	var err error
-	if next.State == removed || next.ID != old.ID {
-		err = old.Lock.mayGo(r.now(), next.Bypass)
+	if next.State == stateRemoved || next.ID != old.ID {
+		err = old.Lock.checkDelete(r.readClocks(), next.Bypass)
 	} else {
-		err = old.Lock.mayBecome(next.Lock, r.now(), next.Bypass)
+		err = old.Lock.checkRetentionChange(next.Lock, r.readClocks(), next.Bypass)
 	}
 	if err != nil {
-		err = fmt.Errorf("version %s of object %s: %w", old.name(), quote(k), err)
+		err = fmt.Errorf("version %s of object %s: %w", old.versionName(), quoteKey(k), err)
 	}
 	return err
 }
 
-// lockOf returns the lock of a new version: l, plus the requested legal hold, and the requested retention
+// resolveLock returns the lock of a new version: l, plus the requested legal hold, and the requested retention
 // unless l has one.
 //
 // Errors: quorum.ErrUnavailable while the compliance clock cannot measure the retention.
-func (s *Store) lockOf(l, asked Lock) (Lock, error) {
-	l.Hold = l.Hold || asked.Hold
+func (s *Store) resolveLock(l, asked Lock) (Lock, error) {
+	l.LegalHold = l.LegalHold || asked.LegalHold
 	if l.Mode != bucket.NoRetention || asked.Mode == bucket.NoRetention {
 		return l, nil
 	}
 	l.Mode, l.Until = asked.Mode, asked.Until
-	err := s.measure(&l)
+	err := s.setComplianceEnd(&l)
 	return l, err
 }
 
-// measure sets the reading of the compliance clock at the end of a retention.
+// setComplianceEnd computes l.ComplianceEnd from the retain-until date.
 //
-// Errors: quorum.ErrUnavailable while the clocks do not tell.
-func (s *Store) measure(l *Lock) error {
-	reading, err := s.topology.RetentionEnd(l.Date())
+// Errors: quorum.ErrUnavailable if the cluster's clocks cannot determine it.
+func (s *Store) setComplianceEnd(l *Lock) error {
+	reading, err := s.topology.RetentionEnd(l.RetainUntil())
 	if err != nil {
 		return fmt.Errorf("retention: %w: %w", quorum.ErrUnavailable, err)
 	}
-	l.Reading = min(reading, overflowedReading-1)
+	l.ComplianceEnd = min(reading, overflowedComplianceEnd-1)
 	return nil
 }
 
-// SetRetention changes until when a version is retained; the object as it is if name is empty. Of next, Mode
-// and Until count; without them the retention ends. bypass allows to shorten one in governance mode.
+// SetRetention sets the retention of the version called name, or of the current version if name is empty.
+// Only next.Mode and next.Until are used; zero values remove the retention. bypass permits shortening a
+// retention in governance mode.
 //
-// Errors: ErrLocked; those of changeLock.
+// Errors: as SetLegalHold.
 func (s *Store) SetRetention(ctx context.Context, b bucket.BucketID, k Key, name string,
 	next Lock, bypass bool) error {
 	if next.Mode != bucket.NoRetention {
-		if err := s.measure(&next); err != nil {
+		if err := s.setComplianceEnd(&next); err != nil {
 			return err
 		}
 	}
 	return s.changeLock(ctx, b, k, name, func(v *version) {
 		now := v.Lock
 		v.Bypass, v.Lock = bypass, next
-		v.Lock.Hold, v.Lock.Released = now.Hold, now.Released
+		v.Lock.LegalHold, v.Lock.HoldReleased = now.LegalHold, now.HoldReleased
 		if next.Mode == now.Mode && next.Until >= now.Until {
-			// The cluster may have been off since. That does not make a retention shorter.
-			v.Lock.Reading = max(next.Reading, now.reading())
+			// Cluster downtime since the retention was set must not shorten it.
+			v.Lock.ComplianceEnd = max(next.ComplianceEnd, now.validComplianceEnd())
 		}
 	})
 }
 
-// SetHold puts a version on legal hold, or ends that; the object as it is if name is empty.
+// SetLegalHold turns the legal hold on or off for the version called name, or for the current version if name
+// is empty.
 //
-// Errors: those of changeLock.
-func (s *Store) SetHold(ctx context.Context, b bucket.BucketID, k Key, name string, on bool) error {
-	return s.changeLock(ctx, b, k, name, func(v *version) { v.Lock.Hold, v.Lock.Released = on, !on })
+// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked,
+// ErrConflict, *quorum.Error.
+func (s *Store) SetLegalHold(ctx context.Context, b bucket.BucketID, k Key, name string, on bool) error {
+	return s.changeLock(ctx, b, k, name, func(v *version) { v.Lock.LegalHold, v.Lock.HoldReleased = on, !on })
 }
 
-// changeLock changes the lock of a version.
-//
-// Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarker, ErrLocked, ErrConflict,
-// *quorum.Error.
-// Cost: as amend.
+// changeLock applies change to the lock of a version and sets LockChanged. Errors and cost are as for
+// amendMetadata.
 func (s *Store) changeLock(ctx context.Context, b bucket.BucketID, k Key, name string,
 	change func(*version)) error {
-	return s.amend(ctx, b, k, name, true, func(v *version) {
+	return s.amendMetadata(ctx, b, k, name, true, func(v *version) {
 		change(v)
-		v.Guarded = true
+		v.LockChanged = true
 	})
 }
 
-// joinVersion joins the rows of a version. Once its lock was changed, no write from before replaces it: not
-// that of a null version which few replicas had, nor the news that the version moved.
+// joinVersion joins two states of a version row. A state whose lock was changed wins over any state without a
+// lock change, so that neither a late write of the null version nor a late stateMoved record can replace a
+// locked version.
 func (o objectRow) joinVersion(p objectRow) objectRow {
 	j := o.Join(p)
-	if o.Winner.Guarded != p.Winner.Guarded {
-		if j.Winner = o.Winner; p.Winner.Guarded {
+	if o.Winner.LockChanged != p.Winner.LockChanged {
+		if j.Winner = o.Winner; p.Winner.LockChanged {
 			j.Winner = p.Winner
 		}
 	}

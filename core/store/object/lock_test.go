@@ -41,7 +41,7 @@ func (n *testNode) retains(k Key, version string, l Lock, bypass bool) error {
 
 func (n *testNode) holds(k Key, version string, on bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
-		return s.SetHold(ctx, testBucket, k, version, on)
+		return s.SetLegalHold(ctx, testBucket, k, version, on)
 	})
 }
 
@@ -74,8 +74,9 @@ func newLockedBucket(t *testing.T, seed uint64) (c *testCluster, a, b *testNode)
 	return c, c.nodes[0], c.nodes[1]
 }
 
-// TestRetention: nobody deletes a version before its date, nor makes a retention in compliance mode shorter.
-// One in governance mode needs the bypass. Everything else goes on: newer versions, and delete markers.
+// TestRetention: a version cannot be deleted before its retain-until date, and a compliance-mode retention
+// cannot be shortened. Governance mode requires the bypass flag. New versions and delete markers are still
+// allowed.
 func TestRetention(t *testing.T) {
 	for _, data := range []string{"small", string(content(1, 50*kib))} {
 		c, a, b := newLockedBucket(t, 31)
@@ -105,14 +106,14 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// TestLegalHold: a version on hold stays, whatever its retention says. The object from before there were
-// versions can be held, too.
+// TestLegalHold: a version on legal hold cannot be deleted, regardless of its retention. An object that
+// predates versioning can also be put on hold.
 func TestLegalHold(t *testing.T) {
 	c := newTestCluster(t, 32, 0)
 	a, b := c.nodes[0], c.nodes[1]
 	a.writes("old", "from before")
 	c.setVersioning(bucket.Versioned)
-	v := a.locked("k", "held", Lock{Hold: true})
+	v := a.locked("k", "held", Lock{LegalHold: true})
 	c.allowed("hold", b.holds("old", "", true))
 	a.writes("old", "newer")
 	c.refused("deletion", b.deletes("k", v, true))
@@ -123,7 +124,7 @@ func TestLegalHold(t *testing.T) {
 		info, err = s.Head(ctx, testBucket, "k", "")
 		return err
 	})
-	if !info.Lock.Hold {
+	if !info.Lock.LegalHold {
 		t.Errorf("the object does not show its hold: %+v", info)
 	}
 	c.allowed("end of a hold", a.holds("k", v, false))
@@ -136,10 +137,10 @@ func TestLegalHold(t *testing.T) {
 	c.quiet()
 }
 
-// TestLockOfCopies: a copy of a locked version has the lock that its writer asks for, and no other.
+// TestLockOfCopies: a copy of a locked version has only the lock that the copy request specifies.
 func TestLockOfCopies(t *testing.T) {
 	c, a, _ := newLockedBucket(t, 33)
-	a.locked("k", "locked", Lock{Hold: true})
+	a.locked("k", "locked", Lock{LegalHold: true})
 	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
 	a.must(func(ctx context.Context, s *Store) error {
 		i, err := s.Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
@@ -151,7 +152,7 @@ func TestLockOfCopies(t *testing.T) {
 	c.quiet()
 }
 
-// TestLockOfUploads: an upload remembers the lock of the object that it becomes.
+// TestLockOfUploads: the lock given when an upload is created applies to the completed object.
 func TestLockOfUploads(t *testing.T) {
 	for _, mutant := range sched.Variants("lock: an upload forgets its lock") {
 		c := newClusterOf(t, 36, 0, flat(), table.GC{}, mutant)
@@ -168,7 +169,7 @@ func TestLockOfUploads(t *testing.T) {
 		})
 		var v string
 		b.must(func(ctx context.Context, s *Store) error {
-			i, err := s.Complete(ctx, plainBucket, "up", up, CompleteOptions{
+			i, err := s.CompleteUpload(ctx, plainBucket, "up", up, CompleteOptions{
 				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 				Combine: func(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }})
 			v = i.VersionName
@@ -181,7 +182,7 @@ func TestLockOfUploads(t *testing.T) {
 	}
 }
 
-// TestLockAndClocks: wall clocks that jump ahead shorten nothing, at one node or at all.
+// TestLockAndClocks: wall clocks that jump forward, on one node or on all, do not shorten a retention.
 func TestLockAndClocks(t *testing.T) {
 	for _, mutant := range sched.Variants("lock: the wall clock alone") {
 		c := newClusterOf(t, 34, 0, flat(), table.GC{}, mutant)
@@ -211,7 +212,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 	t.Helper()
 	topology := netsim.Regular("gateway", 4, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
 	c = newClusterOf(t, 35, 0, topology, table.GC{}, mutants...)
-	c.View.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes[:3])}
+	c.View.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes[:3])}
 	c.setVersioning(bucket.Versioned)
 	for _, n := range c.nodes {
 		if !slices.Contains(c.View.Live[0].Nodes, n.ID) {
@@ -229,8 +230,9 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 	return c, gateway, version
 }
 
-// TestReplicasRefuse: replicas refuse a deletion by their own clocks, whatever the coordinator's say.
-func TestReplicasRefuse(t *testing.T) {
+// TestReplicasEnforceRetention: replicas refuse a deletion based on their own clocks, regardless of the
+// coordinator's.
+func TestReplicasEnforceRetention(t *testing.T) {
 	for _, mutant := range sched.Variants("lock: no check at the replica") {
 		_, gateway, v := wrongGateway(t, mutant)
 		if err := gateway.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
@@ -242,24 +244,26 @@ func TestReplicasRefuse(t *testing.T) {
 	}
 }
 
-// TestLateRows: no write from before a lock replaces the version, nor the news that it moved.
-func TestLateRows(t *testing.T) {
-	held := version{ID: VersionID{1}, Stamp: 10, State: complete, Kept: bucket.Suspended, Guarded: true,
-		Lock: Lock{Hold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
+// TestLateWriteCannotReplaceLockedVersion: neither a write that predates the lock nor a stateMoved record
+// replaces a locked version.
+func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
+	held := version{ID: VersionID{1}, Stamp: 10, State: stateComplete, Versioning: bucket.Suspended, LockChanged: true,
+		Lock: Lock{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
 			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}}}
 	for _, late := range []version{
-		{ID: VersionID{2}, Stamp: 15, State: complete, Kept: bucket.Suspended},
-		{ID: VersionID{1}, Stamp: 10, State: moved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
+		{ID: VersionID{2}, Stamp: 15, State: stateComplete, Versioning: bucket.Suspended},
+		{ID: VersionID{1}, Stamp: 10, State: stateMoved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
 	} {
 		a, b := objectRow{Winner: held}, objectRow{Winner: late}
-		if !a.joinVersion(b).Winner.Lock.Hold || !b.joinVersion(a).Winner.Lock.Hold {
+		if !a.joinVersion(b).Winner.Lock.LegalHold || !b.joinVersion(a).Winner.Lock.LegalHold {
 			t.Errorf("a late row replaces a version on hold: %+v", late)
 		}
 	}
 }
 
-// TestHoldAgainstDelete: of a hold and a deletion at the same time, one is first, and the other hears of it.
-func TestHoldAgainstDelete(t *testing.T) {
+// TestLegalHoldRacesWithDelete: a concurrent legal hold and deletion are serialized, and the second observes
+// the first.
+func TestLegalHoldRacesWithDelete(t *testing.T) {
 	held := 0
 	for seed := range uint64(12) {
 		c, a, b := newLockedBucket(t, 40+seed)
@@ -269,7 +273,7 @@ func TestHoldAgainstDelete(t *testing.T) {
 		c.together(
 			func(ctx context.Context, s *Store) error {
 				_ = s.env.Sleep(ctx, time.Duration(seed%4)*2*roundTrip)
-				hold = s.SetHold(ctx, testBucket, "k", v, true)
+				hold = s.SetLegalHold(ctx, testBucket, "k", v, true)
 				return nil
 			},
 			func(ctx context.Context, s *Store) error {

@@ -17,43 +17,44 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ReferencesJob is the name of the job that looks up the owners of references to blocks.
+// ReferencesJob is the name of the background job that finds and releases orphaned block references.
 const ReferencesJob = "references"
 
-// lookUpMax bounds the owners of one message, which one transaction looks up.
-const lookUpMax = 256
+// lookUpOwnersMax is the maximum number of owners per look-up request, all of which are checked in one
+// transaction.
+const lookUpOwnersMax = 256
 
-// lookUps finds references to blocks whose owners are gone: those of uploads that stopped in the middle, and
-// those that nobody deleted when their owner went.
-type lookUps struct {
+// orphanScanner finds block references whose owners no longer exist. Interrupted uploads leave such
+// references, and so does a lost release after an owner is freed.
+type orphanScanner struct {
 	s      *Store
 	job    *job.Job
 	passes int
 }
 
-func newLookUps(s *Store, jobs *job.Registry) *lookUps {
-	return &lookUps{s: s, job: jobs.New(ReferencesJob, "references looked up")}
+func newOrphanScanner(s *Store, jobs *job.Registry) *orphanScanner {
+	return &orphanScanner{s: s, job: jobs.New(ReferencesJob, "references looked up")}
 }
 
-// heldOwner is an owner with references on this node, of one page.
-type heldOwner struct {
-	lookedUp
+// ownerRefs is an owner and the blocks it references on this node, within one page of the scan.
+type ownerRefs struct {
+	ownerQuery
 	hashes []block.Hash
 }
 
-// pass looks up the references of this node, if it is this replica's turn: in as many passes as a block has
-// replicas, each node looks up all.
-func (l *lookUps) pass(ctx context.Context) (failed error) {
+// runPass checks this node's share of its block references. The share rotates among a block's replicas, so
+// each node checks all of its references within as many passes as there are replicas.
+func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 	l.passes++
-	l.job.Begin(0)
+	l.job.BeginPass(0)
 	for from, more := []byte(nil), true; more; {
-		page, next, err := l.s.blocks.References(from, lookUpMax)
+		page, next, err := l.s.blocks.References(from, lookUpOwnersMax)
 		if err != nil {
 			return err
 		}
-		buckets, owners := l.group(page)
+		buckets, owners := l.groupByOwner(page)
 		for _, b := range buckets {
-			if err := l.lookUp(ctx, b, owners[b]); err != nil && failed == nil {
+			if err := l.releaseOrphans(ctx, b, owners[b]); err != nil && failed == nil {
 				failed = err
 			}
 		}
@@ -66,16 +67,16 @@ func (l *lookUps) pass(ctx context.Context) (failed error) {
 	return failed
 }
 
-// group groups the references of a page by buckets and owners. Those of requests that may still be running
-// are left out.
-func (l *lookUps) group(page []block.Reference) (buckets []bucket.BucketID,
-	all map[bucket.BucketID][]*heldOwner) {
-	all = map[bucket.BucketID][]*heldOwner{}
-	known := map[block.Owner]*heldOwner{}
-	old := l.s.clock.Wall().Add(-l.s.gc.WriteMax)
+// groupByOwner groups a page of references by bucket and owner. It omits references outside this pass's share
+// and references recent enough to belong to a running request.
+func (l *orphanScanner) groupByOwner(page []block.Reference) (buckets []bucket.BucketID,
+	all map[bucket.BucketID][]*ownerRefs) {
+	all = map[bucket.BucketID][]*ownerRefs{}
+	known := map[block.Owner]*ownerRefs{}
+	cutoff := l.s.clock.Wall().AddVersion(-l.s.gc.WriteMax)
 	for _, r := range page {
-		place, of, ok := l.s.blocks.Duty(r.Hash)
-		if !ok || r.Made > old || (place+l.passes)%of != 0 {
+		rank, replicas, ok := l.s.blocks.ReplicaIndex(r.Hash)
+		if !ok || r.Created > cutoff || (rank+l.passes)%replicas != 0 {
 			continue
 		}
 		o := known[r.Owner]
@@ -84,27 +85,28 @@ func (l *lookUps) group(page []block.Reference) (buckets []bucket.BucketID,
 			if all[b] == nil {
 				buckets = append(buckets, b)
 			}
-			o = &heldOwner{lookedUp: lookedUp{Key: []byte(r.Key), Owner: r.Owner}}
+			o = &ownerRefs{ownerQuery: ownerQuery{Key: []byte(r.Key), Owner: r.Owner}}
 			known[r.Owner], all[b] = o, append(all[b], o)
 		}
-		o.Made = max(o.Made, r.Made)
+		o.NewestRef = max(o.NewestRef, r.Created)
 		o.hashes = append(o.hashes, r.Hash)
 	}
 	return buckets, all
 }
 
-// lookUp asks the replicas of a bucket about owners, and deletes the references of those that are gone.
-func (l *lookUps) lookUp(ctx context.Context, b bucket.BucketID, all []*heldOwner) error {
+// releaseOrphans asks every replica of a bucket about the given owners, and releases the references of owners
+// that all replicas report as orphaned.
+func (l *orphanScanner) releaseOrphans(ctx context.Context, b bucket.BucketID, all []*ownerRefs) error {
 	view, err := l.s.topology.View(layout.PrefixOf(pkOf(b)))
-	if err != nil || len(view.Live) != 1 { // the layout is changing: later
+	if err != nil || len(view.Live) != 1 { // retry in a later pass if a layout migration is in progress
 		return err
 	}
 	set := view.Live[0]
 	req := &lookUpRequest{Bucket: b, Version: set.Version}
 	for _, o := range all {
-		req.Owners = append(req.Owners, o.lookedUp)
+		req.Owners = append(req.Owners, o.ownerQuery)
 	}
-	gone := slices.Repeat([]bool{true}, len(all))
+	orphaned := slices.Repeat([]bool{true}, len(all))
 	lock := l.s.env.NewLock()
 	err = rt.Each(ctx, l.s.env, "look up owners", len(set.Nodes), len(set.Nodes),
 		func(ctx context.Context, i int) error {
@@ -117,13 +119,13 @@ func (l *lookUps) lookUp(ctx context.Context, b bucket.BucketID, all []*heldOwne
 			}
 			lock.Lock()
 			defer lock.Unlock()
-			for j := range gone {
-				gone[j] = gone[j] && j < len(resp.Gone) && resp.Gone[j]
+			for j := range orphaned {
+				orphaned[j] = orphaned[j] && j < len(resp.Orphaned) && resp.Orphaned[j]
 			}
 			return nil
 		})
 	for i, o := range all {
-		if err != nil || !gone[i] {
+		if err != nil || !orphaned[i] {
 			continue
 		}
 		l.s.env.Sometimes("a look-up found references without an owner", true)
@@ -133,40 +135,40 @@ func (l *lookUps) lookUp(ctx context.Context, b bucket.BucketID, all []*heldOwne
 	return err
 }
 
-// lookedUp is an owner of blocks, with the newest reference that it is asked for.
-type lookedUp struct {
-	Key   []byte      `cbor:"1,keyasint"`
-	Owner block.Owner `cbor:"2,keyasint"`
-	Made  hlc.Stamp   `cbor:"3,keyasint"`
+// ownerQuery identifies a block owner to look up, with the timestamp of its newest reference.
+type ownerQuery struct {
+	Key       []byte      `cbor:"1,keyasint"`
+	Owner     block.Owner `cbor:"2,keyasint"`
+	NewestRef hlc.Stamp   `cbor:"3,keyasint"`
 }
 
 type lookUpRequest struct {
 	Bucket  bucket.BucketID `cbor:"1,keyasint"`
-	Owners  []lookedUp      `cbor:"2,keyasint"`
-	Version uint64          `cbor:"3,keyasint"` // of the layout
+	Owners  []ownerQuery    `cbor:"2,keyasint"`
+	Version uint64          `cbor:"3,keyasint"` // layout version
 }
 
 type lookUpResponse struct {
-	Gone []bool `cbor:"1,keyasint"` // for each owner
+	Orphaned []bool `cbor:"1,keyasint"` // one entry per requested owner
 }
 
-// methodLookUp goes from a node that holds blocks to a replica of their bucket: it tells which owners of
-// blocks are gone for good.
+// methodLookUp is sent by a node that stores blocks to a replica of their bucket, to ask which block owners
+// are permanently gone.
 var methodLookUp = rpc.NewMethod[lookUpRequest, lookUpResponse]("object.look_up", rpc.Meta)
 
 func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpRequest) (*lookUpResponse, error) {
-	if len(req.Owners) > lookUpMax {
-		return nil, fmt.Errorf("%d owners looked up at once, at most %d: %w", len(req.Owners), lookUpMax,
+	if len(req.Owners) > lookUpOwnersMax {
+		return nil, fmt.Errorf("%d owners looked up at once, at most %d: %w", len(req.Owners), lookUpOwnersMax,
 			replica.ErrMalformedRow)
 	}
-	resp := &lookUpResponse{Gone: make([]bool, len(req.Owners))}
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+	resp := &lookUpResponse{Orphaned: make([]bool, len(req.Owners))}
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(pkOf(req.Bucket))
 		if err = migration.AdmitStable(s.env, tx.Records(), req.Version); err != nil {
-			return err // what names them may be missing here
+			return err // this replica may lack the rows that reference the owners
 		}
 		for i, o := range req.Owners {
-			if resp.Gone[i], err = s.rows.gone(tx, o); err != nil {
+			if resp.Orphaned[i], err = s.rows.isOrphaned(tx, o); err != nil {
 				return err
 			}
 		}
@@ -175,32 +177,32 @@ func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpReques
 	return resp, err
 }
 
-// gone reports whether nothing names an owner here, and nothing ever will: an upload that began before the
-// purge mark cannot be committed any more. If that is too early to say, the owner is noted, so that a GC
-// round follows.
-func (r *Rows) gone(tx *replica.Tx, o lookedUp) (bool, error) {
-	if r.listed(&tx.Reader, o.Key, o.Owner) {
+// isOrphaned reports whether no local row references an owner and none ever will, because an upload that
+// began before the purge mark can no longer commit. If the owner is too recent to decide, it is recorded as
+// garbage, which triggers a GC round.
+func (r *Rows) isOrphaned(tx *replica.Tx, o ownerQuery) (bool, error) {
+	if r.hasContent(&tx.Reader, o.Key, o.Owner) {
 		return false, nil
 	}
 	open, _, err := tx.Acceptor(replica.Object, o.Key)
-	if err != nil || open.Accepted != nil { // it may name the owner
+	if err != nil || open.Accepted != nil { // an undecided conditional write may reference the owner
 		return false, err
 	}
-	named, err := r.named(&tx.Reader, o.Key)
-	if err != nil || named[o.Owner] { // its block list is missing here
+	named, err := r.referencedOwners(&tx.Reader, o.Key)
+	if err != nil || named[o.Owner] { // referenced, although its block list is missing on this replica
 		return false, err
 	}
-	if of, err := r.versionWith(&tx.Reader, o.Key, o.Owner); of != nil || err != nil {
+	if of, err := r.findVersionByOwner(&tx.Reader, o.Key, o.Owner); of != nil || err != nil {
 		return false, err
 	}
 	gc, err := tx.GCState()
-	if err != nil || o.Made <= gc.Purged && gc.Final() {
+	if err != nil || o.NewestRef <= gc.Purged && gc.PurgeMarkIsFinal() {
 		return err == nil, err
 	}
-	return false, r.noteLoose(tx, o.Key, o.Owner, o.Made)
+	return false, r.markUnreferenced(tx, o.Key, o.Owner, o.NewestRef)
 }
 
-// around returns a function that returns a random time: d in the mean.
-func (s *Store) around(d time.Duration) func() time.Duration {
+// jitteredInterval returns a function that yields random intervals with mean d.
+func (s *Store) jitteredInterval(d time.Duration) func() time.Duration {
 	return func() time.Duration { return rt.Jitter(s.env.Rand("object/references"), d) }
 }

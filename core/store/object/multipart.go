@@ -38,11 +38,11 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	sums, err := encryptSums(key, uploadSubject(b, k, id), nil)
+	sums, err := encryptSums(key, uploadScope(b, k, id), nil)
 	if err != nil {
 		return id, err
 	}
-	lock, err := s.lockOf(Lock{}, asked)
+	lock, err := s.resolveLock(Lock{}, asked)
 	if err != nil {
 		return id, err
 	}
@@ -51,20 +51,21 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	return id, s.save(ctx, b, "upload of "+quote(k), row)
+	return id, s.saveRows(ctx, b, "upload of "+quoteKey(k), row)
 }
 
-// upload reads an upload's row at a quorum, and what else fetch with its arguments names.
-func (s *Store) upload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
+// readUpload runs the named fetch at a quorum and returns the upload's row together with the fetch result,
+// which the caller must close. It returns ErrNoSuchUpload for a missing or aborted upload.
+func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
 	args []byte) (uploadRow, *table.Fetched, error) {
 	sort := uploadSort(k, id)
-	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quote(k))
+	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quoteKey(k))
 	if err != nil {
 		return uploadRow{}, nil, err
 	}
 	row, ok, err := table.Joined(f, s.rows.uploads, sort)
 	if err == nil && (!ok || row.State == uploadAborted) {
-		err = fmt.Errorf("upload %v of %s: %w", id, quote(k), ErrNoSuchUpload)
+		err = fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrNoSuchUpload)
 	}
 	if err != nil {
 		f.Close()
@@ -73,30 +74,31 @@ func (s *Store) upload(ctx context.Context, b bucket.BucketID, k Key, id UploadI
 	return row, f, nil
 }
 
-// openUpload is upload for one that must not be completed.
-func (s *Store) openUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (uploadRow, error) {
-	row, f, err := s.upload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
+// readOpenUpload reads an upload's row at a quorum, and returns ErrNoSuchUpload unless the upload is still in
+// progress.
+func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (uploadRow, error) {
+	row, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
 	if err != nil {
 		return row, err
 	}
 	f.Close()
 	if row.State != uploadOpen {
-		return row, fmt.Errorf("upload %v of %s: %w: it was completed", id, quote(k), ErrNoSuchUpload)
+		return row, fmt.Errorf("upload %v of %s: %w: it was completed", id, quoteKey(k), ErrNoSuchUpload)
 	}
 	return row, nil
 }
 
-func (id UploadID) info(k Key, row uploadRow) UploadInfo {
+func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
 	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo, Type: row.Type,
 		Class: ClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock}
 }
 
-// PutPart stores part n, in place of an earlier part n. That the upload exists is found out while the body is
-// read.
+// PutPart stores part n of a multipart upload, replacing any earlier part n. The existence of the upload is
+// checked while the body is being read.
 //
-// Rounds after the last byte: 2, or less, as those of Put.
-// Errors: ErrNoSuchUpload, ErrInvalidPart, ErrTooLarge, those of a key that is not the upload's, what body
-// returned, *quorum.Error.
+// Errors: ErrNoSuchUpload, ErrInvalidPart, ErrTooLarge; ErrEncrypted, ErrNotEncrypted or ErrUploadKey for a
+// wrong SSE-C key; any error from body; *quorum.Error.
+// Cost: at most 2 round trips after the last byte, as for Put.
 func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int, size int64,
 	body Body) (PartInfo, error) {
 	if n < 1 || n > PartMax {
@@ -111,20 +113,20 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
-	g, err := s.newUploadWriter(ctx, b, ref, key)
+	w, err := s.newUploadWriter(ctx, b, ref, key)
 	if err != nil {
 		return PartInfo{}, err
 	}
-	g.sized = size
-	defer g.abandon()
+	w.scopeSize = size
+	defer w.cancelUnlessCommitted()
 	var up uploadRow
-	g.startWrite("find upload", func(ctx context.Context, _ func(block.Pending)) (err error) {
-		if up, err = s.openUpload(ctx, b, k, id); err == nil {
-			err = up.unlock(b, k, id, key)
+	w.startWrite("find upload", func(ctx context.Context, _ func(block.Pending)) (err error) {
+		if up, err = s.readOpenUpload(ctx, b, k, id); err == nil {
+			err = up.checkSSECKey(b, k, id, key)
 		}
 		return err
 	})
-	if err := g.read(ctx, body, nil, false); err != nil {
+	if err := w.storeBody(ctx, body, nil, false); err != nil {
 		return PartInfo{}, err
 	}
 	sums, err := body.Sums()
@@ -132,34 +134,34 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 		return PartInfo{}, err
 	}
 	var info PartInfo
-	err = g.finish(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
-		p := partRow{Size: g.size, ETag: newETag(sums.ETag), Checksums: sums.OfPart(up.Algo, up.Type),
-			BlockSize: g.room}
-		if p.EncryptedSums, err = encryptSums(key, subject{g.ref, size}, p.Checksums); err != nil {
+	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
+		p := partRow{Size: w.size, ETag: newETag(sums.ETag), Checksums: sums.PartChecksums(up.Algo, up.Type),
+			BlockSize: w.blockCapacity}
+		if p.EncryptedSums, err = encryptSums(key, cipherScope{w.ref, size}, p.Checksums); err != nil {
 			return err
 		}
-		info, err = s.savePart(ctx, g.ref, up, p, with, table.Write{Began: g.began, Speculative: ahead})
+		info, err = s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
 		return err
 	})
 	return info, err
 }
 
-// OfPart returns the checksums of a part of an upload that was created with an algorithm and a type. A
-// checksum of the full object needs one of each part, whether the client sent it or not. Without
-// an algorithm it is S3's default one.
-func (s Sums) OfPart(algo, typ string) []Checksum {
+// PartChecksums returns the checksums to store for a part of an upload created with the given checksum
+// algorithm and type. A FULL_OBJECT checksum needs a checksum of every part, whether or not the client sent
+// one. An empty algo selects S3's default, CRC64NVME.
+func (s Sums) PartChecksums(algo, typ string) []Checksum {
 	if algo == "" {
 		algo, typ = "CRC64NVME", "FULL_OBJECT"
 	}
-	i := slices.IndexFunc(s.Spare, func(c Checksum) bool { return c.Algo == algo })
+	i := slices.IndexFunc(s.Computed, func(c Checksum) bool { return c.Algo == algo })
 	if i < 0 || typ != "FULL_OBJECT" {
 		return s.Checksums
 	}
-	return append(slices.Clip(s.Checksums), s.Spare[i])
+	return append(slices.Clip(s.Checksums), s.Computed[i])
 }
 
-// savePart makes an attempt at a part count: its row, and the upload's own for replicas that missed it, in
-// one batch.
+// savePart commits a part attempt. The batch also carries the upload's row, for replicas that missed its
+// creation.
 func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p partRow, with []replica.Row,
 	w table.Write) (PartInfo, error) {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
@@ -171,28 +173,28 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 	if err != nil {
 		return PartInfo{}, err
 	}
-	kept := p
-	if kept.EncryptedSums != nil {
-		kept.Checksums = nil
+	stored := p
+	if stored.EncryptedSums != nil {
+		stored.Checksums = nil
 	}
-	row, err := s.rows.uploads.Row(partSort(k, id, n, ref.Owner), uploadRow{Part: &kept})
+	row, err := s.rows.uploads.Row(partSort(k, id, n, ref.Owner), uploadRow{Part: &stored})
 	if err != nil {
 		return PartInfo{}, err
 	}
-	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quote(k)), pkOf(ref.Bucket)
+	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quoteKey(k)), pkOf(ref.Bucket)
 	w.Items = []table.Item{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.tables.WriteOne(ctx, w)
-	return p.info(n), refusal(err)
+	return p.partInfo(n), mapRefusal(err)
 }
 
-// refusal turns a replica's refusal into the error that a client knows.
-func refusal(err error) error {
+// mapRefusal translates a replica's refusal of a multipart write into the corresponding client error.
+func mapRefusal(err error) error {
 	var r *replica.Refusal
 	if !errors.As(err, &r) || errors.Is(err, bucket.ErrClosed) {
 		return err
 	}
-	if _, changing := bucket.PlannedAs(err); changing {
-		return doubted("object", err)
+	if _, changing := bucket.RequiredVersioning(err); changing {
+		return asUnknownOutcome("object", err)
 	}
 	switch r.Code {
 	case refusedAttempts:
@@ -203,20 +205,21 @@ func refusal(err error) error {
 	return fmt.Errorf("%w: %w", ErrNoSuchUpload, r)
 }
 
-func (p partRow) info(n int) PartInfo {
+func (p partRow) partInfo(n int) PartInfo {
 	return PartInfo{Number: n, Size: p.Size, ETag: p.ETag.String(), Modified: p.Stamp.Time(),
 		Checksums: p.Checksums}
 }
 
-// abortsMax is how many uploads AbortUploads gives up at once.
-const abortsMax = 100
+// abortBatchMax is the number of uploads that AbortUploads aborts per batch.
+const abortBatchMax = 100
 
-// AbortUploads gives up all uploads in progress in a bucket that takes no writes, since it is being deleted:
-// 2 rounds for every abortsMax of them, 1 if there are none. Their space is freed as that of aborted ones.
+// AbortUploads aborts all multipart uploads in a bucket that is closed to writes because it is being deleted.
+// Their space is freed later, as after AbortUpload.
 //
-// Errors: *quorum.Error, after which some may have been given up.
+// Errors: *quorum.Error, after which some uploads may have been aborted.
+// Cost: 2 round trips per 100 uploads, or 1 if there are none.
 func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
-	q := table.ListRequest{Subject: "uploads", PK: pkOf(b), Max: abortsMax}
+	q := table.ListRequest{Subject: "uploads", PK: pkOf(b), Max: abortBatchMax}
 	for more := true; more; {
 		page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q)
 		if err != nil {
@@ -234,7 +237,7 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 				return err
 			}
 		}
-		if err := s.endUploads(ctx, b, rows); err != nil {
+		if err := s.saveAbortedUploads(ctx, b, rows); err != nil {
 			return err
 		}
 		q.From, more = page.Next, page.More
@@ -242,9 +245,9 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 	return nil
 }
 
-// endUploads writes the rows of aborted uploads, which replicas may not refuse although the bucket takes no
-// writes.
-func (s *Store) endUploads(ctx context.Context, b bucket.BucketID, rows []replica.Row) error {
+// saveAbortedUploads writes the rows of aborted uploads as a read repair, so that replicas accept them
+// although the bucket is closed to writes.
+func (s *Store) saveAbortedUploads(ctx context.Context, b bucket.BucketID, rows []replica.Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -253,12 +256,13 @@ func (s *Store) endUploads(ctx context.Context, b bucket.BucketID, rows []replic
 	return err
 }
 
-// Abort gives an upload up: 3 rounds. The space of what was uploaded is freed later. A completion that was
-// under way at the same time, and whose outcome its caller was not told, may win.
+// AbortUpload aborts a multipart upload. The space used by its parts is freed later. A concurrent completion
+// whose caller received an unknown outcome may still win.
 //
-// Errors: ErrNoSuchUpload, also for a completed one, *quorum.Error.
-func (s *Store) Abort(ctx context.Context, b bucket.BucketID, k Key, id UploadID) error {
-	up, err := s.openUpload(ctx, b, k, id)
+// Errors: ErrNoSuchUpload, also for a completed upload; *quorum.Error.
+// Cost: 3 round trips.
+func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) error {
+	up, err := s.readOpenUpload(ctx, b, k, id)
 	if err != nil {
 		return err
 	}
@@ -266,7 +270,7 @@ func (s *Store) Abort(ctx context.Context, b bucket.BucketID, k Key, id UploadID
 		return err
 	}
 	start, end := partsRange(k, id, 0, PartMax)
-	parts, err := s.tables.Usage(ctx, pkOf(b), "parts of "+quote(k),
+	parts, err := s.tables.Usage(ctx, pkOf(b), "parts of "+quoteKey(k),
 		table.Span{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
@@ -276,5 +280,5 @@ func (s *Store) Abort(ctx context.Context, b bucket.BucketID, k Key, id UploadID
 	if err != nil {
 		return err
 	}
-	return refusal(s.save(ctx, b, "upload of "+quote(k), row))
+	return mapRefusal(s.saveRows(ctx, b, "upload of "+quoteKey(k), row))
 }

@@ -44,7 +44,7 @@ func (u *uploadTest) complete(ctx context.Context, s *Store, parts ...PartRef) (
 }
 
 func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, parts ...PartRef) (Info, error) {
-	return s.Complete(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
+	return s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
 		Combine: func(_ UploadInfo, parts []PartInfo) (Sums, error) {
 			return Sums{ETag: fmt.Sprintf("whole-%d", len(parts)),
 				Checksums: []Checksum{{Algo: "CRC32", Value: "whole", Type: "COMPOSITE"}}}, nil
@@ -64,7 +64,7 @@ func (u *uploadTest) parts(contents ...[]byte) (refs []PartRef) {
 	return refs
 }
 
-// TestMultipart makes an object of parts that do not end with blocks, reads it whole, by part and across
+// TestMultipart creates an object whose parts are not block-aligned, reads it whole, by part and across
 // parts, and copies it.
 func TestMultipart(t *testing.T) {
 	c := newTestCluster(t, 21, 256*kib)
@@ -126,9 +126,9 @@ func TestMultipart(t *testing.T) {
 	c.quiet()
 }
 
-// TestPartAgain: a part uploaded twice with the same bytes counts once, and its blocks stay whole whichever
-// attempt is taken.
-func TestPartAgain(t *testing.T) {
+// TestPartUploadedTwice: a part uploaded twice with the same bytes counts once, and its blocks stay intact
+// whichever attempt is used.
+func TestPartUploadedTwice(t *testing.T) {
 	c := newTestCluster(t, 22, 64*kib)
 	u := c.upload("again")
 	data, other := content(1, 100*kib), content(2, 120*kib)
@@ -142,7 +142,7 @@ func TestPartAgain(t *testing.T) {
 		if err != nil || more || len(parts) != 1 || parts[0].ETag != tagOf(other) {
 			return fmt.Errorf("listed %+v, more %v, %v", parts, more, err)
 		}
-		for range attemptsMax - 3 {
+		for range partAttemptsMax - 3 {
 			if _, err := u.part(ctx, s, 4, []byte("x")); err != nil {
 				return err
 			}
@@ -157,7 +157,8 @@ func TestPartAgain(t *testing.T) {
 	c.quiet()
 }
 
-// TestCompleteTwice: a retry is the same version and wins over nothing; another list conflicts.
+// TestCompleteTwice: a retried completion returns the same version and overwrites no later write; a different
+// part list conflicts.
 func TestCompleteTwice(t *testing.T) {
 	c := newTestCluster(t, 23, 0)
 	u := c.upload("k")
@@ -201,7 +202,7 @@ func TestCompleteTwice(t *testing.T) {
 				err := u.part(ctx, s, 2, []byte("late"))
 			return err
 		}),
-		n.do(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, u.k, u.id) }),
+		n.do(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) }),
 	} {
 		if !errors.Is(err, ErrUploadConflict) && !errors.Is(err, ErrNoSuchUpload) {
 			t.Errorf("after the completion: %v", err)
@@ -210,8 +211,8 @@ func TestCompleteTwice(t *testing.T) {
 	c.lingering()
 }
 
-// TestSlowComplete: a Complete that stood still while a retry of it succeeded, and while the object was
-// overwritten, must not bring it back.
+// TestSlowComplete: a completion that stalls while its retry succeeds and the object is overwritten must not
+// resurrect the object.
 func TestSlowComplete(t *testing.T) {
 	c := newTestCluster(t, 24, 0)
 	u := c.upload("k")
@@ -222,7 +223,7 @@ func TestSlowComplete(t *testing.T) {
 	ended := false
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
-		_, slowErr = slow.store.Complete(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		_, slowErr = slow.store.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)
@@ -260,7 +261,8 @@ func TestSlowComplete(t *testing.T) {
 	c.lingering()
 }
 
-// TestAbort: an aborted upload takes no parts and no completion, also at a replica that learns of it late.
+// TestAbort: an aborted upload accepts no parts and no completion, even at a replica that learns of the abort
+// late.
 func TestAbort(t *testing.T) {
 	c := newTestCluster(t, 25, 0)
 	u := c.upload("k")
@@ -269,7 +271,7 @@ func TestAbort(t *testing.T) {
 	if err := c.Model.Isolate(late.Name); err != nil {
 		t.Fatal(err)
 	}
-	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, u.k, u.id) })
+	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
 	c.Run(time.Minute)
 	c.Model.Clear()
 	c.Run(10 * time.Second)
@@ -287,7 +289,7 @@ func TestAbort(t *testing.T) {
 			}),
 			"abort": n.do(func(ctx context.Context,
 				s *Store) error {
-				return s.Abort(ctx, testBucket, u.k, u.id)
+				return s.AbortUpload(ctx, testBucket, u.k, u.id)
 			}),
 			"list": n.do(func(ctx context.Context, s *Store) error {
 				_, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
@@ -312,7 +314,7 @@ func TestLatePart(t *testing.T) {
 	err := n.do(func(ctx context.Context, s *Store) error {
 		body.before = func() {
 			_ = n.Env.Sleep(ctx, time.Second) // the upload was found by now
-			if err := s.Abort(ctx, testBucket, u.k, u.id); err != nil {
+			if err := s.AbortUpload(ctx, testBucket, u.k, u.id); err != nil {
 				t.Error(err)
 			}
 		}
@@ -333,7 +335,7 @@ func (b *pausedBody) Sums() (Sums, error)      { return Sums{ETag: "e"}, nil }
 
 func (*pausedBody) SSEC() *ssec.Key { return nil }
 
-// TestCopyPart makes parts of ranges of an object.
+// TestCopyPart creates parts from byte ranges of an object.
 func TestCopyPart(t *testing.T) {
 	c := newTestCluster(t, 27, 64*kib)
 	n := c.nodes[0]
@@ -382,7 +384,7 @@ func (b *tagged) Sums() (Sums, error) { return Sums{ETag: tagOf(b.all)}, nil }
 
 func (*tagged) SSEC() *ssec.Key { return nil }
 
-// TestListUploads pages through uploads whose keys contain zeros and begin with each other.
+// TestListUploads pages through uploads whose keys contain zero bytes and are prefixes of each other.
 func TestListUploads(t *testing.T) {
 	c := newTestCluster(t, 28, 0)
 	keys := []Key{"a", "a\x00", "a\x00\x00b", "a/", "a/b", "a/b/c", "ab", "b"}
@@ -393,7 +395,7 @@ func TestListUploads(t *testing.T) {
 		}
 	}
 	u := c.upload("gone")
-	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, u.k, u.id) })
+	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
 	for _, q := range []struct{ prefix, delimiter, want string }{
 		{"", "", "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
 		{"a\x00", "", "a\x00 a\x00\x00b"},

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A row that does not wait for its block is there without it when two nodes crash.
-func TestRowThatDoesNotWait(t *testing.T) {
+// If a row is merged without waiting for its block, a crash of two nodes leaves the row without the block.
+func TestCommitBeforeBlockLosesData(t *testing.T) {
 	const sync = 300 * time.Millisecond
 	data := content(3, 1<<20)
 	c := slowly(t, sync, "speculative: rows do not wait")

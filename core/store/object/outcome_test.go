@@ -11,8 +11,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// TestRefusedCompletion: an abort overtakes a completion at two replicas, and the third stores the object. So
-// the completion may become visible, and its error must say so.
+// TestRefusedCompletion: an abort overtakes a completion at two replicas, while the third stores the object.
+// The completion may still become visible, so its error must report an unknown outcome.
 func TestRefusedCompletion(t *testing.T) {
 	c := newTestCluster(t, 70, 0)
 	u := c.upload("k")
@@ -38,7 +38,7 @@ func TestRefusedCompletion(t *testing.T) {
 // TestReplannedWrite: some replicas refuse a write because the versioning has changed, and others may store
 // it. If the second attempt fails, even before it sends anything, the outcome is unknown.
 func TestReplannedWrite(t *testing.T) {
-	err := planned(bucket.Unversioned, false, func(as bucket.Versioning) error {
+	err := retryOnVersioningChange(bucket.Unversioned, false, func(as bucket.Versioning) error {
 		if as == bucket.Unversioned {
 			return &replica.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
 		}

@@ -12,12 +12,13 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// partsFetched is how many part numbers one fetch covers: with all attempts at them, and the longest key, an
-// answer stays below the longest message.
-const partsFetched = 200
+// partsPerFetch is the number of part numbers that one fetch covers. The response fits in a message even with
+// the longest key and the maximum number of attempts per part.
+const partsPerFetch = 200
 
-// attempt is a part as it was uploaded once.
-type attempt struct {
+// partAttempt is one upload of a part. A part that is uploaded again has several attempts, each with its own
+// block owner.
+type partAttempt struct {
 	PartInfo
 	owner         block.Owner
 	stamp         hlc.Stamp
@@ -25,20 +26,20 @@ type attempt struct {
 	encryptedSums []byte
 }
 
-func attemptAt(sort []byte, row partRow) attempt {
-	n, owner := attemptOf(sort)
-	return attempt{PartInfo: row.info(n), owner: owner, stamp: row.Stamp, blockSize: row.BlockSize,
+func attemptAt(sort []byte, row partRow) partAttempt {
+	n, owner := splitPartSort(sort)
+	return partAttempt{PartInfo: row.partInfo(n), owner: owner, stamp: row.Stamp, blockSize: row.BlockSize,
 		encryptedSums: row.EncryptedSums}
 }
 
 // partsArgs are the arguments of fetchParts.
 type partsArgs struct {
-	Sort  []byte `cbor:"1,keyasint"` // of the upload
+	Sort  []byte `cbor:"1,keyasint"` // sort key of the upload row
 	First int    `cbor:"2,keyasint"`
 	Last  int    `cbor:"3,keyasint"`
 }
 
-// fetchParts returns an upload's row and those of the attempts at some of its parts.
+// fetchParts runs at a replica. It returns an upload's row and the attempt rows for a range of part numbers.
 func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args partsArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
@@ -53,42 +54,42 @@ func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error)
 		return nil, err
 	}
 	start, end := partsRange(k, id, args.First, args.Last)
-	most := len(rows) + partsFetched*attemptsMax
+	maxRows := len(rows) + partsPerFetch*partAttemptsMax
 	err = s.rows.uploads.ScanRows(r, start, end, func(row replica.Row) bool {
 		rows = append(rows, row)
-		return len(rows) <= most
+		return len(rows) <= maxRows
 	})
-	if len(rows) > most {
+	if len(rows) > maxRows {
 		return nil, fmt.Errorf("upload %v has more than %d attempts at its parts %d to %d: abort it", id,
-			partsFetched*attemptsMax, args.First, args.Last)
+			partsPerFetch*partAttemptsMax, args.First, args.Last)
 	}
 	return rows, err
 }
 
-// listed reads an upload's row and the attempts at the listed parts, ordered by number.
-func (s *Store) listed(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
+// readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
+func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	refs []PartRef) (up uploadRow,
-	all []attempt, err error) {
+	all []partAttempt, err error) {
 	var firsts []int
 	for _, ref := range refs {
-		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+partsFetched {
+		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+partsPerFetch {
 			firsts = append(firsts, ref.Number)
 		}
 	}
-	ups, found := make([]uploadRow, len(firsts)), make([][]attempt, len(firsts))
-	e := s.newBoundedTasks(ctx)
-	defer e.abandon()
+	ups, found := make([]uploadRow, len(firsts)), make([][]partAttempt, len(firsts))
+	tasks := s.newBoundedTasks(ctx)
+	defer tasks.cancelAndWait()
 	for i, first := range firsts {
-		if err := e.slot(ctx); err != nil {
+		if err := tasks.acquireSlot(ctx); err != nil {
 			return up, nil, err
 		}
-		e.spawn("fetch parts", func(ctx context.Context) (err error) {
-			defer e.slots.Release(1)
+		tasks.spawn("fetch parts", func(ctx context.Context) (err error) {
+			defer tasks.slots.Release(1)
 			ups[i], found[i], err = s.fetchAttempts(ctx, b, k, id, first)
 			return err
 		})
 	}
-	if err := e.wait(); err != nil {
+	if err := tasks.wait(); err != nil {
 		return up, nil, err
 	}
 	for i := range firsts {
@@ -97,16 +98,17 @@ func (s *Store) listed(ctx context.Context, b bucket.BucketID, k Key, id UploadI
 	return up, all, nil
 }
 
-// fetchAttempts reads an upload's row and the attempts at partsFetched of its parts at a quorum.
+// fetchAttempts reads, at a quorum, an upload's row and the attempts for partsPerFetch part numbers starting
+// at first.
 func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	first int) (up uploadRow,
-	all []attempt, err error) {
+	all []partAttempt, err error) {
 	args, err := codec.Marshal(partsArgs{Sort: uploadSort(k, id), First: first,
-		Last: min(first+partsFetched-1, PartMax)})
+		Last: min(first+partsPerFetch-1, PartMax)})
 	if err != nil {
 		return up, nil, err
 	}
-	up, f, err := s.upload(ctx, b, k, id, fetchParts, args)
+	up, f, err := s.readUpload(ctx, b, k, id, fetchParts, args)
 	if err != nil {
 		return up, nil, err
 	}
@@ -120,36 +122,37 @@ func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id 
 	return up, all, err
 }
 
-// ListParts returns up to max parts with numbers above after, in order, and whether there are more: 1 round
-// for up to a thousand attempts.
+// ListParts returns, in order, up to max parts with numbers greater than after, and reports whether more
+// follow.
 //
 // Errors: ErrNoSuchUpload, *quorum.Error.
+// Cost: 1 round trip for up to 1,000 part attempts.
 func (s *Store) ListParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, info UploadInfo, err error) {
 	var up uploadRow
-	e := s.newBoundedTasks(ctx)
-	defer e.abandon()
-	e.spawn("find upload", func(ctx context.Context) (err error) {
-		up, err = s.openUpload(ctx, b, k, id)
+	tasks := s.newBoundedTasks(ctx)
+	defer tasks.cancelAndWait()
+	tasks.spawn("find upload", func(ctx context.Context) (err error) {
+		up, err = s.readOpenUpload(ctx, b, k, id)
 		return err
 	})
 	parts, truncated, err = s.scanParts(ctx, b, k, id, after, max)
-	if failed := e.wait(); failed != nil {
+	if failed := tasks.wait(); failed != nil {
 		err = failed
 	}
 	if err != nil {
 		return nil, false, info, err
 	}
-	return parts, truncated, id.info(k, up), nil
+	return parts, truncated, id.uploadInfo(k, up), nil
 }
 
-// scanParts pages through the attempts and takes the newest at each part.
+// scanParts pages through an upload's attempts and returns the newest attempt for each part number.
 func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, err error) {
 	start, end := partsRange(k, id, min(after, PartMax), PartMax)
-	q := table.ListRequest{Subject: "parts of " + quote(k), PK: pkOf(b), Prefix: uploadPrefix(k, id),
+	q := table.ListRequest{Subject: "parts of " + quoteKey(k), PK: pkOf(b), Prefix: uploadPrefix(k, id),
 		From: table.AfterPrefix(start), End: end}
-	var newest hlc.Stamp // of the last part
+	var newest hlc.Stamp // timestamp of the last element of parts
 	for more := true; more; {
 		page, err := table.ScanRows(ctx, s.tables, s.rows.uploads, q)
 		if err != nil {

@@ -18,14 +18,14 @@ import (
 
 // genLayout draws a version with content in blocks.
 func genLayout(t *rapid.T) version {
-	v := version{ID: VersionID{1}, State: complete, BlockSize: int64(rapid.IntRange(1, 7).Draw(t, "block"))}
+	v := version{ID: VersionID{1}, State: stateComplete, BlockSize: int64(rapid.IntRange(1, 7).Draw(t, "block"))}
 	if !rapid.Bool().Draw(t, "multipart") {
 		v.Size = int64(rapid.IntRange(0, 40).Draw(t, "size"))
 		return v
 	}
 	v.Multipart = true
 	for i := range rapid.IntRange(1, 5).Draw(t, "parts") {
-		p := part{Number: 2*i + 1, Owner: block.Owner{byte(i + 1)},
+		p := objectPart{Number: 2*i + 1, Owner: block.Owner{byte(i + 1)},
 			Size: int64(rapid.IntRange(0, 20).Draw(t, "part"))}
 		if rapid.Bool().Draw(t, "other") {
 			p.BlockSize = 3
@@ -36,51 +36,51 @@ func genLayout(t *rapid.T) version {
 }
 
 // slowPlaces lists every byte's place by walking through the parts byte by byte.
-func slowPlaces(v version) (all []place) {
-	for _, p := range v.parts() {
+func slowPlaces(v version) (all []blockPosition) {
+	for _, p := range v.partList() {
 		size := v.blockSize(p)
-		at := place{owner: p.Owner, size: size, left: p.Size, part: p.Number, total: p.Size}
+		at := blockPosition{owner: p.Owner, blockSize: size, remaining: p.Size, part: p.Number, ownerSize: p.Size}
 		for range p.Size {
 			all = append(all, at)
-			at.left--
-			if at.within++; at.within == size {
-				at.block, at.within = at.block+1, 0
+			at.remaining--
+			if at.offset++; at.offset == size {
+				at.block, at.offset = at.block+1, 0
 			}
 		}
 	}
 	return all
 }
 
-// TestLocate compares locate, begin and partRange with a walk over every byte.
+// TestLocate compares locateOffset, startOffset and partRange with a byte-by-byte reference.
 func TestLocate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := genLayout(t)
 		all := slowPlaces(v)
 		for off := int64(-2); off < v.Size+3; off++ {
-			at, ok := v.locate(off)
+			at, ok := v.locateOffset(off)
 			inside := off >= 0 && off < int64(len(all))
 			if ok != inside || ok && at != all[off] {
 				t.Fatalf("byte %d of %+v: %+v, %v", off, v, at, ok)
 			}
-			if begin := v.begin(GetOptions{Offset: off}); off >= 0 && begin != off || off < 0 &&
+			if begin := v.startOffset(GetOptions{Offset: off}); off >= 0 && begin != off || off < 0 &&
 				begin != max(0, v.Size+off) {
 				t.Fatalf("offset %d of %d begins at %d", off, v.Size, begin)
 			}
 		}
 		sum := int64(0)
-		for i, p := range v.parts() {
+		for i, p := range v.partList() {
 			n := i + 1
 			if v.Multipart {
 				n = p.Number
 			}
 			off, length, err := v.partRange(n)
-			if err != nil || off != sum || length != p.Size || v.begin(GetOptions{Part: n}) != sum {
+			if err != nil || off != sum || length != p.Size || v.startOffset(GetOptions{Part: n}) != sum {
 				t.Fatalf("part %d: %d, %d, %v", n, off, length, err)
 			}
 			sum += p.Size
 		}
 		if _, _, err := v.partRange(100); !errors.Is(err, ErrInvalidPart) ||
-			v.begin(GetOptions{Part: 100}) != -1 {
+			v.startOffset(GetOptions{Part: 100}) != -1 {
 			t.Fatalf("part 100: %v", err)
 		}
 	})
@@ -88,8 +88,7 @@ func TestLocate(t *testing.T) {
 
 var keyLetters = rapid.StringOfN(rapid.SampledFrom([]rune{0, 'a', 'b', '/', 0x10ffff}), 0, 5, -1)
 
-// TestSortKeys: the sort keys of uploads are ordered as their keys, come apart again, and prefixes stay
-// prefixes.
+// TestSortKeys: upload sort keys preserve key order and prefixes, and can be parsed back.
 func TestSortKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := keyLetters.Draw(t, "a"), keyLetters.Draw(t, "b")
@@ -105,26 +104,26 @@ func TestSortKeys(t *testing.T) {
 		if k, id, ok := splitUpload(sa); !ok || string(k) != a || id != x {
 			t.Fatalf("%q %v came back as %q %v %v", a, x, k, id, ok)
 		}
-		if strings.HasPrefix(a, b) != bytes.HasPrefix(sa[:keyLen(sa)], escapePrefix(b)) {
+		if strings.HasPrefix(a, b) != bytes.HasPrefix(sa[:escapedKeyLen(sa)], escapePrefix(b)) {
 			t.Fatalf("prefix %q of %q", b, a)
 		}
-		if unescapePrefix(escapePrefix(a)) != a || keyLen(sa) != len(escapePrefix(a)) {
-			t.Fatalf("%q escaped is %x, length %d", a, escapePrefix(a), keyLen(sa))
+		if unescapePrefix(escapePrefix(a)) != a || escapedKeyLen(sa) != len(escapePrefix(a)) {
+			t.Fatalf("%q escaped is %x, length %d", a, escapePrefix(a), escapedKeyLen(sa))
 		}
 	})
 }
 
-// TestPartKeys: parts lie behind their upload, inside their ranges, and are skipped in one step.
+// TestPartKeys: part rows sort after their upload and within their ranges, and can be skipped in one step.
 func TestPartKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		k, id := Key(keyLetters.Draw(t, "key")), UploadID{rapid.Byte().Draw(t, "id")}
 		n, owner := rapid.IntRange(1, PartMax).Draw(t, "n"), block.Owner{0xff, rapid.Byte().Draw(t, "owner")}
 		s := partSort(k, id, n, owner)
 		up := uploadSort(k, id)
-		if !bytes.Equal(uploadOf(s), up) || bytes.Compare(up, s) >= 0 || skipParts(up) != nil {
+		if !bytes.Equal(uploadSortOfPart(s), up) || bytes.Compare(up, s) >= 0 || skipParts(up) != nil {
 			t.Fatalf("part %x of upload %x", s, up)
 		}
-		if number, o := attemptOf(s); number != n || o != owner {
+		if number, o := splitPartSort(s); number != n || o != owner {
 			t.Fatalf("part %d %v came back as %d %v", n, owner, number, o)
 		}
 		next := uploadSort(k, UploadID{id[0], 1})
@@ -140,20 +139,20 @@ func TestPartKeys(t *testing.T) {
 	})
 }
 
-// TestAssemble compares pick with a search of everything, and names every refusal.
+// TestAssemble compares findAttempt with an exhaustive search, and covers every error of assembleParts.
 func TestAssemble(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var all []attempt
+		var all []partAttempt
 		for i := range rapid.IntRange(0, 12).Draw(t, "attempts") {
-			all = append(all, attempt{owner: block.Owner{byte(i)},
+			all = append(all, partAttempt{owner: block.Owner{byte(i)},
 				stamp: hlc.Stamp(rapid.IntRange(1, 9).Draw(t, "stamp")),
 				PartInfo: PartInfo{Number: rapid.IntRange(1, 4).Draw(t, "n"), Size: 5,
 					ETag: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "etag")}})
 		}
-		slices.SortStableFunc(all, func(a, b attempt) int { return a.Number - b.Number })
+		slices.SortStableFunc(all, func(a, b partAttempt) int { return a.Number - b.Number })
 		ref := PartRef{Number: rapid.IntRange(1, 4).Draw(t, "want"), ETag: "x"}
-		got, ok := pick(all, ref)
-		var want *attempt
+		got, ok := findAttempt(all, ref)
+		var want *partAttempt
 		for i, a := range all {
 			if a.Number == ref.Number && a.ETag == "x" && (want == nil || a.stamp >= want.stamp) {
 				want = &all[i]
@@ -163,7 +162,7 @@ func TestAssemble(t *testing.T) {
 			t.Fatalf("picked %+v of %+v", got, all)
 		}
 	})
-	all := []attempt{{PartInfo: PartInfo{Number: 1, Size: PartSizeMin, ETag: "a"}, blockSize: 8},
+	all := []partAttempt{{PartInfo: PartInfo{Number: 1, Size: PartSizeMin, ETag: "a"}, blockSize: 8},
 		{PartInfo: PartInfo{Number: 2, Size: 5, ETag: "b",
 			Checksums: []Checksum{{Algo: "CRC32", Value: "v"}}}, blockSize: 9},
 		{PartInfo: PartInfo{Number: 3, Size: 7, ETag: "c"}, blockSize: 8}}
@@ -186,7 +185,7 @@ func TestAssemble(t *testing.T) {
 		{CompleteOptions{Parts: bad, Size: -1}, ErrInvalidPart},
 		{CompleteOptions{Parts: refs("bc"), Size: -1}, ErrPartTooSmall},
 	} {
-		v, infos, err := assemble(all, test.o)
+		v, infos, err := assembleParts(all, test.o)
 		if !errors.Is(err, test.want) || err == nil && (len(infos) != 2 || v.Size != PartSizeMin+5) {
 			t.Errorf("%+v: %+v, %v", test.o, v, err)
 		}
@@ -195,18 +194,18 @@ func TestAssemble(t *testing.T) {
 		}
 	}
 	for want, parts := range map[error][]PartRef{ErrPartOrder: refs("ba"), ErrInvalidPart: nil} {
-		if err := checkOrder(parts); !errors.Is(err, want) {
+		if err := checkPartOrder(parts); !errors.Is(err, want) {
 			t.Errorf("%v: %v", parts, err)
 		}
 	}
 	for _, n := range []int{0, -1, PartMax + 1} {
-		if err := checkOrder([]PartRef{{Number: n}}); !errors.Is(err, ErrInvalidPart) {
+		if err := checkPartOrder([]PartRef{{Number: n}}); !errors.Is(err, ErrInvalidPart) {
 			t.Errorf("part %d: %v", n, err)
 		}
 	}
 }
 
-// TestCompletedID: a retry makes the same version, and no other list does.
+// TestCompletedID: a retry yields the same version ID, and a different part list does not.
 func TestCompletedID(t *testing.T) {
 	seen := map[VersionID]string{}
 	for _, id := range []UploadID{{}, {1}} {
@@ -230,12 +229,12 @@ func FuzzSplitUpload(f *testing.F) {
 	f.Add(partSort("a\x00", UploadID{}, 3, block.Owner{4}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, sort []byte) {
-		if k, id, ok := splitUpload(sort); ok && bytes.HasPrefix(escapeKey(k), sort[:keyLen(sort)]) {
+		if k, id, ok := splitUpload(sort); ok && bytes.HasPrefix(escapeKey(k), sort[:escapedKeyLen(sort)]) {
 			_ = uploadSort(k, id)
 		}
-		_ = keyLen(sort)
+		_ = escapedKeyLen(sort)
 		_ = skipParts(sort)
-		_ = uploadOf(sort)
+		_ = uploadSortOfPart(sort)
 		_, _, _ = splitGarbage(sort)
 	})
 }
@@ -247,12 +246,12 @@ func FuzzMarkers(f *testing.F) {
 	f.Add("a/b/", "", "a/", "/")
 	f.Add("a\x00", UploadID{1}.String(), "", "")
 	f.Add("a", NullVersion, "", "")
-	for _, raw := range [][]byte{table.AfterKey([]byte("k")).Encode(), make([]byte, plainLen)} {
+	for _, raw := range [][]byte{table.AfterKey([]byte("k")).Encode(), make([]byte, ballotOrderLen)} {
 		f.Add("a", base64.RawURLEncoding.EncodeToString(raw), "", "")
 	}
 	f.Fuzz(func(t *testing.T, key, marker, prefix, delimiter string) {
-		_, objects := ListQuery{After: key, Token: marker, Prefix: prefix, Delimiter: delimiter}.from()
-		_, uploads := uploadsFrom(key, marker, prefix, delimiter)
+		_, objects := ListQuery{After: key, Token: marker, Prefix: prefix, Delimiter: delimiter}.resumePoint()
+		_, uploads := uploadsResumePoint(key, marker, prefix, delimiter)
 		for _, err := range []error{objects, uploads} {
 			if err != nil && !errors.Is(err, ErrBadToken) {
 				t.Error(err)
@@ -260,7 +259,7 @@ func FuzzMarkers(f *testing.F) {
 		}
 		sort, err := versionSort(Key(key), marker)
 		if err != nil && !errors.Is(err, ErrBadVersion) ||
-			err == nil && unescapePrefix(sort[:keyLen(sort)]) != key {
+			err == nil && unescapePrefix(sort[:escapedKeyLen(sort)]) != key {
 			t.Errorf("version %q of %q: %q, %v", marker, key, sort, err)
 		}
 	})

@@ -29,7 +29,7 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		return Info{}, fmt.Errorf("object of %d bytes: %w: at most %d in one request, use a multipart upload",
 			size, ErrTooLarge, int64(PutMax))
 	}
-	v := version{ID: s.newID(), State: complete, Headers: headers}
+	v := version{ID: s.newID(), State: stateComplete, Headers: headers}
 	if size >= 0 && size <= InlineMax {
 		data, err := readSmall(body, int(size))
 		if err != nil {
@@ -37,14 +37,14 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		}
 		return s.putInline(ctx, w, v, data, body)
 	}
-	first, eof, err := s.blocks.Fill(ctx, body, s.room(body.SSEC()))
+	first, eof, err := s.blocks.Fill(ctx, body, s.blockCapacity(body.SSEC()))
 	if err != nil {
 		return Info{}, err
 	}
 	if eof && len(first.Data) <= InlineMax {
 		data := bytes.Clone(first.Data)
 		first.Release()
-		if err := announced(size, int64(len(data))); err != nil {
+		if err := checkContentLength(size, int64(len(data))); err != nil {
 			return Info{}, err
 		}
 		return s.putInline(ctx, w, v, data, body)
@@ -52,8 +52,8 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 	return s.putBlocks(ctx, w, v, first, eof, size, body)
 }
 
-// readSmall reads a body of size bytes, and its end. It takes at most four times the memory of what has
-// arrived, or smallMin.
+// readSmall reads a body of size bytes through to io.EOF. The buffer grows with the input: it never exceeds
+// smallMin or four times the bytes received, whichever is larger.
 func readSmall(body io.Reader, size int) ([]byte, error) {
 	const smallMin = 8 << 10
 	data := make([]byte, min(size+1, smallMin))
@@ -66,7 +66,7 @@ func readSmall(body io.Reader, size int) ([]byte, error) {
 		m, err := body.Read(data[n:])
 		n += m
 		if err == io.EOF {
-			return data[:n:n], announced(int64(size), int64(n))
+			return data[:n:n], checkContentLength(int64(size), int64(n))
 		}
 		if err != nil {
 			return nil, err
@@ -83,21 +83,22 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []
 	}
 	v.ETag, v.Checksums, v.Size, v.Inline = newETag(sums.ETag), sums.Checksums, int64(len(data)), true
 	key := body.SSEC()
-	if v.EncryptedSums, err = encryptSums(key, v.subject(b, k), sums.Checksums); err != nil {
+	if v.EncryptedSums, err = encryptSums(key, v.objectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
-	data = s.encrypt(key, v.partSubject(b, k, place{owner: block.Owner(v.ID)}), 0, data)
+	data = s.encryptMessage(key, v.partScope(b, k, blockPosition{owner: block.Owner(v.ID)}), 0, data)
 	payload, err := s.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0), contentRow{Data: data})
 	if err != nil {
 		return Info{}, err
 	}
-	return s.commit(ctx, w, v, []replica.Row{payload}, nil)
+	return s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
 }
 
 func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *block.Buffer,
 	eof bool, size int64, body Body) (Info, error) {
 	b, k := w.bucket, w.key
-	// Each attempt refers to blocks by its own id: two uploads of the same bytes do not lose them together.
+	// Each attempt references blocks under its own ID, so that discarding one of two identical uploads does
+	// not free the other's blocks.
 	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k)}
 	key := body.SSEC()
 	g, err := s.newUploadWriter(ctx, b, ref, key)
@@ -105,8 +106,8 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		first.Release()
 		return Info{}, err
 	}
-	defer g.abandon()
-	if err := g.read(ctx, body, first, eof); err != nil {
+	defer g.cancelUnlessCommitted()
+	if err := g.storeBody(ctx, body, first, eof); err != nil {
 		return Info{}, err
 	}
 	sums, err := body.Sums()
@@ -114,13 +115,13 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		return Info{}, err
 	}
 	v.ETag, v.Checksums, v.Size = newETag(sums.ETag), sums.Checksums, g.size
-	v.BlockSize, v.Began, v.tried = g.room, g.began, &restamped{}
-	if v.EncryptedSums, err = encryptSums(key, v.subject(b, k), sums.Checksums); err != nil {
+	v.BlockSize, v.Began, v.stampHistory = g.blockCapacity, g.began, &stampHistory{}
+	if v.EncryptedSums, err = encryptSums(key, v.objectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
 	var info Info
-	err = g.finish(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
-		info, err = s.commit(ctx, w, v, with, ahead)
+	err = g.commitUpload(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
+		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})
 	return info, err

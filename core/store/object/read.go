@@ -13,29 +13,30 @@ import (
 )
 
 const (
-	// readAheadMax is how many blocks a read fetches ahead at most. It begins with what the way to the
-	// nearest replica holds, readAheadMin at least, and doubles.
+	// readAheadMax is the maximum read-ahead window, in blocks. The window starts at the bandwidth-delay
+	// product of the path to the nearest replica, but at least readAheadMin, and doubles with each block.
 	readAheadMax = 16
 	readAheadMin = 2
-	// segmentsKnown is how many segments of block lists a read keeps.
-	segmentsKnown = 4
+	// cachedSegmentsMax is the number of block list segments that a read caches.
+	cachedSegmentsMax = 4
 )
 
-// errLost stands for a fetch that ended without a result.
-var errLost = errors.New("the fetch of a block was lost")
+// errFetchAborted is the result of a fetch task that panicked before producing a result.
+var errFetchAborted = errors.New("the fetch of a block was lost")
 
-// pendingBlock is a block on its way. Whoever holds it takes the block once, or drops it.
+// pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
 type pendingBlock struct {
-	future *rt.Future[*block.Buffer]
-	ahead  bool // memory was reserved for it, see block.Store.TryAhead
+	future   *rt.Future[*block.Buffer]
+	reserved bool // read-ahead memory is reserved for the block; see block.Store.TryReserveReadAhead
 }
 
-// startBlock fetches the block whose hash is found by hash, of at most size bytes.
+// startBlock starts to fetch a block of at most size bytes in the background. The hash function resolves the
+// block's hash.
 func (s *Store) startBlock(ctx context.Context, size int64, hash func(context.Context) (block.Hash,
 	error)) *pendingBlock {
 	p := &pendingBlock{future: rt.NewFuture[*block.Buffer](s.env)}
 	s.group.Go("fetch block", func(context.Context) error {
-		defer p.future.Set(nil, errLost) // after a panic
+		defer p.future.Set(nil, errFetchAborted) // takes effect only after a panic
 		h, err := hash(ctx)
 		if err != nil {
 			p.future.Set(nil, err)
@@ -47,75 +48,76 @@ func (s *Store) startBlock(ctx context.Context, size int64, hash func(context.Co
 	return p
 }
 
-func (p *pendingBlock) take(ctx context.Context, s *Store) (*block.Buffer, error) {
+func (p *pendingBlock) await(ctx context.Context, s *Store) (*block.Buffer, error) {
 	buf, err := p.future.Get(ctx)
-	if err == nil && p.ahead {
-		s.blocks.EndAhead()
+	if err == nil && p.reserved {
+		s.blocks.ReleaseReadAhead()
 	}
 	return buf, err
 }
 
-// drop gives the block back once it is there; its fetch should have been cancelled.
-func (p *pendingBlock) drop(s *Store) {
+// release frees the block's buffer as soon as the fetch ends. The caller should have cancelled the fetch.
+func (p *pendingBlock) release(s *Store) {
 	s.group.Go("drop block", func(context.Context) error {
 		if buf, err := p.future.Get(rt.Forever); err == nil {
 			buf.Release()
 		}
-		if p.ahead {
-			s.blocks.EndAhead()
+		if p.reserved {
+			s.blocks.ReleaseReadAhead()
 		}
 		return nil
 	})
 }
 
-// segmentID names a segment of a block list.
+// segmentID identifies a segment of an owner's block list.
 type segmentID struct {
 	owner  block.Owner
 	number int
 }
 
-// segment is the one that lists the block at a place.
-func (at place) segment() segmentID { return segmentID{at.owner, at.block / segmentBlocks} }
+// segmentID returns the block list segment that holds the hash of the block at this position.
+func (at blockPosition) segmentID() segmentID { return segmentID{at.owner, at.block / segmentBlocks} }
 
-// knownSegment is a segment of hashes, there or on its way.
-type knownSegment struct {
+// cachedSegment is a block list segment that has been fetched or is being fetched.
+type cachedSegment struct {
 	id     segmentID
 	hashes *rt.Future[[]byte]
 }
 
-// segment returns the future of a segment of hashes, fetching it if it is not known yet. Called by one task.
-func (o *Object) segment(id segmentID) *rt.Future[[]byte] {
-	for _, k := range o.known {
+// loadSegment returns a future for a block list segment, starting a fetch unless the segment is cached. It is
+// not safe for concurrent use.
+func (o *Object) loadSegment(id segmentID) *rt.Future[[]byte] {
+	for _, k := range o.segments {
 		if k.id == id {
 			return k.hashes
 		}
 	}
-	f := o.remember(id)
+	f := o.addCacheEntry(id)
 	o.s.group.Go("fetch block list", func(context.Context) error {
-		defer f.Set(nil, errLost) // after a panic
+		defer f.Set(nil, errFetchAborted) // takes effect only after a panic
 		f.Set(o.s.fetchHashes(o.ctx, o, id))
 		return nil
 	})
 	return f
 }
 
-// learn notes a segment that came with the object's row.
-func (o *Object) learn(id segmentID, hashes []byte) { o.remember(id).Set(hashes, nil) }
+// cacheSegment caches a block list segment that arrived with the object row.
+func (o *Object) cacheSegment(id segmentID, hashes []byte) { o.addCacheEntry(id).Set(hashes, nil) }
 
-// remember makes room for a segment; the oldest goes, since reads move on.
-func (o *Object) remember(id segmentID) *rt.Future[[]byte] {
-	if len(o.known) == segmentsKnown {
-		o.known = append(o.known[:0], o.known[1:]...)
+// addCacheEntry adds an unresolved segment to the cache. Reads are sequential, so it evicts the oldest entry.
+func (o *Object) addCacheEntry(id segmentID) *rt.Future[[]byte] {
+	if len(o.segments) == cachedSegmentsMax {
+		o.segments = append(o.segments[:0], o.segments[1:]...)
 	}
 	f := rt.NewFuture[[]byte](o.s.env)
-	o.known = append(o.known, knownSegment{id, f})
+	o.segments = append(o.segments, cachedSegment{id, f})
 	return f
 }
 
-// fetchHashes reads a segment at a quorum.
+// fetchHashes reads a block list segment at a quorum.
 func (s *Store) fetchHashes(ctx context.Context, o *Object, id segmentID) ([]byte, error) {
 	sort := contentSort([]byte(o.key), id.owner, id.number)
-	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, "block list of object "+quote(o.key))
+	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, "block list of object "+quoteKey(o.key))
 	if err != nil {
 		return nil, err
 	}
@@ -125,33 +127,34 @@ func (s *Store) fetchHashes(ctx context.Context, o *Object, id segmentID) ([]byt
 		if ok || err != nil {
 			return row.Hashes, err
 		}
-		if !f.More(ctx) {
-			return nil, &quorum.Error{Op: "read", Subject: "block list of object " + quote(o.key), Need: 1,
-				Of:     f.Asked(),
-				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errMissing}}}
+		if !f.AwaitReply(ctx) {
+			return nil, &quorum.Error{Op: "read", Subject: "block list of object " + quoteKey(o.key), Need: 1,
+				Of:     f.ReplicaCount(),
+				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errContentMissing}}}
 		}
 	}
 }
 
-// hashAt returns how to find the hash of the block at a place.
-func (o *Object) hashAt(at place) func(context.Context) (block.Hash, error) {
-	segment := o.segment(at.segment())
+// hashResolver starts to load the segment for position at, and returns a function that waits for the hash of
+// the block there.
+func (o *Object) hashResolver(at blockPosition) func(context.Context) (block.Hash, error) {
+	segment := o.loadSegment(at.segmentID())
 	return func(ctx context.Context) (h block.Hash, err error) {
 		hashes, err := segment.Get(ctx)
 		if err != nil {
 			return h, err
 		}
-		h, ok := hashIn(hashes, at)
+		h, ok := hashInSegment(hashes, at)
 		if !ok {
 			return h, fmt.Errorf("block %d of object %s is in no replica's block list: %w", at.block,
-				quote(o.key), block.ErrCorrupt)
+				quoteKey(o.key), block.ErrCorrupt)
 		}
 		return h, nil
 	}
 }
 
-// hashIn finds the hash of the block at a place in the segment that lists it.
-func hashIn(segment []byte, at place) (h block.Hash, ok bool) {
+// hashInSegment returns the hash of the block at position at; ok is false if the segment is too short.
+func hashInSegment(segment []byte, at blockPosition) (h block.Hash, ok bool) {
 	i := at.block % segmentBlocks * hashLen
 	if i+hashLen > len(segment) {
 		return h, false
@@ -159,9 +162,8 @@ func hashIn(segment []byte, at place) (h block.Hash, ok bool) {
 	return block.Hash(segment[i : i+hashLen]), true
 }
 
-// Open returns a reader of n bytes from off once the first block of them is in hand. The reader's error, or
-// its end before n bytes, means that the rest cannot be had; a read that takes longer than GC.ReadMax
-// ends so.
+// Open returns a reader for n bytes starting at offset off, once the first block has arrived. If the
+// remaining bytes cannot be read, or reading takes longer than GC.ReadMax, the reader returns an error.
 //
 // Errors: ErrInvalidRange, *quorum.Error.
 func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) {
@@ -169,41 +171,41 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 		return nil, fmt.Errorf("bytes %d to %d of %d: %w", off, off+n, o.version.Size, ErrInvalidRange)
 	}
 	if n == 0 {
-		return &smallReader{}, nil
+		return &inlineReader{}, nil
 	}
 	if o.version.Inline {
-		return &smallReader{rest: o.payload[off : off+n]}, nil
+		return &inlineReader{rest: o.payload[off : off+n]}, nil
 	}
-	r := &reader{o: o, next: off, end: off + n, window: o.depth(off)}
+	r := &blockReader{o: o, next: off, end: off + n, window: o.initialReadAhead(off)}
 	r.ctx, r.cancel = o.s.env.WithTimeout(ctx, o.s.gc.ReadMax)
-	if err := r.advance(); err != nil {
+	if err := r.nextBlock(); err != nil {
 		r.Close()
 		return nil, err
 	}
 	return r, nil
 }
 
-// depth is how many blocks a read from off begins with: as many as the way from the nearest replica of the
-// first one holds, if that is known.
-func (o *Object) depth(off int64) int {
-	at, _ := o.version.locate(off)
-	for _, k := range o.known {
-		if k.id != at.segment() || !k.hashes.Done() {
+// initialReadAhead returns the initial read-ahead window for a read from off: the number of blocks that fill
+// the path from the first block's nearest replica, or readAheadMin if that block's hash is not yet known.
+func (o *Object) initialReadAhead(off int64) int {
+	at, _ := o.version.locateOffset(off)
+	for _, k := range o.segments {
+		if k.id != at.segmentID() || !k.hashes.Done() {
 			continue
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
-		if h, ok := hashIn(hashes, at); ok {
-			return min(max(readAheadMin, o.s.blocks.Depth(h)), readAheadMax)
+		if h, ok := hashInSegment(hashes, at); ok {
+			return min(max(readAheadMin, o.s.blocks.ReadAheadDepth(h)), readAheadMax)
 		}
 	}
 	return readAheadMin
 }
 
-// smallReader reads content in memory.
-type smallReader struct{ rest []byte }
+// inlineReader reads an inline payload from memory.
+type inlineReader struct{ rest []byte }
 
 // Read implements io.Reader.
-func (r *smallReader) Read(p []byte) (int, error) {
+func (r *inlineReader) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -213,121 +215,121 @@ func (r *smallReader) Read(p []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (r *smallReader) Close() error { return nil }
+func (r *inlineReader) Close() error { return nil }
 
 // WriteTo implements io.WriterTo.
-func (r *smallReader) WriteTo(w io.Writer) (int64, error) {
+func (r *inlineReader) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(r.rest)
 	r.rest = r.rest[n:]
 	return int64(n), err
 }
 
-// stretch is a block on its way and the part of it that is wanted.
-type stretch struct {
+// blockRange is a block being fetched and the byte range of it that the read needs.
+type blockRange struct {
 	block    *pendingBlock
-	at       place
+	at       blockPosition
 	from, to int64
 }
 
-// reader delivers a range of an object's blocks in order, fetching some ahead.
-type reader struct {
+// blockReader streams a byte range of an object from its blocks, with read-ahead.
+type blockReader struct {
 	o       *Object
 	ctx     context.Context
 	cancel  context.CancelFunc
-	next    int64 // first byte that no stretch covers yet
+	next    int64 // offset of the first byte not yet being fetched
 	end     int64
-	ahead   []stretch
+	ahead   []blockRange
 	window  int
-	current io.ReadCloser // what is being delivered, nil for nothing
-	failed  error         // what ended it
+	current io.ReadCloser // block being delivered, or nil
+	err     error         // sticky error that ended the read
 }
 
-// plan starts to fetch blocks until the window is full, or as many as there is memory for; one at least
-// unless there is a current block.
-func (r *reader) plan() error {
+// fillWindow starts block fetches until the read-ahead window is full or memory runs out. If no block is
+// being delivered or fetched, it always starts one.
+func (r *blockReader) fillWindow() error {
 	for r.next < r.end && len(r.ahead) < r.window {
-		at, ok := r.o.version.locate(r.next)
+		at, ok := r.o.version.locateOffset(r.next)
 		if !ok {
-			return fmt.Errorf("byte %d of object %s: %w", r.next, quote(r.o.key), ErrInvalidRange)
+			return fmt.Errorf("byte %d of object %s: %w", r.next, quoteKey(r.o.key), ErrInvalidRange)
 		}
-		n := min(at.size-at.within, at.left, r.end-r.next)
+		n := min(at.blockSize-at.offset, at.remaining, r.end-r.next)
 		ahead := r.current != nil || len(r.ahead) > 0
-		if ahead && !r.o.s.blocks.TryAhead(len(r.ahead)) {
+		if ahead && !r.o.s.blocks.TryReserveReadAhead(len(r.ahead)) {
 			return nil
 		}
-		b := r.fetch(at)
-		b.ahead = ahead
-		r.ahead = append(r.ahead, stretch{b, at, at.within, at.within + n})
+		b := r.fetchBlock(at)
+		b.reserved = ahead
+		r.ahead = append(r.ahead, blockRange{b, at, at.offset, at.offset + n})
 		r.next += n
 	}
 	return nil
 }
 
-// fetch starts to fetch a block, or takes over the one that was guessed.
-func (r *reader) fetch(at place) *pendingBlock {
-	if g := r.o.guess; g != nil {
-		r.o.guess = nil
+// fetchBlock starts to fetch a block, or adopts the prefetched block if it matches.
+func (r *blockReader) fetchBlock(at blockPosition) *pendingBlock {
+	if g := r.o.prefetch; g != nil {
+		r.o.prefetch = nil
 		if g.owner == at.owner && g.block == at.block {
 			r.o.s.env.Sometimes("guessed block was right", true)
 			return g.future
 		}
-		g.drop(r.o.s)
+		g.release(r.o.s)
 	}
-	return r.o.s.startBlock(r.ctx, at.bytes()+r.o.version.overhead(), r.o.hashAt(at))
+	return r.o.s.startBlock(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), r.o.hashResolver(at))
 }
 
-// advance waits for the next block. An error is for good.
-func (r *reader) advance() error {
-	if r.failed == nil {
-		r.failed = r.step()
+// nextBlock waits for the next block. Errors are sticky.
+func (r *blockReader) nextBlock() error {
+	if r.err == nil {
+		r.err = r.loadNextBlock()
 	}
-	return r.failed
+	return r.err
 }
 
-func (r *reader) step() error {
-	r.release()
-	if err := r.plan(); err != nil {
+func (r *blockReader) loadNextBlock() error {
+	r.closeCurrent()
+	if err := r.fillWindow(); err != nil {
 		return err
 	}
 	if len(r.ahead) == 0 {
 		return io.EOF
 	}
 	head := r.ahead[0]
-	buf, err := head.block.take(r.ctx, r.o.s)
+	buf, err := head.block.await(r.ctx, r.o.s)
 	if err != nil {
 		return err
 	}
 	r.ahead = r.ahead[1:]
-	content, err := r.o.decrypt(head.at, buf.Data)
+	content, err := r.o.decryptBlock(head.at, buf.Data)
 	if err != nil {
 		buf.Release()
 		return err
 	}
 	if head.to > int64(len(content)) {
 		buf.Release()
-		return fmt.Errorf("object %s: a block of %d bytes where %d are needed: %w", quote(r.o.key),
+		return fmt.Errorf("object %s: a block of %d bytes where %d are needed: %w", quoteKey(r.o.key),
 			len(content), head.to, block.ErrCorrupt)
 	}
-	var crowded bool
-	r.current, crowded = r.o.s.blocks.Deliver(buf, content[head.from:head.to])
+	var memoryLow bool
+	r.current, memoryLow = r.o.s.blocks.Deliver(buf, content[head.from:head.to])
 	r.window = min(r.window*2, readAheadMax)
-	if crowded {
-		r.dropAhead() // a slow client would hold the memory for long
+	if memoryLow {
+		r.dropReadAhead() // a slow client would pin the read-ahead buffers for too long
 		return nil
 	}
-	return r.plan()
+	return r.fillWindow()
 }
 
-// dropAhead gives up the blocks that were fetched ahead. The next one is fetched when the client wants it.
-func (r *reader) dropAhead() {
+// dropReadAhead releases the blocks that were fetched ahead. The next block is then fetched on demand.
+func (r *blockReader) dropReadAhead() {
 	for _, s := range r.ahead {
-		s.block.drop(r.o.s)
+		s.block.release(r.o.s)
 		r.next -= s.to - s.from
 	}
 	r.ahead, r.window = nil, 1
 }
 
-func (r *reader) release() {
+func (r *blockReader) closeCurrent() {
 	if r.current != nil {
 		r.current.Close()
 		r.current = nil
@@ -335,7 +337,7 @@ func (r *reader) release() {
 }
 
 // Read implements io.Reader.
-func (r *reader) Read(p []byte) (int, error) {
+func (r *blockReader) Read(p []byte) (int, error) {
 	for {
 		if r.current != nil {
 			n, err := r.current.Read(p)
@@ -346,14 +348,14 @@ func (r *reader) Read(p []byte) (int, error) {
 				return n, nil
 			}
 		}
-		if err := r.advance(); err != nil {
+		if err := r.nextBlock(); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// WriteTo implements io.WriterTo: block by block, without copying what is in memory.
-func (r *reader) WriteTo(w io.Writer) (total int64, err error) {
+// WriteTo implements io.WriterTo. It writes block by block, without copying in-memory blocks.
+func (r *blockReader) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		if r.current != nil {
 			n, err := io.Copy(w, r.current)
@@ -361,7 +363,7 @@ func (r *reader) WriteTo(w io.Writer) (total int64, err error) {
 				return total, err
 			}
 		}
-		if err := r.advance(); err == io.EOF {
+		if err := r.nextBlock(); err == io.EOF {
 			return total, nil
 		} else if err != nil {
 			return total, err
@@ -370,9 +372,9 @@ func (r *reader) WriteTo(w io.Writer) (total int64, err error) {
 }
 
 // Close implements io.Closer.
-func (r *reader) Close() error {
+func (r *blockReader) Close() error {
 	r.cancel()
-	r.release()
-	r.dropAhead()
+	r.closeCurrent()
+	r.dropReadAhead()
 	return nil
 }

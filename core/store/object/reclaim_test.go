@@ -16,7 +16,7 @@ import (
 
 // quick has times of garbage collection that a test can wait for.
 func quick() table.GC {
-	return table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Every: 15 * time.Second}
+	return table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
 }
 
 // reclaimCluster is a cluster whose jobs run, with protocol steps to break.
@@ -49,18 +49,18 @@ func (c *testCluster) settle() {
 // leaks is what check.Leaks says of the cluster, all of whose nodes hold everything.
 func (c *testCluster) leaks() []check.Violation {
 	c.T.Helper()
-	var all []check.Holding
+	var all []check.Inventory
 	for _, n := range c.nodes {
-		h := check.Holding{Node: n.Name, Refs: map[check.Claim]bool{},
-			Mine: func(block.Hash) bool { return true }}
+		h := check.Inventory{Node: n.Name, Refs: map[check.BlockRef]bool{},
+			IsReplica: func(block.Hash) bool { return true }}
 		n.must(func(ctx context.Context, s *Store) error {
 			mine, err := s.Holdings()
-			h.Needs, h.Loose = mine.Needs, mine.Loose
+			h.Needs, h.Orphans = mine.Needs, mine.Orphans
 			for from, more := []byte(nil), true; more && err == nil; more = from != nil {
 				var page []block.Reference
 				page, from, err = s.blocks.References(from, 100)
 				for _, r := range page {
-					h.Refs[check.Claim{Hash: r.Hash, Owner: r.Owner}] = true
+					h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 				}
 			}
 			return err
@@ -122,8 +122,8 @@ func (n *testNode) startPut(k Key, data []byte) (goOn func(), wait func() error)
 	}
 }
 
-// TestReclaim: what was replaced, deleted, aborted or not needed by a completed upload leaves nothing
-// behind, and what is there stays whole.
+// TestReclaim: overwritten and deleted objects, aborted uploads and unused parts are fully reclaimed, and
+// live objects stay intact.
 func TestReclaim(t *testing.T) {
 	c := reclaimCluster(t, 21)
 	a, b := c.nodes[0], c.nodes[1]
@@ -159,7 +159,7 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		_, err = s.Complete(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.CompleteUpload(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		if err != nil {
 			return err
@@ -169,12 +169,12 @@ func TestReclaim(t *testing.T) {
 			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]))
 		}
 		if err == nil {
-			err = s.Abort(ctx, testBucket, "aborted", gone)
+			err = s.AbortUpload(ctx, testBucket, "aborted", gone)
 		}
 		if err != nil {
 			return err
 		}
-		for range abortsMax + 1 { // left unfinished in a bucket that is deleted
+		for range abortBatchMax + 1 { // left unfinished in a bucket that is deleted
 			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, Lock{})
 			if err == nil {
 				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]))
@@ -206,10 +206,10 @@ func TestReclaim(t *testing.T) {
 
 func combineNothing(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }
 
-// TestCollectNow: with the request limit of a real node, the space of a deleted object is free after minutes
-// only if that is asked for.
+// TestCollectNow: with the production request time limit, a deleted object's space is freed within minutes
+// only if collection is requested explicitly.
 func TestCollectNow(t *testing.T) {
-	c := newClusterOf(t, 49, 16*kib, flat(), table.GCAfter(table.RequestMax))
+	c := newClusterOf(t, 49, 16*kib, flat(), table.GCForRequestMax(table.RequestMax))
 	for _, n := range c.nodes {
 		n.start()
 	}

@@ -14,193 +14,196 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// errPassed means that the present state of a key is not the one any more that was looked at.
-var errPassed = errors.New("another state has replaced it")
+// errStateChanged means that a key's state has changed since it was read.
+var errStateChanged = errors.New("another state has replaced it")
 
-// snapshot is the row of a version, with the rows of its content that a write of it needs.
-type snapshot struct {
+// versionSnapshot is a version together with the content rows that must accompany any write of it.
+type versionSnapshot struct {
 	version
 	content []replica.Row
 }
 
-// rowName is the name by which the row of a version is read. An object from before versioning is the null
-// version.
-func (v version) rowName() string { return cmp.Or(v.name(), NullVersion) }
+// rowName returns the version ID under which the version's row is read. An object that predates versioning is
+// the null version.
+func (v version) rowName() string { return cmp.Or(v.versionName(), NullVersion) }
 
-// outdatedBy reports whether v, the state of an object row, is a copy of a version that has been changed or
-// deleted since. row is the state of a version row.
+// outdatedBy reports whether object row state v is a stale copy of a version that has since been amended or
+// deleted. row is the state of the version row.
 func (v version) outdatedBy(row version) bool {
-	return v.kept() && v.ID == row.ID && v.rowName() == row.rowName() && v.head() != row.head() &&
-		(!row.kept() || v.Copied < row.Amended.Stamp)
+	return v.isListable() && v.ID == row.ID && v.rowName() == row.rowName() && v.head() != row.head() &&
+		(!row.isListable() || v.SourceAmended < row.Amended.Stamp)
 }
 
-// copied reports whether v, the state of an object row, was written by replaceObject.
-func (v version) copied() bool {
-	return v.Amended != (replica.Head{}) && (v.Kept != bucket.Unversioned || v.State == marker)
+// isRestored reports whether object row state v was written by replaceObject.
+func (v version) isRestored() bool {
+	return v.Amended != (replica.Head{}) && (v.Versioning != bucket.Unversioned || v.State == stateMarker)
 }
 
-// hides reports whether v, the state of an object row, was restored without knowing of a newer version. That
-// happens if the write of that version was never acknowledged, and spread later.
-func (v version) hides(newest version) bool {
+// hidesNewer reports whether object row state v was restored without regard to the newer version newest. This
+// happens if the write of newest was never acknowledged and propagated only later.
+func (v version) hidesNewer(newest version) bool {
 	written := replica.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
-	return v.copied() && newest.kept() && written.Compare(v.head()) < 0 && (!v.kept() || newest.newerThan(v))
+	return v.isRestored() && newest.isListable() && written.Compare(v.head()) < 0 &&
+		(!v.isListable() || newest.newerThan(v))
 }
 
-// missed reports whether v, the state of an object row, has not received the write of a version. That lasts
-// if the write was never acknowledged, and only its version row spread before the replica that had both rows
-// was lost.
-func (v version) missed(newest version) bool {
-	return newest.kept() && newest.Kept == bucket.Versioned && newest.Amended == (replica.Head{}) &&
+// missedWrite reports whether object row state v has not received the write of version newest. This persists
+// if the write was never acknowledged and only its version row propagated before the replica holding both
+// rows was lost.
+func (v version) missedWrite(newest version) bool {
+	return newest.isListable() && newest.Versioning == bucket.Versioned && newest.Amended == (replica.Head{}) &&
 		v.head().Compare(newest.head()) < 0
 }
 
 func (v version) newerThan(o version) bool {
-	a, b := v.order(), o.order()
+	a, b := v.orderKey(), o.orderKey()
 	return bytes.Compare(a[:], b[:]) > 0
 }
 
-// inParallel runs steps at the same time, and returns the error of the first one that failed.
+// inParallel runs steps concurrently and returns the first error.
 func (s *Store) inParallel(ctx context.Context, steps ...func(context.Context) error) error {
 	return rt.Each(ctx, s.env, "read or write versions", len(steps), len(steps),
 		func(ctx context.Context, i int) error { return steps[i](ctx) })
 }
 
-// readCurrent returns the state of an object row, once a write quorum holds it.
+// readCurrent reads an object row monotonically, so that a write quorum holds the returned state.
 func (s *Store) readCurrent(ctx context.Context, b bucket.BucketID, k Key) (version, error) {
-	v, f, err := s.state(table.WithConsistency(ctx, table.Monotonic), b, k, "", objectArgs{})
+	v, f, err := s.readState(table.WithConsistency(ctx, table.Monotonic), b, k, "", objectArgs{})
 	if err == nil {
 		f.Close()
 	}
 	return v, err
 }
 
-// readVersion reads the row of a version at a quorum. It returns the zero snapshot if there is none.
-func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name string) (snapshot, error) {
-	v, f, err := s.state(table.WithConsistency(ctx, table.ReadAfterWrite), b, k, name, objectArgs{Data: true})
+// readVersion reads a version row at a quorum. It returns the zero versionSnapshot if the row does not exist.
+func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name string) (versionSnapshot, error) {
+	v, f, err := s.readState(table.WithConsistency(ctx, table.ReadAfterWrite), b, k, name,
+		objectArgs{WithContent: true})
 	if err != nil {
-		return snapshot{}, err
+		return versionSnapshot{}, err
 	}
 	defer f.Close()
-	content, err := s.contentIn(f, v)
-	return snapshot{v, content}, err
+	content, err := s.fetchedContent(f, v)
+	return versionSnapshot{v, content}, err
 }
 
-// reconcile brings an object row up to date with every change of a version that was decided before the call.
+// reconcileObject brings an object row up to date with every version change that was decided before the call.
 // guess is the expected state of the row.
 //
 // It examines the current version, not the changed one. If the current version is being deleted, another node
-// may be about to restore the changed version as it was before the change. That write loses against this one,
-// or the next iteration corrects it.
+// may be about to restore the changed version in its old state. Either that write loses to this one, or the
+// next iteration corrects it.
 //
 // Errors: ErrConflict, *quorum.Error, bucket.ErrClosed.
-// Cost: 1 round if guess is right and up to date.
+// Cost: 1 round trip if guess is correct and up to date.
 // Source: DESIGN.md, "Changes of versions".
-func (s *Store) reconcile(ctx context.Context, b bucket.BucketID, k Key, guess version) error {
+func (s *Store) reconcileObject(ctx context.Context, b bucket.BucketID, k Key, guess version) error {
 	for {
-		var now version
-		var row snapshot
+		var current version
+		var row versionSnapshot
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
-			now, err = s.readCurrent(ctx, b, k)
+			current, err = s.readCurrent(ctx, b, k)
 			return err
 		}, func(ctx context.Context) (err error) {
 			row, err = s.readVersion(ctx, b, k, guess.rowName())
 			return err
 		})
-		if err == nil && now.kept() && now.rowName() != guess.rowName() {
-			row, err = s.readVersion(ctx, b, k, now.rowName())
+		if err == nil && current.isListable() && current.rowName() != guess.rowName() {
+			row, err = s.readVersion(ctx, b, k, current.rowName())
 		}
-		if err != nil || !now.outdatedBy(row.version) {
+		if err != nil || !current.outdatedBy(row.version) {
 			return err
 		}
-		if err := s.advanceObject(ctx, b, k, now, row); !errors.Is(err, errPassed) {
+		if err := s.advanceObject(ctx, b, k, current, row); !errors.Is(err, errStateChanged) {
 			return err
 		}
-		guess = now
+		guess = current
 	}
 }
 
-// reconcileForRead is reconcile for a reader that has seen a pending change of a version. An eventual read
-// does not wait for it.
+// reconcileForRead calls reconcileObject for a reader that has seen a pending version change. Eventually
+// consistent reads skip it.
 func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, seen version) error {
 	if table.ConsistencyOf(ctx) == table.Eventual {
 		return nil
 	}
-	if err := s.reconcile(ctx, b, k, seen); err != nil {
-		return &quorum.Error{Op: "read", Subject: "version of object " + quote(k),
+	if err := s.reconcileObject(ctx, b, k, seen); err != nil {
+		return &quorum.Error{Op: "read", Subject: "version of object " + quoteKey(k),
 			Causes: []quorum.Cause{{Node: "finishing its last change", Err: err}}}
 	}
 	return nil
 }
 
-// advanceObject replaces an outdated object row: by the changed version, or by the next older one if that was
-// deleted. A write quorum must have held now before the call.
+// advanceObject replaces an outdated object row with the amended version, or with the next older version if
+// the version was deleted. A write quorum must have held current before the call.
 //
-// Errors: as replaceObject. Cost: 1 round, and another one after a deletion.
-func (s *Store) advanceObject(ctx context.Context, b bucket.BucketID, k Key, now version,
-	row snapshot) (err error) {
-	if !row.kept() {
-		if row, err = s.newestVersion(ctx, b, k, row.sort(k)); err != nil {
+// Errors: as replaceObject. Cost: 1 round trip, and one more after a deletion.
+func (s *Store) advanceObject(ctx context.Context, b bucket.BucketID, k Key, current version,
+	row versionSnapshot) (err error) {
+	if !row.isListable() {
+		if row, err = s.newestVersion(ctx, b, k, row.sortKey(k)); err != nil {
 			return err
 		}
 	}
-	return s.replaceObject(ctx, b, k, now, row)
+	return s.replaceObject(ctx, b, k, current, row)
 }
 
-// replaceObject makes a copy of a version the state of an object row, if that is still was. A zero snapshot
-// stands for no version.
+// replaceObject sets an object row to a copy of version next, provided that the row's state is still
+// expected. A zero next means that no version remains.
 //
-// Errors: errPassed, ErrConflict, *quorum.Error, bucket.ErrClosed.
-func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, was version,
-	next snapshot) error {
-	row, err := rowOf(b, k, "", objectArgs{Data: true})
+// Errors: errStateChanged, ErrConflict, *quorum.Error, bucket.ErrClosed.
+func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, expected version,
+	next versionSnapshot) error {
+	row, err := rowQuery(b, k, "", objectArgs{WithContent: true})
 	if err != nil {
 		return err
 	}
 	id := s.newID()
-	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: "object " + quote(k), Row: row, ID: id,
-		Judge: func(f *table.Fetched) error {
+	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: "object " + quoteKey(k), Row: row, ID: id,
+		Check: func(f *table.Fetched) error {
 			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
-			if err == nil && now.Winner.head() != was.head() {
-				err = errPassed
+			if err == nil && now.Winner.head() != expected.head() {
+				err = errStateChanged
 			}
 			return err
 		},
-		Make: func(h replica.Head) ([]replica.Row, error) {
+		Build: func(h replica.Head) ([]replica.Row, error) {
 			v := next.version
 			if v.State == 0 {
-				v = version{ID: id, Stamp: h.Stamp, State: marker}
+				v = version{ID: id, Stamp: h.Stamp, State: stateMarker}
 			}
-			v.Copied, v.Amended, v.Pending = next.Amended.Stamp, h, false
+			v.SourceAmended, v.Amended, v.Pending = next.Amended.Stamp, h, false
 			row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
 			return append(slices.Clone(next.content), row), err
 		}})
-	if errors.Is(err, table.ErrOverwritten) { // whether the copy was the state in between does not matter
-		return errPassed
+	// it does not matter whether the copy took effect before it was overwritten
+	if errors.Is(err, table.ErrOverwritten) {
+		return errStateChanged
 	}
 	return err
 }
 
-// newestVersion returns the newest version of a key that is left, among the null version and those whose sort
-// keys follow after. It returns the zero snapshot if there is none.
+// newestVersion returns the newest remaining version of a key, among the null version and the versions that
+// sort after the sort key after. It returns the zero versionSnapshot if there is none.
 //
-// One replica may lack versions, so only a listing at a quorum can name it. A listing has only a part of each
-// row. So the version that the nearest replica suggests is read at the same time.
+// A single replica may lack versions, so only a quorum listing can identify the version. Listings return
+// partial rows, so the full row of the nearest replica's candidate is read concurrently.
 //
-// Cost: 1 round if the nearest replica is right.
-func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (snapshot, error) {
+// Cost: 1 round trip if the nearest replica is up to date.
+func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionSnapshot, error) {
 	list := func(ctx context.Context, level table.Consistency) (first version, err error) {
 		page, err := table.ListRows(table.WithConsistency(ctx, level), s.tables, s.rows.versions,
-			table.ListRequest{Subject: "versions of " + quote(k), PK: pkOf(b), Prefix: escapeKey(k),
+			table.ListRequest{Subject: "versions of " + quoteKey(k), PK: pkOf(b), Prefix: escapeKey(k),
 				From: table.AfterKey(after), Max: 1})
 		if len(page.Items) > 0 {
 			first = page.Items[0].Value.Winner
 		}
 		return first, err
 	}
-	guess, _ := list(ctx, table.Eventual) // without a guess it takes one more round
+	guess, _ := list(ctx, table.Eventual) // on error, the missing guess costs one more round trip
 	for {
 		var first version
-		var null, guessed snapshot
+		var null, guessed versionSnapshot
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
 			first, err = list(ctx, table.ReadAfterWrite)
 			return err
@@ -208,32 +211,32 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 			null, err = s.readVersion(ctx, b, k, NullVersion)
 			return err
 		}, func(ctx context.Context) (err error) {
-			if guess.kept() {
-				guessed, err = s.readVersion(ctx, b, k, guess.name())
+			if guess.isListable() {
+				guessed, err = s.readVersion(ctx, b, k, guess.versionName())
 			}
 			return err
 		})
 		switch {
 		case err != nil:
-			return snapshot{}, err
-		case null.kept() && (!first.kept() || null.newerThan(first)):
+			return versionSnapshot{}, err
+		case null.isListable() && (!first.isListable() || null.newerThan(first)):
 			return null, nil
-		case !first.kept():
-			return snapshot{}, nil
-		case first.name() != guess.name():
+		case !first.isListable():
+			return versionSnapshot{}, nil
+		case first.versionName() != guess.versionName():
 			guess = first
-		case guessed.kept():
+		case guessed.isListable():
 			return guessed, nil
-		default: // it was deleted meanwhile
-			after = first.sort(k)
+		default: // the version was deleted concurrently
+			after = first.sortKey(k)
 		}
 	}
 }
 
-// finishCreation finishes the open conditional writes of an object, as every listing does. Such a write may
-// be acknowledged before any replica has stored the row of its version.
+// finishCreation completes an object's undecided conditional writes by listing its key. Such a write may be
+// acknowledged before any replica has stored its version row.
 func (s *Store) finishCreation(ctx context.Context, b bucket.BucketID, k Key) error {
-	_, err := table.ListRows(ctx, s.tables, s.rows.objects, table.ListRequest{Subject: "object " + quote(k),
+	_, err := table.ListRows(ctx, s.tables, s.rows.objects, table.ListRequest{Subject: "object " + quoteKey(k),
 		PK: pkOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1})
 	return err
 }

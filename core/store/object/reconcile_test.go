@@ -29,9 +29,9 @@ var currentChanges = []currentChange{
 		func(i Info) bool { return i.Size != int64(len("new")) }},
 	{"legal hold",
 		func(ctx context.Context, s *Store, v string) error {
-			return s.SetHold(ctx, testBucket, "k", v, true)
+			return s.SetLegalHold(ctx, testBucket, "k", v, true)
 		},
-		func(i Info) bool { return i.Lock.Hold }},
+		func(i Info) bool { return i.Lock.LegalHold }},
 	{"tags",
 		func(ctx context.Context, s *Store, _ string) error {
 			return s.SetTags(ctx, plainBucket, "k", "", "a=b")
@@ -140,11 +140,11 @@ func TestJobFinishesChange(t *testing.T) {
 // unacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
 func (n *testNode) unacknowledged(data string) (v version) {
 	n.c.T.Helper()
-	v = version{ID: VersionID{9}, Stamp: n.now(), State: complete, Size: int64(len(data)), Inline: true,
-		Kept: bucket.Versioned}
+	v = version{ID: VersionID{9}, Stamp: n.now(), State: stateComplete, Size: int64(len(data)), Inline: true,
+		Versioning: bucket.Versioned}
 	n.must(func(ctx context.Context, s *Store) error {
-		rows, err := s.rowsOf("k", v)
-		payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
+		rows, err := s.buildRows("k", v)
+		payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.blockOwners()[0], 0),
 			contentRow{Data: []byte(data)})
 		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]replica.Row{payload}, rows...)))
 	})
@@ -180,7 +180,7 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
 	c.Run(time.Second)
-	name := late.unacknowledged("22").name()
+	name := late.unacknowledged("22").versionName()
 	late.expect("k", name, "22") // read repair spreads the row of the version alone
 	c.Run(time.Second)
 	c.isolate(late)
@@ -265,9 +265,9 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	first := a.unacknowledged("22")
 	c.Run(time.Second)
 	a.writes("k", "1")
-	retry := first.at(replica.Head{Stamp: a.now()})
+	retry := first.withHead(replica.Head{Stamp: a.now()})
 	a.must(func(ctx context.Context, s *Store) error {
-		rows, err := (&restamped{stamps: []hlc.Stamp{first.Stamp}}).rows(s, "k", retry)
+		rows, err := (&stampHistory{stamps: []hlc.Stamp{first.Stamp}}).buildAttemptRows(s, "k", retry)
 		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
 	})
 	c.Run(30 * time.Minute)
@@ -286,11 +286,11 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			a.writes("k", before)
 		}
 		c.Run(time.Second)
-		v := version{ID: VersionID{9}, Stamp: a.now(), State: complete, Size: 2, Inline: true,
-			ETag: newETag("etag"), Kept: bucket.Versioned}
+		v := version{ID: VersionID{9}, Stamp: a.now(), State: stateComplete, Size: 2, Inline: true,
+			ETag: newETag("etag"), Versioning: bucket.Versioned}
 		a.must(func(ctx context.Context, s *Store) error {
-			rows, err := s.rowsOf("k", v)
-			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.owners()[0], 0),
+			rows, err := s.buildRows("k", v)
+			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.blockOwners()[0], 0),
 				contentRow{Data: []byte("22")})
 			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []replica.Row{payload, rows[0]}))
 		})

@@ -12,21 +12,22 @@ import (
 	"granary/core/store/bucket"
 )
 
-// ReclaimJob is the name of the job that deletes the references to blocks whose owners are gone.
+// ReclaimJob is the name of the background job that releases the block references of freed owners.
 const ReclaimJob = "reclaim"
 
-// freedMax bounds the hashes that wait, in bytes. What exceeds it is left to the look-ups.
-const freedMax = 16 << 20
+// releaseQueueBytesMax limits the total size of the queued block hashes. Any excess is left to the orphan
+// scan.
+const releaseQueueBytesMax = 16 << 20
 
-// freedOwner is an owner whose content is gone here, with the hashes of its blocks.
+// freedOwner is an owner whose content rows this node has dropped, with the hashes of its blocks.
 type freedOwner struct {
 	owner  block.Owner
 	hashes []byte
 }
 
-// releases are the owners whose references this node deletes next. They are in memory only: the look-ups find
-// what a restart forgets.
-type releases struct {
+// releaseQueue holds the freed owners whose block references this node must release. The queue is not
+// persistent; the orphan scan finds any references that a restart leaves behind.
+type releaseQueue struct {
 	s     *Store
 	job   *job.Job
 	lock  rt.Locker
@@ -34,13 +35,13 @@ type releases struct {
 	bytes int
 }
 
-func newReleases(s *Store, jobs *job.Registry) *releases {
-	return &releases{s: s, lock: s.env.NewLock(), job: jobs.New(ReclaimJob, "owners whose blocks went")}
+func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
+	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.New(ReclaimJob, "owners whose blocks went")}
 }
 
-// add queues an owner whose content went here. All replicas of the bucket drop it; the first one, in an order
-// that differs from bucket to bucket, deletes the references.
-func (q *releases) add(b bucket.BucketID, owner block.Owner, hashes []byte) {
+// add queues a freed owner. Every replica of the bucket frees the owner, but only one of them, chosen by the
+// bucket's hash prefix, releases the references.
+func (q *releaseQueue) add(b bucket.BucketID, owner block.Owner, hashes []byte) {
 	p := layout.PrefixOf(pkOf(b))
 	view, err := q.s.topology.View(p)
 	if err != nil || view.Live[0].Nodes[int(p)%len(view.Live[0].Nodes)] != q.s.env.Self() {
@@ -48,16 +49,16 @@ func (q *releases) add(b bucket.BucketID, owner block.Owner, hashes []byte) {
 	}
 	q.lock.Lock()
 	defer q.lock.Unlock()
-	if q.bytes+len(hashes) > freedMax {
+	if q.bytes+len(hashes) > releaseQueueBytesMax {
 		return
 	}
 	q.queue, q.bytes = append(q.queue, freedOwner{owner, hashes}), q.bytes+len(hashes)
-	q.job.Expect(1)
+	q.job.AddToTotal(1)
 	q.job.Wake()
 }
 
-// next takes an owner from the queue.
-func (q *releases) next() (o freedOwner, ok bool) {
+// pop removes and returns the oldest queued owner; ok is false if the queue is empty.
+func (q *releaseQueue) pop() (o freedOwner, ok bool) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	if len(q.queue) == 0 {
@@ -68,9 +69,9 @@ func (q *releases) next() (o freedOwner, ok bool) {
 	return o, true
 }
 
-// step deletes the references of one owner.
-func (q *releases) step(ctx context.Context) (rest time.Duration, err error) {
-	o, ok := q.next()
+// releaseNext releases the block references of the next queued owner.
+func (q *releaseQueue) releaseNext(ctx context.Context) (rest time.Duration, err error) {
+	o, ok := q.pop()
 	if !ok {
 		return job.Idle, nil
 	}
@@ -78,7 +79,7 @@ func (q *releases) step(ctx context.Context) (rest time.Duration, err error) {
 	for h := range slices.Chunk(o.hashes, hashLen) {
 		hashes = append(hashes, block.Hash(h))
 	}
-	hashes = slices.Compact(hashes) // a run of equal blocks has one reference
+	hashes = slices.Compact(hashes) // consecutive identical blocks share one reference
 	if err = q.s.blocks.Release(ctx, o.owner, hashes); err == nil {
 		q.s.env.Count("object_reclaimed_total", 1)
 		q.s.env.Sometimes("a replaced version was reclaimed", true)

@@ -7,32 +7,33 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// The kinds of changes that are none: the consumer wants to know what is there.
+// Kinds of synthetic changes with which a consumer backfills a bucket's existing objects.
 const (
-	Listed ChangeKind = 7 // the key was there at that time
-	Rest   ChangeKind = 8 // so may be keys behind this one, see RelistMore
+	BackfillKey    ChangeKind = 7 // the key existed when the backfill reached it
+	BackfillCursor ChangeKind = 8 // keys after this one remain to be backfilled; see ContinueBackfill
 )
 
-// Relist puts all that is in a bucket on the list of a consumer, as if it had just been changed. It adds one
-// change of kind Rest, with which the consumer calls RelistMore.
+// StartBackfill begins to add every existing key of a bucket to a consumer's change feed. It appends one
+// BackfillCursor change, which the consumer passes to ContinueBackfill.
 //
-// Errors: *quorum.Error. Cost: 1 round.
-func (s *Store) Relist(ctx context.Context, b bucket.BucketID, c bucket.Consumer) error {
+// Errors: *quorum.Error. Cost: 1 round trip.
+func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.Consumer) error {
 	now, err := s.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
-	return s.list(ctx, b, c, []changeRow{{Kind: Rest, Stamp: now}})
+	return s.appendChanges(ctx, b, c, []changeRow{{Kind: BackfillCursor, Stamp: now}})
 }
 
-// RelistMore adds the next thousand keys to the list, as changes of kind Listed, and a change of kind Rest
-// for those behind them. It returns how many keys have been added since Relist, and whether there are more.
-// Then the consumer takes rest. If it stops before that, it may be told of some keys twice.
+// ContinueBackfill appends up to 1,000 keys after cursor to the feed as BackfillKey changes, followed by a
+// new BackfillCursor if keys remain. It returns the number of keys added since StartBackfill and whether more
+// remain. The consumer then acknowledges cursor; if it crashes before doing so, some keys may be reported
+// twice.
 //
-// Errors: *quorum.Error. Cost: 3 rounds.
-func (s *Store) RelistMore(ctx context.Context, b bucket.BucketID, c bucket.Consumer, rest Change) (n int64,
+// Errors: *quorum.Error. Cost: 3 round trips.
+func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.Consumer, cursor Change) (n int64,
 	more bool, err error) {
-	page, err := s.ListVersions(ctx, b, VersionsQuery{KeyMarker: string(rest.Key), Max: PageMax})
+	page, err := s.ListVersions(ctx, b, VersionsQuery{KeyMarker: string(cursor.Key), Max: PageMax})
 	if err != nil {
 		return 0, false, err
 	}
@@ -41,31 +42,31 @@ func (s *Store) RelistMore(ctx context.Context, b bucket.BucketID, c bucket.Cons
 		return 0, false, err
 	}
 	var rows []changeRow
-	last := rest.Key
+	last := cursor.Key
 	for _, v := range page.Versions {
 		if v.Key != last {
-			rows = append(rows, changeRow{Key: []byte(v.Key), Kind: Listed, Stamp: now})
+			rows = append(rows, changeRow{Key: []byte(v.Key), Kind: BackfillKey, Stamp: now})
 		}
 		last = v.Key
 	}
-	n = rest.Size + int64(len(rows))
+	n = cursor.Size + int64(len(rows))
 	if page.Truncated {
-		rows = append(rows, changeRow{Key: []byte(last), Kind: Rest, Stamp: now + 1, Size: n})
+		rows = append(rows, changeRow{Key: []byte(last), Kind: BackfillCursor, Stamp: now + 1, Size: n})
 	}
 	if len(rows) == 0 {
 		return n, false, nil
 	}
-	return n, page.Truncated, s.list(ctx, b, c, rows)
+	return n, page.Truncated, s.appendChanges(ctx, b, c, rows)
 }
 
-// list adds changes to the list of a consumer.
-func (s *Store) list(ctx context.Context, b bucket.BucketID, c bucket.Consumer, all []changeRow) error {
+// appendChanges writes change rows to a consumer's feed.
+func (s *Store) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, all []changeRow) error {
 	rows := make([]replica.Row, len(all))
-	for i, one := range all {
+	for i, change := range all {
 		var err error
-		if rows[i], err = s.rows.changes.Row(changeSort(c, one.Stamp, s.newID()), one); err != nil {
+		if rows[i], err = s.rows.changes.Row(changeSort(c, change.Stamp, s.newID()), change); err != nil {
 			return err
 		}
 	}
-	return s.save(ctx, b, "changes", rows...)
+	return s.saveRows(ctx, b, "changes", rows...)
 }

@@ -8,36 +8,36 @@ import (
 	"granary/core/store/bucket"
 )
 
-// TestRelist: a consumer gets all keys of a bucket, each once, also those with many versions or only a delete
+// TestRelist: a backfill reports every key exactly once, including keys with many versions or only a delete
 // marker.
 func TestRelist(t *testing.T) {
 	c := newTestCluster(t, 3, 1<<20)
 	n := c.nodes[0]
 	n.writes("plain", "1")
-	c.setBucket(bucket.Versioned, bucket.Copier)
+	c.setBucket(bucket.Versioned, bucket.Replicator)
 	n.writes("a", "1")
 	n.writes("a", "2")
 	n.removes("b", "")
-	n.changes(bucket.Copier)
+	n.changes(bucket.Replicator)
 	n.must(func(ctx context.Context, s *Store) error {
-		if err := s.Relist(ctx, testBucket, bucket.Copier); err != nil {
+		if err := s.StartBackfill(ctx, testBucket, bucket.Replicator); err != nil {
 			return err
 		}
-		page, _, err := s.Changes(ctx, testBucket, bucket.Copier, nil)
-		if err != nil || len(page) != 1 || page[0].Kind != Rest {
+		page, _, err := s.Changes(ctx, testBucket, bucket.Replicator, nil)
+		if err != nil || len(page) != 1 || page[0].Kind != BackfillCursor {
 			return fmt.Errorf("%+v, %w", page, err)
 		}
-		listed, more, err := s.RelistMore(ctx, testBucket, bucket.Copier, page[0])
+		listed, more, err := s.ContinueBackfill(ctx, testBucket, bucket.Replicator, page[0])
 		if err != nil || listed != 3 || more {
 			return fmt.Errorf("%d listed, more %v: %w", listed, more, err)
 		}
-		if err := s.Take(ctx, testBucket, bucket.Copier, page); err != nil {
+		if err := s.AckChanges(ctx, testBucket, bucket.Replicator, page); err != nil {
 			return err
 		}
 		keys := map[Key]int{}
-		page, _, err = s.Changes(ctx, testBucket, bucket.Copier, nil)
+		page, _, err = s.Changes(ctx, testBucket, bucket.Replicator, nil)
 		for _, one := range page {
-			if one.Kind != Listed {
+			if one.Kind != BackfillKey {
 				t.Errorf("%+v", one)
 			}
 			keys[one.Key]++

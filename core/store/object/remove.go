@@ -13,31 +13,31 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ErrNoSuchVersion means that a key has no version of that name.
+// ErrNoSuchVersion means that a key has no version with the requested ID.
 var ErrNoSuchVersion = errors.New("no such version")
 
-// Removal names what Remove deletes: an object, or for good one of its versions.
+// Removal identifies an object to delete, or a version to delete permanently, in a call of Store.Remove.
 type Removal struct {
 	Key     Key
-	Version string // empty: the object
-	// Bypass deletes a version although it is retained in governance mode.
+	Version string // version ID; empty to delete the current object
+	// Bypass overrides a retention in governance mode.
 	Bypass bool
 	// Condition must hold for the current object. It cannot be combined with Version.
 	Condition Condition
 }
 
-// Removed is what became of a Removal.
-type Removed struct {
-	// Version is the version that was deleted, or the delete marker that was made. It is empty for an object
-	// without versions.
+// RemoveResult is the outcome of one Removal.
+type RemoveResult struct {
+	// Version is the ID of the deleted version or of the new delete marker. It is empty in an unversioned
+	// bucket.
 	Version string
-	// Marker says that Version is a delete marker.
+	// Marker is true if Version identifies a delete marker.
 	Marker bool
 	Err    error
 }
 
-// removesMax is how many versions are deleted at once.
-const removesMax = 64
+// versionDeletesMax is the number of versions deleted concurrently.
+const versionDeletesMax = 64
 
 // Remove deletes up to DeleteMax objects and versions of a bucket. Objects without a condition are deleted
 // together in 1 round, even if listed twice; those with a condition, one after another. If the bucket keeps
@@ -46,16 +46,16 @@ const removesMax = 64
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
 // Cost of a version: 3 rounds; 4 if it is the current version.
-func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, all []Removal) []Removed {
-	done := make([]Removed, len(all))
+func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []Removal) []RemoveResult {
+	results := make([]RemoveResult, len(removals))
 	var objects, versions []int
-	for i, r := range all {
-		switch done[i].Err = CheckKey(r.Key); {
-		case done[i].Err != nil:
+	for i, r := range removals {
+		switch results[i].Err = CheckKey(r.Key); {
+		case results[i].Err != nil:
 		case r.Condition.IsSet() && r.Version != "":
-			done[i].Err = fmt.Errorf("%w: a version cannot be deleted conditionally", ErrBadVersion)
+			results[i].Err = fmt.Errorf("%w: a version cannot be deleted conditionally", ErrBadVersion)
 		case r.Condition.IsSet():
-			done[i] = s.removeIf(ctx, b, r.Key, r.Condition)
+			results[i] = s.removeIf(ctx, b, r.Key, r.Condition)
 		case r.Version == "":
 			objects = append(objects, i)
 		default:
@@ -63,26 +63,26 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, all []Removal) []R
 		}
 	}
 	if len(objects) > 0 {
-		s.mark(ctx, b, all, objects, done)
+		s.writeDeletions(ctx, b, removals, objects, results)
 	}
-	s.removeVersions(ctx, b.ID, all, versions, done)
-	return done
+	s.removeVersions(ctx, b.ID, removals, versions, results)
+	return results
 }
 
-// removeVersions deletes some versions for good. If that includes the present state of a key, the newest of
-// the others returns, once all are gone.
-func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Removal, which []int,
-	done []Removed) {
-	edits := make([]*versionEdit, len(all))
-	_ = rt.Each(ctx, s.env, "delete version", removesMax, len(which), func(ctx context.Context, n int) error {
-		i := which[n]
-		edits[i], done[i] = s.removeVersion(ctx, b, all[i])
+// removeVersions permanently deletes the selected versions. If a key's current version is among them, its
+// newest remaining version becomes current after all deletions are decided.
+func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []Removal, indexes []int,
+	results []RemoveResult) {
+	edits := make([]*versionEdit, len(removals))
+	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
+		i := indexes[n]
+		edits[i], results[i] = s.removeVersion(ctx, b, removals[i])
 		return nil
 	})
 	var keys []Key
 	pending := map[Key][]int{}
-	for _, i := range which {
-		if k := all[i].Key; edits[i] != nil {
+	for _, i := range indexes {
+		if k := removals[i].Key; edits[i] != nil {
 			if pending[k] = append(pending[k], i); len(pending[k]) == 1 {
 				keys = append(keys, k)
 			}
@@ -90,7 +90,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Rem
 	}
 	// One reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
-	_ = rt.Each(ctx, s.env, "restore version", removesMax, len(keys), func(ctx context.Context, n int) error {
+	_ = rt.Each(ctx, s.env, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
 		failures[n] = s.applyEdit(ctx, edits[pending[keys[n]][0]])
 		return nil
 	})
@@ -98,7 +98,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Rem
 	for n, k := range keys {
 		for _, i := range pending[k] {
 			if failures[n] != nil {
-				done[i].Err = quorum.Incomplete("version of object "+quote(k), failures[n])
+				results[i].Err = quorum.Incomplete("version of object "+quoteKey(k), failures[n])
 			} else {
 				applied = append(applied, edits[i])
 			}
@@ -109,86 +109,88 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, all []Rem
 	}
 }
 
-// removeIf deletes an object under a condition.
-func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition) (r Removed) {
+// removeIf deletes an object if it satisfies condition c.
+func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition) (r RemoveResult) {
 	var v version
-	r.Err = planned(b.Versioning, true, func(as bucket.Versioning) (err error) {
-		v, err = s.writeIf(ctx, b.ID, k, c, version{ID: s.newID(), State: marker, Kept: as},
-			func(v version) ([]replica.Row, error) { return s.rowsOf(k, v) })
+	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
+		v, err = s.writeIf(ctx, b.ID, k, c, version{ID: s.newID(), State: stateMarker, Versioning: versioning},
+			func(v version) ([]replica.Row, error) { return s.buildRows(k, v) })
 		return err
 	})
-	return v.deletion(r.Err)
+	return v.removeResult(r.Err)
 }
 
-// deletion describes a deletion that wrote v.
-func (v version) deletion(err error) Removed {
+// removeResult returns the result of a deletion that wrote the tombstone or delete marker v.
+func (v version) removeResult(err error) RemoveResult {
 	if err != nil {
-		return Removed{Err: err}
+		return RemoveResult{Err: err}
 	}
-	return Removed{Version: v.name(), Marker: v.Kept != bucket.Unversioned}
+	return RemoveResult{Version: v.versionName(), Marker: v.Versioning != bucket.Unversioned}
 }
 
-// mark writes the deletions of some objects as one batch.
-func (s *Store) mark(ctx context.Context, b *bucket.Bucket, all []Removal, which []int, done []Removed) {
-	first := map[Key]int{} // of those that name the same key
+// writeDeletions writes tombstones or delete markers for the selected objects in one batch.
+func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals []Removal, indexes []int,
+	results []RemoveResult) {
+	first := map[Key]int{} // index of the first removal of each key
 	markers := map[Key]version{}
 	var keys []Key
-	for _, i := range which {
-		if k := all[i].Key; markers[k].tried == nil {
+	for _, i := range indexes {
+		if k := removals[i].Key; markers[k].stampHistory == nil {
 			first[k], keys = i, append(keys, k)
-			markers[k] = version{ID: s.newID(), State: marker, tried: &restamped{}}
+			markers[k] = version{ID: s.newID(), State: stateMarker, stampHistory: &stampHistory{}}
 		}
 	}
-	_ = planned(b.Versioning, false, func(as bucket.Versioning) (refused error) {
-		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quote(keys[0]))}
+	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
+		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quoteKey(keys[0]))}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}
 		for _, k := range keys {
 			v := markers[k]
-			v.Kept = as
+			v.Versioning = versioning
 			w.Items = append(w.Items, table.Item{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				return v.tried.rows(s, k, v.at(replica.Head{Stamp: stamp}))
+				return v.stampHistory.buildAttemptRows(s, k, v.withHead(replica.Head{Stamp: stamp}))
 			}})
 		}
-		var again []Key
+		var retry []Key
 		for n, result := range s.tables.Write(ctx, w) {
 			k := keys[n]
-			v := markers[k].at(replica.Head{Stamp: result.Stamp})
-			v.Kept = as
-			if done[first[k]].Err != nil { // some replicas refused the last attempt, and others may have it
+			v := markers[k].withHead(replica.Head{Stamp: result.Stamp})
+			v.Versioning = versioning
+			// some replicas refused the previous attempt, but others may have stored it
+			if results[first[k]].Err != nil {
 				result.Err = quorum.Incomplete(w.Subject, result.Err)
 			}
-			done[first[k]] = v.deletion(result.Err)
-			if _, ok := bucket.PlannedAs(result.Err); ok {
-				again, refused = append(again, k), result.Err
+			results[first[k]] = v.removeResult(result.Err)
+			if _, ok := bucket.RequiredVersioning(result.Err); ok {
+				retry, refused = append(retry, k), result.Err
 			}
 		}
 		if refused != nil {
-			keys = again
+			keys = retry
 		}
 		return refused
 	})
-	for _, i := range which {
-		done[i] = done[first[all[i].Key]]
+	for _, i := range indexes {
+		results[i] = results[first[removals[i].Key]]
 	}
 }
 
 // removeVersion decides the deletion of a version. It returns the edit that the caller must apply, or nil if
-// nothing was deleted.
-func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r Removal) (*versionEdit, Removed) {
+// no version was deleted.
+func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r Removal) (*versionEdit, RemoveResult) {
 	e := s.newEdit(ctx, b, r.Key, r.Version)
 	isMarker := false
 	err := s.decideEdit(ctx, e, func(v *version) error {
-		isMarker = v.State == marker
-		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = removed, nil, nil, Lock{}, r.Bypass
+		isMarker = v.State == stateMarker
+		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, Lock{}, r.Bypass
 		return nil
 	})
 	switch {
 	case errors.Is(err, ErrNoSuchVersion):
-		return nil, Removed{Version: r.Version}
+		return nil, RemoveResult{Version: r.Version}
 	case err != nil:
-		return nil, Removed{Version: r.Version, Err: err}
+		return nil, RemoveResult{Version: r.Version, Err: err}
 	}
-	return e, Removed{Version: r.Version, Marker: isMarker}
+	return e, RemoveResult{Version: r.Version, Marker: isMarker}
 }

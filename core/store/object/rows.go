@@ -23,90 +23,95 @@ var (
 )
 
 const (
-	// segmentBlocks is how many hashes one row of a block list holds.
+	// segmentBlocks is the number of block hashes in one segment (row) of a block list.
 	segmentBlocks = 1024
 	hashLen       = len(block.Hash{})
 )
 
-// state is what a version is.
-type state uint8
+// versionState distinguishes stored objects from the various records of deletion.
+type versionState uint8
 
 const (
-	complete state = 1 // an object
-	marker   state = 2 // a deletion
-	removed  state = 3 // of a version row: the version was deleted by its id
-	moved    state = 4 // of a version row: the write was stamped again, so the version is elsewhere
+	stateComplete versionState = 1 // an existing object
+	stateMarker   versionState = 2 // a delete marker, or a tombstone in an unversioned bucket
+	stateRemoved  versionState = 3 // version rows only: the version was deleted by its ID
+	// version rows only: the write was retried with a later timestamp, so the version has a new ID
+	stateMoved versionState = 4
 )
 
-// version is one version of an object.
+// version is the stored metadata of one version of an object.
 type version struct {
-	ID        VersionID  `cbor:"1,keyasint"`
-	Stamp     hlc.Stamp  `cbor:"2,keyasint"`
-	State     state      `cbor:"3,keyasint"`
-	Size      int64      `cbor:"4,keyasint,omitempty"`
-	ETag      etag       `cbor:"5,keyasint,omitempty"`
-	Headers   []Header   `cbor:"6,keyasint,omitempty"`
-	Checksums []Checksum `cbor:"7,keyasint,omitempty"`
-	Inline    bool       `cbor:"8,keyasint,omitempty"`  // its bytes are in its content row
-	BlockSize int64      `cbor:"9,keyasint,omitempty"`  // of all its blocks but the last of each owner
-	Parts     []part     `cbor:"11,keyasint,omitempty"` // empty for a plain object, whose owner is its ID
-	Multipart bool       `cbor:"12,keyasint,omitempty"` // made by a Complete
-	// Upload is the id of the multipart upload that it completed, nil for others.
+	ID        VersionID    `cbor:"1,keyasint"`
+	Stamp     hlc.Stamp    `cbor:"2,keyasint"`
+	State     versionState `cbor:"3,keyasint"`
+	Size      int64        `cbor:"4,keyasint,omitempty"`
+	ETag      etag         `cbor:"5,keyasint,omitempty"`
+	Headers   []Header     `cbor:"6,keyasint,omitempty"`
+	Checksums []Checksum   `cbor:"7,keyasint,omitempty"`
+	Inline    bool         `cbor:"8,keyasint,omitempty"`  // the data is stored in a content row instead of blocks
+	BlockSize int64        `cbor:"9,keyasint,omitempty"`  // plaintext size of every block except each owner's last
+	Parts     []objectPart `cbor:"11,keyasint,omitempty"` // empty for a single-part object, whose block owner is ID
+	Multipart bool         `cbor:"12,keyasint,omitempty"` // created by CompleteUpload
+	// Upload is the ID of the multipart upload that created the version, or nil.
 	Upload []byte `cbor:"13,keyasint,omitempty"`
-	// EncryptedSums are the checksums of content that is encrypted under a customer's key; nil: it is not.
+	// EncryptedSums holds the encrypted checksums of an SSE-C object. It is nil for unencrypted objects.
 	EncryptedSums []byte `cbor:"14,keyasint,omitempty"`
-	// Class is the storage class that Headers name, empty for none: listings show it, and have no headers.
+	// Class duplicates the storage class in Headers, if any, because listings need it and do not read
+	// headers.
 	Class string `cbor:"15,keyasint,omitempty"`
 	// Chain is non-zero if a conditional write created the version; see replica.Head.
 	Chain replica.Chain `cbor:"16,keyasint,omitzero"`
-	// Request identifies the client's request, for retries of a conditional write; nil: unknown.
-	Request []byte `cbor:"17,keyasint,omitempty"`
-	// Began is when its upload began; 0 for what has no blocks, and for a multipart upload.
+	// RequestID identifies the client request of a conditional write, to recognize retries. It is nil if
+	// unknown.
+	RequestID []byte `cbor:"17,keyasint,omitempty"`
+	// Began is when the upload of the version's blocks began. It is 0 for multipart uploads and versions
+	// without blocks.
 	Began hlc.Stamp `cbor:"18,keyasint,omitempty"`
-	// Amended is the head of the row since the last amend; zero: none.
+	// Amended is the head of the latest amendment of the row, or zero if the row was never amended.
 	Amended replica.Head `cbor:"19,keyasint,omitzero"`
-	// Kept is the versioning of the bucket when it was written. Unless that is bucket.Unversioned, the
-	// version has a row of its own.
-	Kept bucket.Versioning `cbor:"20,keyasint,omitempty"`
-	// Copied tells an object row which state of the version's row it has: the stamp of its last amend.
-	Copied hlc.Stamp `cbor:"21,keyasint,omitempty"`
-	// Lock keeps the version from being deleted.
+	// Versioning is the bucket's versioning state at the time of the write. Unless it is bucket.Unversioned,
+	// the version also has a version row.
+	Versioning bucket.Versioning `cbor:"20,keyasint,omitempty"`
+	// SourceAmended is used in object rows. It is the amendment timestamp of the version row from which this
+	// state was copied.
+	SourceAmended hlc.Stamp `cbor:"21,keyasint,omitempty"`
+	// Lock is the version's retention and legal hold.
 	Lock Lock `cbor:"22,keyasint,omitzero"`
-	// Guarded says that the lock was changed since the version was written, see joinVersion.
-	Guarded bool `cbor:"23,keyasint,omitempty"`
-	// Bypass says that the change which made this state ignored a retention in governance mode.
+	// LockChanged is set if the lock was changed after the version was written; see joinVersion.
+	LockChanged bool `cbor:"23,keyasint,omitempty"`
+	// Bypass is set if the change that produced this state overrode a retention in governance mode.
 	Bypass bool `cbor:"24,keyasint,omitempty"`
-	// Pending says, in a version row, that the object row may not show its last change yet. A reader must
-	// reconcile the two before it reveals that change.
+	// Pending is set in a version row whose latest change may not be reflected in the object row yet. A
+	// reader must reconcile the two rows before revealing that change.
 	Pending bool `cbor:"25,keyasint,omitempty"`
 
-	// tried has the stamps of a write in progress. It is not stored.
-	tried *restamped
+	// stampHistory records the timestamps attempted by a write in progress. It is not stored.
+	stampHistory *stampHistory
 }
 
-// names reports whether an owner is one of its own.
-func (v version) names(owner block.Owner) bool { return slices.Contains(v.owners(), owner) }
+// hasOwner reports whether owner is one of the version's block owners.
+func (v version) hasOwner(owner block.Owner) bool { return slices.Contains(v.blockOwners(), owner) }
 
-// owners are those of its blocks.
-func (v version) owners() (all []block.Owner) {
-	for _, p := range v.parts() {
+// blockOwners returns the block owner of each of the version's parts.
+func (v version) blockOwners() (all []block.Owner) {
+	for _, p := range v.partList() {
 		all = append(all, p.Owner)
 	}
 	return all
 }
 
-// part is a stretch of an object whose blocks one owner lists.
-type part struct {
+// objectPart is a contiguous range of an object whose blocks belong to one owner.
+type objectPart struct {
 	Number int         `cbor:"1,keyasint"`
 	Owner  block.Owner `cbor:"2,keyasint"`
 	Size   int64       `cbor:"3,keyasint"`
-	// BlockSize is that of its blocks if it is not the version's.
+	// BlockSize is the part's block size, or 0 if it equals version.BlockSize.
 	BlockSize int64 `cbor:"4,keyasint,omitempty"`
-	// Sum is the part's value of the checksum that the version has, empty if the part has none.
+	// Sum is the part's checksum in the version's checksum algorithm, or empty if the part has none.
 	Sum string `cbor:"5,keyasint,omitempty"`
 }
 
-// head is the place of the row's state in the order of its writes.
+// head returns the position of this state in the order of writes to its row.
 func (v version) head() replica.Head {
 	if v.Amended != (replica.Head{}) {
 		return v.Amended
@@ -114,23 +119,26 @@ func (v version) head() replica.Head {
 	return replica.Head{Stamp: v.Stamp, ID: v.ID, Chain: v.Chain}
 }
 
-func (v version) exists() bool { return v.State == complete }
+func (v version) exists() bool { return v.State == stateComplete }
 
-// kept reports whether it is an object or a delete marker that a listing of versions shows.
-func (v version) kept() bool { return v.exists() || v.State == marker && v.Kept != bucket.Unversioned }
+// isListable reports whether v appears in a version listing: it is an existing object or a delete marker.
+func (v version) isListable() bool {
+	return v.exists() || v.State == stateMarker && v.Versioning != bucket.Unversioned
+}
 
-// hasBlocks reports whether it has content that must be reclaimed once it has been replaced.
+// hasBlocks reports whether the version has blocks, which must be reclaimed when it is overwritten.
 func (v version) hasBlocks() bool { return !v.Inline && v.Size > 0 }
 
-// parts returns the stretches of the object: its parts, or the whole under the version's own id.
-func (v version) parts() []part {
+// partList returns the version's parts. A single-part object has one part, owned by the version's ID.
+func (v version) partList() []objectPart {
 	if len(v.Parts) > 0 {
 		return v.Parts
 	}
-	return []part{{Number: 1, Owner: block.Owner(v.ID), Size: v.Size}}
+	return []objectPart{{Number: 1, Owner: block.Owner(v.ID), Size: v.Size}}
 }
 
-// describeParts returns what clients are told of the parts. ETags and times of parts are not kept.
+// describeParts returns the client-visible description of the parts. Part ETags and modification times are
+// not stored.
 func (v version) describeParts() []PartInfo {
 	if !v.Multipart {
 		return []PartInfo{{Number: 1, Size: v.Size, Checksums: v.Checksums}}
@@ -147,8 +155,8 @@ func (v version) describeParts() []PartInfo {
 	return all
 }
 
-// keepSums notes the checksums of the parts that are of the version's algorithm.
-func (v version) keepSums(infos []PartInfo) {
+// storePartSums copies into v.Parts the part checksums that use the version's checksum algorithm.
+func (v version) storePartSums(infos []PartInfo) {
 	for i, info := range infos {
 		for _, sum := range info.Checksums {
 			if len(v.Checksums) > 0 && sum.Algo == v.Checksums[0].Algo {
@@ -158,17 +166,17 @@ func (v version) keepSums(infos []PartInfo) {
 	}
 }
 
-// blockSize is the size of the blocks of one of its parts, but for the last.
-func (v version) blockSize(p part) int64 {
+// blockSize returns the size of every block of part p except the last.
+func (v version) blockSize(p objectPart) int64 {
 	if p.BlockSize > 0 {
 		return p.BlockSize
 	}
 	return v.BlockSize
 }
 
-// info describes a complete version.
-func (v version) info(key Key) Info {
-	i := Info{Key: key, Version: v.ID, VersionName: v.name(), Stamp: v.Stamp, Size: v.Size,
+// objectInfo returns the client-visible metadata of an existing version.
+func (v version) objectInfo(key Key) Info {
+	i := Info{Key: key, Version: v.ID, VersionName: v.versionName(), Stamp: v.Stamp, Size: v.Size,
 		ETag: v.ETag.String(), Headers: v.Headers,
 		Checksums: v.Checksums, Encrypted: v.EncryptedSums != nil, Lock: v.Lock}
 	if v.Multipart {
@@ -177,19 +185,20 @@ func (v version) info(key Key) Info {
 	return i
 }
 
-// objectRow is the present state of a key, stored under it. Rows of versions have the same form.
+// objectRow is the current state of a key, stored with the key as its sort key. Version rows use the same
+// type.
 type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
 	// Decided is the highest completed ballot; see replica.VoteHooks.
 	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
 	// Lasted is, in an object row, the position of the newest conditional write that created a version.
 	Lasted replica.Position `cbor:"4,keyasint,omitzero"`
-	// Applied is, in a version row, when Pending was last cleared. It makes that write newer than the closed
-	// timestamp, however old the change is.
+	// Applied is used in version rows. It is when Pending was last cleared, and makes that write newer than
+	// the closed timestamp regardless of the age of the change.
 	Applied hlc.Stamp `cbor:"5,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice: the newer winner, and what else is known of both, each by itself.
+// Join implements crdt.Lattice. It keeps the newer Winner and joins each remaining field independently.
 func (o objectRow) Join(p objectRow) objectRow {
 	j := objectRow{Winner: o.Winner}
 	if order := o.Winner.head().Compare(p.Winner.head()); order < 0 || order == 0 && o.Winner.Pending {
@@ -200,19 +209,19 @@ func (o objectRow) Join(p objectRow) objectRow {
 	return j
 }
 
-// decide raises the decided ballot.
-func (o objectRow) decide(b replica.Ballot) objectRow {
+// withDecided returns the row with its decided ballot set to b.
+func (o objectRow) withDecided(b replica.Ballot) objectRow {
 	o.Decided = b
 	return o
 }
 
-// newest is the newest stamp in the row.
-func (o objectRow) newest() hlc.Stamp {
+// newestStamp returns the newest timestamp in the row.
+func (o objectRow) newestStamp() hlc.Stamp {
 	return max(o.Winner.Stamp, o.Winner.Amended.Stamp, o.Decided.Stamp, o.Applied)
 }
 
-// oldest is the oldest stamp in the row, of those that are set.
-func (o objectRow) oldest() (oldest hlc.Stamp) {
+// oldestStamp returns the oldest nonzero timestamp in the row.
+func (o objectRow) oldestStamp() (oldest hlc.Stamp) {
 	for _, at := range []hlc.Stamp{o.Winner.Stamp, o.Winner.Began, o.Decided.Stamp} {
 		if oldest == 0 || 0 < at && at < oldest {
 			oldest = at
@@ -221,71 +230,74 @@ func (o objectRow) oldest() (oldest hlc.Stamp) {
 	return oldest
 }
 
-// newestID is that of the newest version of a stamp.
-var newestID = VersionID(bytes.Repeat([]byte{0xff}, len(VersionID{})))
+// maxVersionID is the greatest version ID, which wins among versions with equal timestamps.
+var maxVersionID = VersionID(bytes.Repeat([]byte{0xff}, len(VersionID{})))
 
-// spent reports whether the row says nothing but that there is no object, nor a delete marker.
-func (o objectRow) spent() bool { return !o.Winner.kept() && !o.Winner.Pending }
+// isTombstone reports whether the row records only an absence: no object, no delete marker and no pending
+// change.
+func (o objectRow) isTombstone() bool { return !o.Winner.isListable() && !o.Winner.Pending }
 
 func compareIDs(a, b VersionID) int { return bytes.Compare(a[:], b[:]) }
 
-// project keeps what a listing shows.
-func (o objectRow) project() objectRow {
+// projectForListing returns the row with only the fields that listings need.
+func (o objectRow) projectForListing() objectRow {
 	v := o.Winner
 	return objectRow{Winner: version{ID: v.ID, Stamp: v.Stamp, State: v.State, Size: v.Size, ETag: v.ETag,
-		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Kept: v.Kept,
-		Guarded: v.Guarded, Pending: v.Pending}}
+		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Versioning: v.Versioning,
+		LockChanged: v.LockChanged, Pending: v.Pending}}
 }
 
-// listed are the fields that project keeps.
-var listed = []replica.Field{{Key: 1, In: []replica.Field{
+// listingFields are the CBOR keys of the fields that projectForListing keeps.
+var listingFields = []replica.Field{{Key: 1, In: []replica.Field{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
 	{Key: 23}, {Key: 25},
 }}}
 
-// summary is project and exists on an encoded row.
-func summary(dst, row []byte) (projected []byte, live bool, err error) {
-	dst, err = replica.Pick(dst, row, listed)
-	return dst, state(replica.PickUint(row, 1, 3)) == complete, err
+// objectSummary applies projectForListing to an encoded row without decoding it, and reports whether the
+// object exists.
+func objectSummary(dst, row []byte) (projected []byte, live bool, err error) {
+	dst, err = replica.Pick(dst, row, listingFields)
+	return dst, versionState(replica.PickUint(row, 1, 3)) == stateComplete, err
 }
 
-// usageOfObject is the usage of an encoded object row: one object, and its size unless a version has that.
-// The row is charged unless it is a tombstone.
+// usageOfObject returns the usage of an encoded object row: one object, plus its size unless a version row
+// counts that. Every row except a tombstone is charged as metadata.
 func usageOfObject(sort, row []byte) (u merkle.Usage) {
 	versioned := bucket.Versioning(replica.PickUint(row, 1, 20)) != bucket.Unversioned
-	switch s := state(replica.PickUint(row, 1, 3)); {
-	case s == complete && !versioned:
+	switch s := versionState(replica.PickUint(row, 1, 3)); {
+	case s == stateComplete && !versioned:
 		u = merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
-	case s == complete:
+	case s == stateComplete:
 		u.Count = 1
-	case s != marker || !versioned:
+	case s != stateMarker || !versioned:
 		return u
 	}
 	u.Metadata = replica.RowCharge(len(sort), len(row))
 	return u
 }
 
-// usageOfVersion is the usage of an encoded version row: one version, and its size.
+// usageOfVersion returns the usage of an encoded version row: one version and its size.
 func usageOfVersion(sort, row []byte) (u merkle.Usage) {
 	charge := replica.RowCharge(len(sort), len(row))
-	switch state(replica.PickUint(row, 1, 3)) {
-	case complete:
+	switch versionState(replica.PickUint(row, 1, 3)) {
+	case stateComplete:
 		return merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4)), Metadata: charge}
-	case marker:
+	case stateMarker:
 		return merkle.Usage{Count: 1, Metadata: charge}
 	}
 	return u
 }
 
-// contentRow is the bytes of a small object, or one segment of an owner's block list.
+// contentRow holds either the inline payload of a small object or one segment of an owner's block list.
 type contentRow struct {
 	Data   []byte `cbor:"1,keyasint,omitempty"`
 	Hashes []byte `cbor:"2,keyasint,omitempty"`
-	// Began is when the upload began, if the segment is stored before the row that will name its owner.
+	// Began is when the upload began. It is set only if the segment is stored ahead of the row that will
+	// reference its owner.
 	Began hlc.Stamp `cbor:"3,keyasint,omitempty"`
 }
 
-// Join implements crdt.Lattice: bytes never change, and a segment only grows, at its end.
+// Join implements crdt.Lattice. A payload is immutable and a segment is append-only, so the longer row wins.
 func (c contentRow) Join(o contentRow) contentRow {
 	if cmp.Or(cmp.Compare(len(c.Hashes), len(o.Hashes)), bytes.Compare(c.Hashes, o.Hashes),
 		bytes.Compare(c.Data, o.Data)) < 0 {
@@ -294,19 +306,19 @@ func (c contentRow) Join(o contentRow) contentRow {
 	return c
 }
 
-// contentSort is the sort key of a segment of an owner's content. It begins with the key of the object. So
-// everything that is here of a key is found, whatever became of its row.
+// contentSort returns the sort key of a segment of an owner's content. It begins with the object key, so that
+// all local content of a key can be found even if the object row is lost.
 func contentSort(key []byte, owner block.Owner, segment int) []byte {
 	return binary.BigEndian.AppendUint32(garbageSort(key, owner), uint32(segment))
 }
 
-// ownerOf takes the owner out of the sort key of a segment; ok is false if it is none.
+// ownerOf extracts the owner from the sort key of a content row; ok is false if the key is malformed.
 func ownerOf(sort []byte) (owner block.Owner, ok bool) {
 	_, id, ok := splitGarbage(sort[:max(0, len(sort)-4)])
 	return id, ok
 }
 
-// Rows are the registered tables of this package.
+// Rows holds the tables of this package, as registered by RegisterTables.
 type Rows struct {
 	objects    *replica.Table[objectRow]
 	garbage    *replica.Table[garbageRow]
@@ -315,10 +327,11 @@ type Rows struct {
 	versions   *replica.Table[objectRow]
 	changes    *replica.Table[changeRow]
 	writeLocks *bucket.Rows
-	// freed is told of the owners whose content went here. Set by New, before any row is merged.
-	freed func(bucket.BucketID, block.Owner, []byte)
-	// now reads this node's clocks. Set by New, too.
-	now func() moment
+	// onFreed is called for each owner whose content this node has dropped. New sets it before any row is
+	// merged.
+	onFreed func(bucket.BucketID, block.Owner, []byte)
+	// readClocks reads this node's wall and compliance clocks. New sets it.
+	readClocks func() clockReading
 }
 
 // pkLen is the length of the partition key of all tables of this package:
@@ -334,8 +347,8 @@ func pkOf(b bucket.BucketID) []byte { return append(b[:], 0, 0) }
 // bucketOf returns the bucket that a partition key belongs to.
 func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket.BucketID{})]) }
 
-// RegisterTables adds this package's tables to a node's registry. A write into a bucket is checked against
-// the bucket's write lock.
+// RegisterTables adds this package's tables to a node's registry. Replicas check every write to a bucket
+// against that bucket's write lock in writeLocks.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 	rows := &Rows{writeLocks: writeLocks}
 	rows.garbage = replica.Register(r, replica.Def[garbageRow]{ID: replica.Garbage, Name: "garbage",
@@ -343,33 +356,33 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 		GCHooks: replica.GCHooks[garbageRow]{
 			Newest:    func(g garbageRow) hlc.Stamp { return g.At },
 			Tombstone: func(garbageRow) bool { return true },
-			Retain:    rows.garbageKept, OnCollect: rows.free,
+			Retain:    rows.retainGarbage, OnCollect: rows.freeGarbage,
 		},
 		TxHooks: replica.TxHooks[garbageRow]{
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *garbageRow) error {
-				return rows.leftOver(tx, []byte(keyOf(at.Sort)))
+				return rows.markKeyContent(tx, []byte(keyOf(at.Sort)))
 			},
 		},
 	})
 	rows.contents = replica.Register(r, replica.Def[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
-		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.wholeOf},
-		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.listedAhead, Verify: verifyContent},
+		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.findContentParent},
+		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
 	})
 	rows.uploads = replica.Register(r, replica.Def[uploadRow]{ID: replica.Upload, Name: "upload",
 		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: uploadRow.Join,
-		ListHooks: replica.ListHooks[uploadRow]{Live: uploadRow.open, Foldable: keyLen, Skip: skipParts},
-		PartHooks: replica.PartHooks[uploadRow]{Parts: rows.attemptParts},
+		ListHooks: replica.ListHooks[uploadRow]{Live: uploadRow.isOpen, Foldable: escapedKeyLen, Skip: skipParts},
+		PartHooks: replica.PartHooks[uploadRow]{Parts: rows.forEachAttemptSegment},
 		GCHooks: replica.GCHooks[uploadRow]{
-			Newest:    uploadRow.newest,
-			Tombstone: func(u uploadRow) bool { return !u.open() },
-			Retain:    rows.uploadKept, OnCollect: rows.attemptGone,
+			Newest:    uploadRow.newestStamp,
+			Tombstone: func(u uploadRow) bool { return !u.isOpen() },
+			Retain:    rows.retainUpload, OnCollect: rows.onAttemptCollect,
 		},
 		TxHooks: replica.TxHooks[uploadRow]{
 			Validate: rows.admitUpload,
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *uploadRow) error {
-				return rows.leftOver(tx, []byte(keyOf(at.Sort)))
+				return rows.markKeyContent(tx, []byte(keyOf(at.Sort)))
 			},
 		},
 		SpaceHooks: replica.SpaceHooks[uploadRow]{Usage: usageOfUpload},
@@ -387,26 +400,26 @@ func (r *Rows) registerObjects(to *replica.Registry) {
 		VoteHooks: replica.VoteHooks[objectRow]{
 			Head:    func(o objectRow) replica.Head { return o.Winner.head() },
 			Decided: func(o objectRow) replica.Ballot { return o.Decided },
-			Decide:  objectRow.decide,
+			Decide:  objectRow.withDecided,
 			Lasted:  func(o objectRow) replica.Position { return o.Lasted },
 		},
 		ListHooks: replica.ListHooks[objectRow]{
 			Live:    func(o objectRow) bool { return o.Winner.exists() },
-			Project: objectRow.project, Summary: summary,
+			Project: objectRow.projectForListing, Summary: objectSummary,
 		},
 		PartHooks: replica.PartHooks[objectRow]{
 			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
-				return r.contentOf(reader, at.Sort, o.Winner, f)
+				return r.forEachContentRow(reader, at.Sort, o.Winner, f)
 			},
 		},
 		GCHooks: replica.GCHooks[objectRow]{
-			Newest: objectRow.newest, Oldest: objectRow.oldest, Tombstone: objectRow.spent,
-			OnCollect: r.yielded,
+			Newest: objectRow.newestStamp, Oldest: objectRow.oldestStamp, Tombstone: objectRow.isTombstone,
+			OnCollect: r.onObjectCollect,
 		},
 		TxHooks: replica.TxHooks[objectRow]{
-			Validate: r.admitObject, OnMerge: r.supersede,
+			Validate: r.admitObject, OnMerge: r.onObjectMerge,
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
-				return r.leftOver(tx, at.Sort)
+				return r.markKeyContent(tx, at.Sort)
 			},
 			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 				return r.verifyObject(reader, at.Sort, o)
@@ -416,8 +429,9 @@ func (r *Rows) registerObjects(to *replica.Registry) {
 	})
 }
 
-// contentOf calls f for the content rows of a version that are here.
-func (r *Rows) contentOf(reader *replica.Reader, key []byte, v version, f func(replica.Row)) (whole bool,
+// forEachContentRow calls f for each local content row of a version, and reports whether all of them are
+// present.
+func (r *Rows) forEachContentRow(reader *replica.Reader, key []byte, v version, f func(replica.Row)) (whole bool,
 	err error) {
 	if !v.exists() || v.Size == 0 && !v.Inline {
 		return true, nil
@@ -430,8 +444,8 @@ func (r *Rows) contentOf(reader *replica.Reader, key []byte, v version, f func(r
 		return ok, err
 	}
 	whole = true
-	for _, p := range v.parts() {
-		ok, err := r.listParts(reader, key, p.Owner, blocksOf(p.Size, v.blockSize(p)), f)
+	for _, p := range v.partList() {
+		ok, err := r.forEachSegment(reader, key, p.Owner, blockCount(p.Size, v.blockSize(p)), f)
 		if err != nil {
 			return false, err
 		}
@@ -440,8 +454,9 @@ func (r *Rows) contentOf(reader *replica.Reader, key []byte, v version, f func(r
 	return whole, nil
 }
 
-// wholeOf is the row that needs a content row: that of the object, of a version, or of an attempt at a part.
-func (r *Rows) wholeOf(reader *replica.Reader, part replica.Address) (id replica.ID, sort []byte, needed bool,
+// findContentParent returns the object, version or part attempt row that references a content row; needed is
+// false if there is none.
+func (r *Rows) findContentParent(reader *replica.Reader, part replica.Address) (id replica.ID, sort []byte, needed bool,
 	err error) {
 	owner, ok := ownerOf(part.Sort)
 	if !ok {
@@ -452,14 +467,14 @@ func (r *Rows) wholeOf(reader *replica.Reader, part replica.Address) (id replica
 	if err != nil {
 		return 0, nil, false, err
 	}
-	if o.Winner.exists() && o.Winner.names(owner) {
+	if o.Winner.exists() && o.Winner.hasOwner(owner) {
 		return replica.Object, sort, true, nil
 	}
-	of, err := r.versionWith(reader, sort, owner)
+	of, err := r.findVersionByOwner(reader, sort, owner)
 	if of != nil || err != nil {
 		return replica.Version, of, of != nil, err
 	}
-	for by, attempt := range r.attempts(reader, sort) {
+	for by, attempt := range r.partAttempts(reader, sort) {
 		if by == owner {
 			return replica.Upload, attempt, true, nil
 		}
@@ -467,18 +482,20 @@ func (r *Rows) wholeOf(reader *replica.Reader, part replica.Address) (id replica
 	return 0, nil, false, nil
 }
 
-// attemptParts are the block lists of an attempt at a part of an upload.
-func (r *Rows) attemptParts(reader *replica.Reader, at replica.Address, u uploadRow,
+// forEachAttemptSegment calls f for each local block list segment of a part attempt, and reports whether the
+// list is complete.
+func (r *Rows) forEachAttemptSegment(reader *replica.Reader, at replica.Address, u uploadRow,
 	f func(replica.Row)) (whole bool, err error) {
-	if u.Part == nil || len(at.Sort) < partTail {
+	if u.Part == nil || len(at.Sort) < partSuffixLen {
 		return true, nil
 	}
-	_, owner := attemptOf(at.Sort)
-	return r.listParts(reader, []byte(keyOf(at.Sort)), owner, blocksOf(u.Part.Size, u.Part.BlockSize), f)
+	_, owner := splitPartSort(at.Sort)
+	return r.forEachSegment(reader, []byte(keyOf(at.Sort)), owner, blockCount(u.Part.Size, u.Part.BlockSize), f)
 }
 
-// listParts are the segments of an owner's block list, of so many blocks.
-func (r *Rows) listParts(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
+// forEachSegment calls f for each local segment of an owner's block list, and reports whether all blocks are
+// listed.
+func (r *Rows) forEachSegment(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
 	f func(replica.Row)) (whole bool, err error) {
 	whole = true
 	for first := 0; first < blocks; first += segmentBlocks {
@@ -494,8 +511,8 @@ func (r *Rows) listParts(reader *replica.Reader, key []byte, owner block.Owner, 
 	return whole, nil
 }
 
-// blocksOf is how many blocks so many bytes are cut into.
-func blocksOf(size, blockSize int64) int {
+// blockCount returns the number of blocks needed for size bytes.
+func blockCount(size, blockSize int64) int {
 	if blockSize <= 0 {
 		return 0
 	}

@@ -25,15 +25,15 @@ func genVersion(t *rapid.T) version {
 	if v.Stamp == 0 {
 		return version{}
 	}
-	switch v.State = complete; (int(v.ID[0]) + int(v.Stamp)) % 3 {
+	switch v.State = stateComplete; (int(v.ID[0]) + int(v.Stamp)) % 3 {
 	case 0:
-		v.State = marker
+		v.State = stateMarker
 	case 1:
 		v.Inline, v.Size, v.ETag = true, int64(v.ID[0]), newETag("e")
 	default:
 		v.Size, v.BlockSize = 3, 2
 		v.Headers, v.Class = []Header{{"Content-Type", "text/plain"}}, "GLACIER"
-		v.Parts = []part{{Number: 1, Owner: block.Owner{v.ID[0], 1}, Size: 3}}
+		v.Parts = []objectPart{{Number: 1, Owner: block.Owner{v.ID[0], 1}, Size: 3}}
 	}
 	return v
 }
@@ -50,7 +50,7 @@ func TestObjectLaws(t *testing.T) { crdttest.Laws(t, genObject()) }
 func TestGarbageLaws(t *testing.T) {
 	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) garbageRow {
 		g := garbageRow{At: hlc.Stamp(rapid.IntRange(0, 3).Draw(t, "at")),
-			Loose: rapid.Bool().Draw(t, "loose")}
+			Unreferenced: rapid.Bool().Draw(t, "loose")}
 		var owners [][]byte
 		for range rapid.IntRange(1, 3).Draw(t, "owners") {
 			id := genID(t)
@@ -67,7 +67,7 @@ func TestContentLaws(t *testing.T) {
 	}))
 }
 
-// TestETag: a row keeps every ETag as it was. That of S3 takes half the bytes.
+// TestETag: every ETag survives encoding, and an S3 ETag takes half as many bytes.
 func TestETag(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringMatching(`[0-9a-fA-F]{0,600}(-[0-9]{1,5})?.?`).Draw(t, "text")
@@ -99,7 +99,7 @@ func genUpload(t *rapid.T) uploadRow {
 	u.State = uploadState(rapid.IntRange(0, 2).Draw(t, "state"))
 	if u.State == uploadCompleted {
 		v := genVersion(t)
-		u.Done, u.Try = &v, uint64(rapid.IntRange(1, 3).Draw(t, "try"))
+		u.Completion, u.CompletionNonce = &v, uint64(rapid.IntRange(1, 3).Draw(t, "try"))
 	}
 	return u
 }
@@ -121,7 +121,7 @@ func TestPartLaws(t *testing.T) {
 func TestProjectCommutes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := genObject().Draw(t, "a"), genObject().Draw(t, "b")
-		early, late := a.project().Join(b.project()), a.Join(b).project()
+		early, late := a.projectForListing().Join(b.projectForListing()), a.Join(b).projectForListing()
 		x, err := codec.Marshal(early)
 		y, err2 := codec.Marshal(late)
 		if err != nil || err2 != nil || !bytes.Equal(x, y) {
@@ -130,27 +130,27 @@ func TestProjectCommutes(t *testing.T) {
 	})
 }
 
-// TestGlance: a listing may project without decoding.
-func TestGlance(t *testing.T) {
+// TestSummaryMatchesProjection: a listing may project without decoding.
+func TestSummaryMatchesProjection(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		row := genObject().Draw(t, "row")
 		raw, err := codec.Marshal(row)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := codec.Marshal(row.project())
+		want, err := codec.Marshal(row.projectForListing())
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, live, err := summary([]byte("before"), raw)
+		got, live, err := objectSummary([]byte("before"), raw)
 		if err != nil || live != row.Winner.exists() || string(got) != "before"+string(want) {
 			t.Fatalf("%+v: live %v, %v\n%x\n%x", row, live, err, got, want)
 		}
 	})
 }
 
-// TestEntryOf: the entry of an encoded row is that of the decoded one. A row that is cut short is an error.
-func TestEntryOf(t *testing.T) {
+// TestDecodeEntry: decodeEntry agrees with a full decode, and rejects a truncated row.
+func TestDecodeEntry(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := genVersion(t)
 		v.Stamp, v.Size = hlc.Stamp(rapid.Uint64().Draw(t, "at")), rapid.Int64Min(0).Draw(t, "size")
@@ -159,37 +159,38 @@ func TestEntryOf(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := entryOf("k", raw); err != nil || got != v.entry("k") {
-			t.Fatalf("%+v, %v; want %+v", got, err, v.entry("k"))
+		if got, err := decodeEntry("k", raw); err != nil || got != v.listEntry("k") {
+			t.Fatalf("%+v, %v; want %+v", got, err, v.listEntry("k"))
 		}
-		if got, err := entryOf("k", raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
+		if got, err := decodeEntry("k", raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
 			t.Fatalf("a part of a row gave %+v", got)
 		}
 	})
 }
 
 func goldenRows() map[string]any {
-	v := version{ID: VersionID{1, 2}, Stamp: 1 << 40, State: complete, Size: 70_000,
+	v := version{ID: VersionID{1, 2}, Stamp: 1 << 40, State: stateComplete, Size: 70_000,
 		ETag:      newETag("d41d8c-2"),
 		Headers:   []Header{{"Content-Type", "text/plain"}, {"x-amz-meta-a", "b"}},
 		Checksums: []Checksum{{"CRC32C", "AAAAAA==", "FULL_OBJECT"}}, BlockSize: 1 << 20}
 	multi := v
 	multi.Multipart, multi.Upload = true, bytes.Repeat([]byte{5}, 16)
-	multi.Parts = []part{{1, block.Owner{9}, 50_000, 0, ""}, {7, block.Owner{8}, 20_000, 4096, "AAAAAA=="}}
+	multi.Parts = []objectPart{{1, block.Owner{9}, 50_000, 0, ""}, {7, block.Owner{8}, 20_000, 4096, "AAAAAA=="}}
 	return map[string]any{
 		"object": objectRow{Winner: v},
-		"object-inline": objectRow{Winner: version{ID: VersionID{6}, Stamp: 9, State: complete, Size: 3,
+		"object-inline": objectRow{Winner: version{ID: VersionID{6}, Stamp: 9, State: stateComplete, Size: 3,
 			Inline: true, Class: "GLACIER"}},
-		"object-marker":    objectRow{Winner: version{ID: VersionID{7}, Stamp: 10, State: marker}},
+		"object-marker":    objectRow{Winner: version{ID: VersionID{7}, Stamp: 10, State: stateMarker}},
 		"object-multipart": objectRow{Winner: multi},
 		"garbage":          garbageRow{At: 7, Owners: bytes.Repeat([]byte{3}, 2*ownerLen), Size: 70_000},
-		"garbage-loose":    garbageRow{At: 8, Owners: bytes.Repeat([]byte{4}, ownerLen), Loose: true},
+		"garbage-loose":    garbageRow{At: 8, Owners: bytes.Repeat([]byte{4}, ownerLen), Unreferenced: true},
 		"content-bytes":    contentRow{Data: []byte("abc")},
 		"content-blocks":   contentRow{Hashes: bytes.Repeat([]byte{0xcd}, 2*hashLen)},
 		"content-ahead":    contentRow{Hashes: bytes.Repeat([]byte{0xcd}, hashLen), Began: 6},
 		"upload":           uploadRow{Created: 5, Headers: v.Headers, Algo: "CRC32", Type: "COMPOSITE"},
-		"upload-completed": uploadRow{Created: 5, State: uploadCompleted, Ended: 6, Done: &multi, Try: 11},
-		"upload-aborted":   uploadRow{State: uploadAborted, Ended: 6},
+		"upload-completed": uploadRow{Created: 5, State: uploadCompleted, Ended: 6, Completion: &multi,
+			CompletionNonce: 11},
+		"upload-aborted": uploadRow{State: uploadAborted, Ended: 6},
 		"upload-part": uploadRow{Part: &partRow{Stamp: 6, Size: 5 << 20, ETag: newETag("e"),
 			Checksums: v.Checksums,
 			BlockSize: 1 << 20}},

@@ -42,9 +42,9 @@ func (c *slowLine) Write(p []byte) (int, error) {
 	return c.got.Write(p)
 }
 
-// TestSlowClients: slow clients, many more than there are buffers, hold up neither a quick one nor each
-// other. All read and write the right bytes. On a node whose own disk is full, so that there is no room to
-// spool, downloads go on in memory, and uploads by turns.
+// TestSlowClients: slow clients that far outnumber the buffers delay neither a fast client nor each other,
+// and all transfer the correct bytes. On a node whose disk is too full to spool, downloads continue in memory
+// and uploads take turns.
 func TestSlowClients(t *testing.T) {
 	const size, usedMax = 48 * kib, 32
 	data := content(3, size)
@@ -104,9 +104,9 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// TestSlowClientsOfOne: on a full disk, slow downloads of one address take all the memory. Other clients get
-// some within seconds, since the slow ones make room, one for each that waits.
-func TestSlowClientsOfOne(t *testing.T) {
+// TestSlowClientCannotMonopolizeMemory: on a full disk, slow downloads from one address hold all buffers.
+// Other clients obtain buffers within seconds, because one slow download yields for each waiter.
+func TestSlowClientCannotMonopolizeMemory(t *testing.T) {
 	const size, slow, quick = 100 * kib, 100, 5
 	data := content(3, size)
 	c := newTestCluster(t, 5, 0)
@@ -119,7 +119,7 @@ func TestSlowClientsOfOne(t *testing.T) {
 	g := rt.NewGroup(n.Env, n.Env.Background())
 	for range slow {
 		g.Go("slow client", func(ctx context.Context) error {
-			ctx = limit.With(ctx, limit.Client{Address: "192.0.2.1"})
+			ctx = limit.WithClient(ctx, limit.Client{Address: "192.0.2.1"})
 			err := download(ctx, n.store, &slowLine{testBody: newBody(data), env: n.Env}, data)
 			if errors.Is(err, rpc.ErrOverloaded) {
 				ended++
@@ -134,7 +134,7 @@ func TestSlowClientsOfOne(t *testing.T) {
 	before, began := ended, c.Sched.Now()
 	for i := range quick {
 		n.must(func(ctx context.Context, s *Store) error {
-			_, err := get(limit.With(ctx, limit.Client{Address: fmt.Sprint("198.51.100.", i)}), s, "src")
+			_, err := get(limit.WithClient(ctx, limit.Client{Address: fmt.Sprint("198.51.100.", i)}), s, "src")
 			return err
 		})
 	}

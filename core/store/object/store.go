@@ -24,17 +24,19 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Topology is what objects need to know of the cluster.
+// Topology is the view of the cluster that the object store needs: replica placement, node proximity and the
+// compliance clock.
 type Topology interface {
 	View(layout.Prefix) (migration.View, error)
 	Describe(rt.NodeID) string
 	Nearest([]rt.NodeID) []rt.NodeID
-	// RetentionTime reads the compliance clock, and RetentionEnd tells what it will show at a date.
+	// RetentionTime reads the compliance clock. RetentionEnd predicts its value at a given date.
 	RetentionTime() time.Duration
 	RetentionEnd(time.Time) (time.Duration, error)
 }
 
-// Config is what a node's object store is made of. All fields are needed but for the last one.
+// Config holds the dependencies and settings of a Store. All fields are required unless they document a zero
+// value; LifecycleDay is optional.
 type Config struct {
 	Env      rt.Env
 	Tables   *table.Tables
@@ -43,16 +45,16 @@ type Config struct {
 	Clock    *hlc.Clock
 	Topology Topology
 	Endpoint *rpc.Endpoint
-	Group    *rt.Group // of the node
+	Group    *rt.Group // the node's task group, which runs background work
 	Jobs     *job.Registry
-	// BlockSize is the size of the blocks that new objects are cut into, in bytes, at most block.SizeMax; 0
-	// means that.
+	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
-	// LifecycleDay is the day that lifecycle rules count in.
+	// LifecycleDay is the length of a day in lifecycle rules.
 	LifecycleDay lifecycle.Day
 }
 
-// Store is one node's way to the objects of the cluster. Safe for concurrent use.
+// Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
+// bucket and block, and serves other coordinators as a replica. It is safe for concurrent use.
 type Store struct {
 	env    rt.Env
 	tables *table.Tables
@@ -65,34 +67,35 @@ type Store struct {
 	topology Topology
 	endpoint *rpc.Endpoint
 	gc       table.GC
-	releases *releases
-	lookUps  *lookUps
+	releases *releaseQueue
+	orphans  *orphanScanner
 	versions *versionJob
 
 	blockSize    int64
 	lifecycleDay lifecycle.Day
 }
 
-// copiesMax is how many copies pass content through a node at once. They hold memory for reading while they
-// wait for memory for writing, and the other way round; being few, they cannot use up either.
+// copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
+// buffers while waiting for write buffers and vice versa, so the limit keeps copies from exhausting either
+// pool.
 const copiesMax = 8
 
-// New returns a node's object store and registers what its replicas answer.
+// New returns a node's object store and registers its RPC and fetch handlers.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
-		copies: limit.NewSemaphore(c.Env, copiesMax).Sparing(1), blockSize: c.BlockSize,
+		copies: limit.NewSemaphore(c.Env, copiesMax).WithReserve(1), blockSize: c.BlockSize,
 		lifecycleDay: c.LifecycleDay}
 	if s.blockSize == 0 {
 		s.blockSize = block.SizeMax
 	}
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
-	s.releases, s.lookUps = newReleases(s, c.Jobs), newLookUps(s, c.Jobs)
+	s.releases, s.orphans = newReleaseQueue(s, c.Jobs), newOrphanScanner(s, c.Jobs)
 	s.versions = newVersionJob(s, c.Jobs)
-	s.rows.freed = s.releases.add
-	s.rows.now = s.now
+	s.rows.onFreed = s.releases.add
+	s.rows.readClocks = s.readClocks
 	rpc.Handle(c.Endpoint, methodLookUp, s.handleLookUp)
-	rpc.Handle(c.Endpoint, methodExpiring, s.handleExpiring)
+	rpc.Handle(c.Endpoint, methodPreviewExpiration, s.handlePreviewExpiration)
 	c.Tables.RegisterFetch(fetchObject, s.fetchObject)
 	c.Tables.RegisterFetch(fetchVersion, s.fetchVersion)
 	c.Tables.RegisterFetch(fetchSegment, s.fetchSegment)
@@ -100,25 +103,24 @@ func New(c Config) *Store {
 	c.Tables.RegisterFetch(fetchParts, s.fetchParts)
 	c.Tables.PruneFetch(fetchObject, func(f *table.Fetched) { s.pruneContent(f, s.rows.objects) })
 	c.Tables.PruneFetch(fetchVersion, func(f *table.Fetched) { s.pruneContent(f, s.rows.versions) })
-	// A block list must not come to a replica without what owns it, which might be gone there.
+	// Never read-repair a block list on its own: the row that references it may already be collected on that
+	// replica.
 	c.Tables.PruneFetch(fetchSegment, func(f *table.Fetched) {
 		table.Prune(f, s.rows.contents, func([]byte) bool { return false })
 	})
 	return s
 }
 
-// Start begins the background work: freeing space, and finishing changes of versions.
+// Start launches the background jobs that reclaim space and finish interrupted version changes.
 func (s *Store) Start() {
-	s.releases.job.Start(s.group, s.releases.step)
-	s.versions.job.StartEvery(s.group, s.versions.pause, s.versions.pass)
+	s.releases.job.Start(s.group, s.releases.releaseNext)
+	s.versions.job.StartEvery(s.group, s.versions.nextInterval, s.versions.runPass)
 	if s.gc.WriteMax > 0 {
-		s.lookUps.job.StartEvery(s.group, s.around(2*s.gc.ReadMax), s.lookUps.pass)
+		s.orphans.job.StartEvery(s.group, s.jitteredInterval(2*s.gc.ReadMax), s.orphans.runPass)
 	}
 }
 
-// CheckKey says whether k may name an object.
-//
-// Errors: ErrBadKey.
+// CheckKey returns an error wrapping ErrBadKey unless k is 1 to KeyMax bytes of valid UTF-8.
 func CheckKey(k Key) error {
 	if len(k) == 0 || len(k) > KeyMax {
 		return fmt.Errorf("object key of %d bytes: %w: want 1 to %d", len(k), ErrBadKey, KeyMax)
@@ -138,45 +140,46 @@ func (s *Store) newID() (id [16]byte) {
 	return id
 }
 
-// commit writes a version of an object, with rows that belong to it, as one row batch: the last step of every
+// commitVersion writes a version and its accompanying rows in one batch. It is the final step of every object
 // write.
-func (s *Store) commit(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	ahead *table.Speculative) (Info, error) {
-	info, err := s.commitWith(ctx, w, v, with, ahead,
+func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, with []replica.Row,
+	speculative *table.Speculative) (Info, error) {
+	info, err := s.commitWithRows(ctx, w, v, with, speculative,
 		func(version) ([]replica.Row, error) { return nil, nil })
-	return info, doubted("object "+quote(w.key), err)
+	return info, asUnknownOutcome("object "+quoteKey(w.key), err)
 }
 
-// commitWith is commit with rows that depend on the stamped version.
-func (s *Store) commitWith(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (info Info, err error) {
-	v.Class = class(v.Headers)
-	if v.Lock, err = s.lockOf(v.Lock, w.Lock); err != nil {
+// commitWithRows is like commitVersion, but adds the rows that extraRows derives from the timestamped
+// version.
+func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
+	speculative *table.Speculative, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
+	v.Class = classHeader(v.Headers)
+	if v.Lock, err = s.resolveLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err
 	}
-	if v.tried == nil {
-		v.tried = &restamped{}
+	if v.stampHistory == nil {
+		v.stampHistory = &stampHistory{}
 	}
-	err = planned(w.versioning, w.Condition.IsSet(), func(as bucket.Versioning) (err error) {
+	err = retryOnVersioningChange(w.versioning, w.Condition.IsSet(), func(versioning bucket.Versioning) (err error) {
 		if v.Lock != (Lock{}) {
-			as = bucket.Versioned // without a row of its own, the next write would replace it
+			versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
 		}
-		v.Kept = as
-		info, err = s.commitAs(ctx, w, v, with, ahead, also)
+		v.Versioning = versioning
+		info, err = s.commitWithVersioning(ctx, w, v, with, speculative, extraRows)
 		return err
 	})
 	return info, err
 }
 
-// commitAs is commitWith for a versioning of the bucket.
-func (s *Store) commitAs(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	ahead *table.Speculative, also func(version) ([]replica.Row, error)) (Info, error) {
+// commitWithVersioning makes one commit attempt under the versioning state in v.Versioning.
+func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v version, with []replica.Row,
+	speculative *table.Speculative, extraRows func(version) ([]replica.Row, error)) (Info, error) {
 	b, k := w.bucket, w.key
 	rows := func(stamped version, state func(Key, version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
 			stamped.Checksums = nil
 		}
-		rows, err := also(stamped)
+		rows, err := extraRows(stamped)
 		if err != nil {
 			return nil, err
 		}
@@ -184,33 +187,33 @@ func (s *Store) commitAs(ctx context.Context, w objectWrite, v version, with []r
 		return append(rows, last...), err
 	}
 	if w.Condition.IsSet() {
-		if ahead != nil { // a proposal may be decided at once
-			if _, err := ahead.Ready.Get(ctx); err != nil {
+		if speculative != nil { // a proposal may be decided immediately, so the blocks must be durable first
+			if _, err := speculative.Ready.Get(ctx); err != nil {
 				return Info{}, err
 			}
 		}
 		written, err := s.writeIf(ctx, b, k, w.Condition, v, func(v version) ([]replica.Row, error) {
-			stamped, err := rows(v, s.rowsOf)
+			stamped, err := rows(v, s.buildRows)
 			return append(slices.Clone(with), stamped...), err
 		})
-		v.ID, v.Stamp, v.Chain, v.Kept = written.ID, written.Stamp, written.Chain, written.Kept
-		return v.info(k), err
+		v.ID, v.Stamp, v.Chain, v.Versioning = written.ID, written.Stamp, written.Chain, written.Versioning
+		return v.objectInfo(k), err
 	}
-	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(k), PK: pkOf(b),
-		Began: v.Began, Speculative: ahead,
+	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
+		Began: v.Began, Speculative: speculative,
 		Items: []table.Item{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-			return rows(v.at(replica.Head{Stamp: stamp}), func(k Key, v version) ([]replica.Row, error) {
-				return v.tried.rows(s, k, v)
+			return rows(v.withHead(replica.Head{Stamp: stamp}), func(k Key, v version) ([]replica.Row, error) {
+				return v.stampHistory.buildAttemptRows(s, k, v)
 			})
 		}}}})
-	return v.at(replica.Head{Stamp: stamp}).info(k), err
+	return v.withHead(replica.Head{Stamp: stamp}).objectInfo(k), err
 }
 
-// doubted is the error of a commit that some replicas refused because it came too late, or because the
-// bucket's versioning is changing: others may have it.
-func doubted(subject string, err error) error {
+// asUnknownOutcome reports an unknown outcome for a commit that some replicas refused because it was too late
+// or because the bucket's versioning is changing, since other replicas may have stored it.
+func asUnknownOutcome(subject string, err error) error {
 	var r *replica.Refusal
-	_, changing := bucket.PlannedAs(err)
+	_, changing := bucket.RequiredVersioning(err)
 	if errors.As(err, &r) && (r.Code == replica.RefusedLate || changing) {
 		return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
 			Causes: []quorum.Cause{{Node: "a replica", Err: r}}}
@@ -218,20 +221,20 @@ func doubted(subject string, err error) error {
 	return err
 }
 
-// save writes unvoted rows of a bucket as one batch.
-func (s *Store) save(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
+// saveRows writes rows of a bucket to a write quorum in one batch, without a vote on their timestamp.
+func (s *Store) saveRows(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: subject, PK: pkOf(b),
 		Items: []table.Item{{With: rows}}})
 	return err
 }
 
-// saveList writes a segment of a block list before the row that will name its owner.
-func (s *Store) saveList(ctx context.Context, ref block.Ref, segment int, c contentRow) error {
+// saveSegment writes a block list segment ahead of the row that will reference its owner.
+func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c contentRow) error {
 	row, err := s.rows.contents.Row(contentSort([]byte(ref.Key), ref.Owner, segment), c)
 	if err != nil {
 		return err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "block list of " + quote(Key(ref.Key)),
+	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "block list of " + quoteKey(Key(ref.Key)),
 		PK: pkOf(ref.Bucket), Began: c.Began, Items: []table.Item{{With: []replica.Row{row}}}})
 	return err
 }

@@ -16,7 +16,7 @@ import (
 
 const kib = 1 << 10
 
-// TestSizes stores and reads objects around every boundary of the layout, at other nodes than the writer.
+// TestSizes stores objects around every size boundary and reads them from other nodes.
 func TestSizes(t *testing.T) {
 	c := newTestCluster(t, 1, 4*kib)
 	sizes := []int{0, 1, InlineMax - 1, InlineMax, InlineMax + 1, 40 * kib, 32 * 4 * kib, 32*4*kib + 1,
@@ -36,7 +36,7 @@ func TestSizes(t *testing.T) {
 	c.quiet()
 }
 
-// TestUnknownLength: without an announced size the same objects arise.
+// TestUnknownLength: a body without a declared length produces the same object.
 func TestUnknownLength(t *testing.T) {
 	c := newTestCluster(t, 2, 64*kib)
 	for _, n := range []int{0, 5, InlineMax, InlineMax + 1, 64 * kib, 128 * kib, 128*kib + 1} {
@@ -95,8 +95,8 @@ func TestSegments(t *testing.T) {
 	c.quiet()
 }
 
-// TestRefusedBody: what a body or its sums refuse is returned as it is, and nothing becomes visible (store
-// contract 1).
+// TestRefusedBody: an error from a body or its Sums is returned unchanged, and no object becomes visible
+// (store contract 1).
 func TestRefusedBody(t *testing.T) {
 	c := newTestCluster(t, 4, 4*kib)
 	broken := errors.New("broken")
@@ -167,7 +167,8 @@ func removeAll(ctx context.Context, s *Store, keys ...Key) (errs []error) {
 	return errs
 }
 
-// TestRemove: duplicates share their result, invalid keys fail alone, no keys are no panic.
+// TestRemove: duplicate keys share a result, invalid keys fail individually, and an empty request does not
+// panic.
 func TestRemove(t *testing.T) {
 	c := newTestCluster(t, 5, 0)
 	n := c.nodes[0]
@@ -206,7 +207,7 @@ func TestRemove(t *testing.T) {
 	c.lingering()
 }
 
-// TestClientHangsUp ends requests in the middle; memory comes back and nothing becomes visible half.
+// TestClientHangsUp cancels requests midway: memory is released and no partial object becomes visible.
 func TestClientHangsUp(t *testing.T) {
 	c := newTestCluster(t, 6, 4*kib)
 	n := c.nodes[0]
@@ -270,8 +271,8 @@ func (h *hangup) Sums() (Sums, error) { return Sums{}, nil }
 
 func (*hangup) SSEC() *ssec.Key { return nil }
 
-// TestDiskFaults: a damaged or missing copy is passed over, on dead and full disks a quorum is enough, and
-// without one the error says why.
+// TestDiskFaults: a corrupt or missing copy is skipped, a quorum suffices when disks are failed or full, and
+// without a quorum the error names the cause.
 func TestDiskFaults(t *testing.T) {
 	c := newTestCluster(t, 7, 0)
 	data := content(4, 100*kib)
@@ -311,8 +312,8 @@ func TestDiskFaults(t *testing.T) {
 	c.quiet()
 }
 
-// TestNoQuorum: a write that fails before its last batch certainly changed nothing, so its outcome is known;
-// that of a last batch that went out is not.
+// TestNoQuorum: a write that fails before its final batch is a definite failure; once that batch is sent, the
+// outcome is unknown.
 func TestNoQuorum(t *testing.T) {
 	c := newTestCluster(t, 8, 4*kib)
 	n := c.nodes[0]

@@ -72,7 +72,7 @@ var stories = []story{
 	{"two deletions of versions", "versions: a change ignores the current version", versionsDeleted},
 }
 
-// TestStories tells every story as the code is, and broken.
+// TestStories runs every story against both the correct code and its mutants.
 func TestStories(t *testing.T) {
 	for _, s := range stories {
 		for _, m := range sched.Variants(s.mutant) {
@@ -105,8 +105,8 @@ func replacedAtOne(c *testCluster) error {
 	data := content(1, 50*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	c.Run(time.Second)
-	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
-	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: complete,
+	newer := hlc.At(a.Env.Wall()).AddVersion(time.Hour)
+	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: stateComplete,
 		Size: 1, Inline: true}, []byte("y")))
 	c.Run(30 * time.Minute)
 	last.crash()
@@ -140,19 +140,19 @@ func (n *testNode) complete1(k Key, id UploadID) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
-		up, all, err := s.listed(ctx, testBucket, k, id, refs)
+		up, all, err := s.readListedParts(ctx, testBucket, k, id, refs)
 		if err != nil {
 			return err
 		}
-		v, _, err := assemble(all, CompleteOptions{Parts: refs, Size: -1})
+		v, _, err := assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
 		if err != nil {
 			return err
 		}
-		v.ID, v.ETag, v.Upload, up.Try = completedID(id, refs), newETag("whole"), id[:], 1
+		v.ID, v.ETag, v.Upload, up.CompletionNonce = completedID(id, refs), newETag("whole"), id[:], 1
 		if v.Stamp, err = s.clock.Now(ctx); err != nil {
 			return err
 		}
-		rows, err := s.doneRow(k, id, up, v)
+		rows, err := s.completedUploadRow(k, id, up, v)
 		if err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func abortAgainstCompletion(c *testCluster) error {
 	id := a.upload("k", data, 1)
 	last.complete1("k", id)
 	c.isolate(last)
-	a.must(func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, "k", id) })
+	a.must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, "k", id) })
 	c.heal()
 	return c.keeps(a, data)
 }
@@ -216,7 +216,7 @@ func replacedAfterItsUpload(c *testCluster) error {
 	replaced := time.Duration(0)
 	for b.rows().uploads > 0 { // there is no other upload
 		c.Run(time.Second)
-		if gc := b.gcState(); replaced == 0 && gc.Waiting > 0 {
+		if gc := b.gcState(); replaced == 0 && gc.PendingPurge > 0 {
 			c.Run(45 * time.Second)
 			a.must(func(ctx context.Context, s *Store) error {
 				_, err := put(ctx, s, "k", []byte("new"))
@@ -276,7 +276,7 @@ func partTwice(c *testCluster) error {
 
 // completeOne completes an upload of one part.
 func completeOne(ctx context.Context, s *Store, id UploadID) error {
-	_, err := s.Complete(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+	_, err := s.CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 		ETag: "etag"}}, Size: -1, Combine: combineNothing})
 	return err
 }
@@ -309,7 +309,7 @@ func lateCompletion(c *testCluster) error {
 	goOn, done := rt.NewFuture[struct{}](a.Env), false
 	var late error
 	a.Env.Go("slow completion", func() {
-		_, late = a.store.Complete(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
+		_, late = a.store.CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
 				_, err := goOn.Get(rt.Forever)
@@ -356,11 +356,11 @@ func lostUpload(c *testCluster) error {
 		c.Run(10 * time.Second)
 	}
 	b.comes(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
-		State: complete, Size: 5, BlockSize: 5}, nil))
+		State: stateComplete, Size: 5, BlockSize: 5}, nil))
 	return b.reads("k", []byte("old"))
 }
 
-// TestLateCommit: an upload that takes too long is refused. Nothing of it is ever seen, or left over.
+// TestLateCommit: an upload that exceeds the time limit is refused, never becomes visible and leaks no data.
 func TestLateCommit(t *testing.T) {
 	c := reclaimCluster(t, 32)
 	a, b := c.nodes[0], c.nodes[1]
@@ -395,8 +395,8 @@ func reading(ctx context.Context, s *Store, k Key, f func(io.Reader) error) erro
 	return f(r)
 }
 
-// TestReadEnds: a read that takes longer than it may ends with an error, since its blocks may go.
-func TestReadEnds(t *testing.T) {
+// TestReadTimesOut: a read that exceeds the time limit fails, since its blocks may be collected.
+func TestReadTimesOut(t *testing.T) {
 	c := newClusterOf(t, 35, 16*kib, flat(), quick())
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		if _, err := put(ctx, s, "k", content(1, 60*16*kib)); err != nil {
@@ -421,7 +421,7 @@ func TestReadEnds(t *testing.T) {
 	c.quiet()
 }
 
-// TestReplacedWhileRead: who began to read a version before it was replaced comes to its end.
+// TestReplacedWhileRead: a read that began before its version was overwritten still completes.
 func TestReplacedWhileRead(t *testing.T) {
 	c := reclaimCluster(t, 36)
 	a, data := c.nodes[0], content(1, 60*16*kib)
@@ -454,9 +454,9 @@ func TestReplacedWhileRead(t *testing.T) {
 	c.clean()
 }
 
-// TestReplacedWhileItsUploadIsOpen: an upload was completed at one replica, whose object spread. Then that
-// replica lost its store. So the upload is open, and its object was replaced. The parts stay, and can be
-// completed again.
+// TestReplacedWhileItsUploadIsOpen: one replica records a completion, propagates the object, and then loses
+// its store. The upload is therefore open although its object has been overwritten. The parts are kept, and
+// the upload can be completed again.
 func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	c := reclaimCluster(t, 38)
 	a, data := c.nodes[0], content(1, 50*kib)
@@ -464,11 +464,11 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	var v version
 	a.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
-		_, all, err := s.listed(ctx, testBucket, "k", id, refs)
+		_, all, err := s.readListedParts(ctx, testBucket, "k", id, refs)
 		if err != nil {
 			return err
 		}
-		v, _, err = assemble(all, CompleteOptions{Parts: refs, Size: -1})
+		v, _, err = assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
 		v.ID, v.Upload = completedID(id, refs), id[:]
 		return err
 	})
@@ -487,13 +487,13 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 			return err
 		}
 		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, Lock{})
-		return errors.Join(err, s.Abort(ctx, testBucket, "other", up))
+		return errors.Join(err, s.AbortUpload(ctx, testBucket, "other", up))
 	})
 	c.nodes[1].wants("k", data)
 }
 
-// TestOrphans: references that nothing explains go, of plain objects, copies and parts; those of what is
-// there, or may yet come, stay. Whoever comes late is refused.
+// TestOrphans: orphaned references of objects, copies and parts are released, while references of live
+// objects and running uploads are kept. A commit that arrives too late is refused.
 func TestOrphans(t *testing.T) {
 	c := reclaimCluster(t, 37)
 	a := c.nodes[0]
@@ -531,7 +531,7 @@ func TestOrphans(t *testing.T) {
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}
-		_, err = s.Complete(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.CompleteUpload(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})

@@ -40,16 +40,16 @@ func (n *testNode) merge(k Key, v version, data []byte) {
 	})
 }
 
-// TestSuperseded walks through every way in which one version replaces another at a replica (store contract
-// 3).
-func TestSuperseded(t *testing.T) {
+// TestOverwriteRecordsGarbage covers every way in which one version replaces another at a replica (store
+// contract 3).
+func TestOverwriteRecordsGarbage(t *testing.T) {
 	c := newTestCluster(t, 11, 0)
 	n := c.nodes[0]
 	small := func(id byte, stamp hlc.Stamp) version {
-		return version{ID: VersionID{id}, Stamp: stamp, State: complete, Size: 1, Inline: true}
+		return version{ID: VersionID{id}, Stamp: stamp, State: stateComplete, Size: 1, Inline: true}
 	}
 	large := func(id byte, stamp hlc.Stamp) version {
-		return version{ID: VersionID{id}, Stamp: stamp, State: complete, Size: 1, BlockSize: 1}
+		return version{ID: VersionID{id}, Stamp: stamp, State: stateComplete, Size: 1, BlockSize: 1}
 	}
 	for i, test := range []struct {
 		name     string
@@ -63,17 +63,17 @@ func TestSuperseded(t *testing.T) {
 		{"blocks by inline", []version{large(1, 1), small(2, 2)}, []byte{2}, []byte{1}},
 		{"blocks by blocks", []version{large(1, 1), large(2, 2)}, nil, []byte{1}},
 		{"blocks by a lower stamp", []version{large(1, 2), large(2, 1)}, nil, []byte{2}},
-		{"inline deleted", []version{small(1, 1), {ID: VersionID{2}, Stamp: 2, State: marker}}, nil, nil},
-		{"blocks deleted", []version{large(1, 1), {ID: VersionID{2}, Stamp: 2, State: marker}}, nil,
+		{"inline deleted", []version{small(1, 1), {ID: VersionID{2}, Stamp: 2, State: stateMarker}}, nil, nil},
+		{"blocks deleted", []version{large(1, 1), {ID: VersionID{2}, Stamp: 2, State: stateMarker}}, nil,
 			[]byte{1}},
-		{"inline under a marker", []version{{ID: VersionID{2}, Stamp: 2, State: marker}, small(1, 1)}, nil,
+		{"inline under a marker", []version{{ID: VersionID{2}, Stamp: 2, State: stateMarker}, small(1, 1)}, nil,
 			nil},
 		{"stamped again", []version{large(1, 1), large(1, 2)}, nil, nil},
 		{"inline stamped again", []version{small(1, 1), small(1, 2)}, []byte{1}, nil},
 		{"lost, then stamped again", []version{large(1, 1), large(2, 2), large(1, 3)}, nil, []byte{1, 2}},
 		{"inline lost, then stamped again", []version{small(1, 1), small(2, 2), small(1, 3)}, []byte{1}, nil},
 		{"the same again", []version{large(1, 1), large(2, 2), large(1, 1)}, nil, []byte{1}},
-		{"empty blocks", []version{{ID: VersionID{1}, Stamp: 1, State: complete, Multipart: true},
+		{"empty blocks", []version{{ID: VersionID{1}, Stamp: 1, State: stateComplete, Multipart: true},
 			small(2, 2)}, []byte{2}, nil},
 	} {
 		k, tag := Key(test.name), byte(i+1)
@@ -99,8 +99,8 @@ func TestSuperseded(t *testing.T) {
 	}
 }
 
-// TestReadRepair: reads bring a node that was down during writes up to date, object row and payload together.
-// Nobody is sent the payload of a version that lost.
+// TestReadRepair: reads bring a node that missed writes up to date, with object row and payload together. The
+// payload of a losing version is never sent.
 func TestReadRepair(t *testing.T) {
 	c := newTestCluster(t, 12, 0)
 	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -135,12 +135,12 @@ func TestReadRepair(t *testing.T) {
 func TestWinnerWithoutContent(t *testing.T) {
 	c := newTestCluster(t, 13, 0)
 	n := c.nodes[0]
-	n.merge("k", version{ID: VersionID{1}, Stamp: 5, State: complete, Size: 3, Inline: true}, nil)
+	n.merge("k", version{ID: VersionID{1}, Stamp: 5, State: stateComplete, Size: 3, Inline: true}, nil)
 	err := n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "k"); return err })
 	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, ErrNoSuchKey) {
 		t.Errorf("content that is nowhere: %v", err)
 	}
-	v := version{ID: VersionID{2}, Stamp: 6, State: complete, Size: 9, BlockSize: 9}
+	v := version{ID: VersionID{2}, Stamp: 6, State: stateComplete, Size: 9, BlockSize: 9}
 	n.merge("lost", v, nil)
 	err = n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "lost"); return err })
 	if !errors.Is(err, quorum.ErrUnavailable) {
@@ -149,9 +149,9 @@ func TestWinnerWithoutContent(t *testing.T) {
 	c.quiet()
 }
 
-// TestSpeculation: the first block is guessed from the local row, and the guess is dropped when the quorum
-// knows something newer.
-func TestSpeculation(t *testing.T) {
+// TestFirstBlockPrefetch: the first block is prefetched based on the local row, and discarded if the quorum
+// returns a newer version.
+func TestFirstBlockPrefetch(t *testing.T) {
 	c := newTestCluster(t, 14, 0)
 	a, stale := c.nodes[0], c.nodes[2]
 	first, second := content(1, 80*kib), content(2, 90*kib)
@@ -180,8 +180,8 @@ func TestSpeculation(t *testing.T) {
 	c.quiet()
 }
 
-// TestLateLoser: an older version that arrives at a replica after a newer one leaves no payload.
-func TestLateLoser(t *testing.T) {
+// TestLateOlderVersionLeavesNoPayload: an older version that arrives at a replica after a newer one leaves no payload.
+func TestLateOlderVersionLeavesNoPayload(t *testing.T) {
 	c := newTestCluster(t, 15, 0)
 	n := c.nodes[1]
 	n.must(func(ctx context.Context, s *Store) error {
@@ -189,12 +189,12 @@ func TestLateLoser(t *testing.T) {
 		return err
 	})
 	c.Run(time.Second)
-	n.merge("k", version{ID: VersionID{1}, Stamp: 1, State: complete, Size: 1, Inline: true}, []byte("x"))
+	n.merge("k", version{ID: VersionID{1}, Stamp: 1, State: stateComplete, Size: 1, Inline: true}, []byte("x"))
 	c.lingering()
 }
 
-// TestListedClass: a listing names the storage class that the headers of an object do, also of one that was
-// replaced by a copy.
+// TestListedClass: a listing reports the storage class from an object's headers, also after a copy overwrites
+// the object.
 func TestListedClass(t *testing.T) {
 	c := newTestCluster(t, 17, 16*kib)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {

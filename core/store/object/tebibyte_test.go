@@ -83,7 +83,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 	if _, err := put(ctx, s, "blocks", slices.Concat(o.first, o.other)); err != nil {
 		return err
 	}
-	up, err := s.openUpload(ctx, testBucket, o.k, o.id)
+	up, err := s.readOpenUpload(ctx, testBucket, o.k, o.id)
 	if err != nil {
 		return err
 	}
@@ -129,8 +129,8 @@ func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
 func (n *testNode) wantsLists(want int) {
 	n.c.T.Helper()
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
-			if got := len(s.rows.contents.Sorts(r, nil, nil)); got != want {
+		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
+			if got := len(s.rows.contents.SortKeys(r, nil, nil)); got != want {
 				return fmt.Errorf("%s has %d block lists, want %d", n.Name, got, want)
 			}
 			return nil

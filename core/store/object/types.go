@@ -13,103 +13,105 @@ import (
 
 // Limits of the object model. Sizes are in bytes.
 const (
-	KeyMax      = 1024     // longest object key
-	PartMax     = 10_000   // highest part number, and most parts of an upload
-	PartSizeMin = 5 << 20  // smallest part but the last
-	ObjectMax   = 5 << 40  // largest object
-	PutMax      = 5 << 30  // largest body of one PutObject or UploadPart
-	MetaMax     = 2 << 10  // user metadata, names and values together
-	InlineMax   = 32 << 10 // largest payload carried with its row
-	PageMax     = 1000     // entries of a listing page
-	DeleteMax   = 1000     // keys of one DeleteObjects
+	KeyMax      = 1024     // maximum length of an object key
+	PartMax     = 10_000   // highest part number, and maximum number of parts per upload
+	PartSizeMin = 5 << 20  // minimum size of every part except the last
+	ObjectMax   = 5 << 40  // maximum object size
+	PutMax      = 5 << 30  // maximum body size of one PutObject or UploadPart request
+	MetaMax     = 2 << 10  // maximum total size of user metadata names and values
+	InlineMax   = 32 << 10 // maximum size of an object stored inline instead of in blocks
+	PageMax     = 1000     // maximum number of entries per listing page
+	DeleteMax   = 1000     // maximum number of keys per DeleteObjects request
 )
 
 // Key is an object's key: 1 to KeyMax bytes of UTF-8, leading slashes allowed.
 type Key string
 
-// VersionID names one version of an object. The owner of its blocks is either a VersionID or a part's attempt
-// id.
+// VersionID is the internal ID of one version of an object, and the block owner of a single-part object. The
+// version ID that clients see is Info.VersionName.
 type VersionID [16]byte
 
 // String returns the id in hexadecimal.
 func (v VersionID) String() string { return hex.EncodeToString(v[:]) }
 
-// UploadID names a multipart upload; clients see String.
+// UploadID identifies a multipart upload. Clients see the result of String.
 type UploadID [16]byte
 
 // String returns the id in hexadecimal.
 func (u UploadID) String() string { return hex.EncodeToString(u[:]) }
 
-// Checksum is one additional checksum of an object or part, as S3 shows it.
+// Checksum is an S3 additional checksum of an object or part.
 type Checksum struct {
-	Algo  string `cbor:"1,keyasint"`           // as S3 names it: "CRC32", "SHA256", …
-	Value string `cbor:"2,keyasint"`           // base64, with "-N" for a composite one
+	Algo  string `cbor:"1,keyasint"`           // S3 algorithm name, such as "CRC32" or "SHA256"
+	Value string `cbor:"2,keyasint"`           // base64, with the suffix "-N" for a composite checksum
 	Type  string `cbor:"3,keyasint,omitempty"` // "FULL_OBJECT" or "COMPOSITE"
 }
 
-// Sums are the results of having read a whole body.
+// Sums holds the ETag and checksums of a completely read body.
 type Sums struct {
-	ETag      string // hexadecimal MD5, no quotes
+	ETag      string // hexadecimal MD5, without quotes
 	Checksums []Checksum
-	// Spare are checksums that the client did not send. A part keeps the one that its upload needs.
-	Spare []Checksum
+	// Computed holds checksums that the server computed although the client did not send them. A part stores
+	// the one that its upload requires.
+	Computed []Checksum
 }
 
-// Body is the content of a PutObject or UploadPart. Sums is called once, after Read returned io.EOF; its
-// error (a digest that does not match, a bad signature) refuses the content, and nothing becomes visible.
+// Body is the content of a PutObject or UploadPart request. Sums is called once, after Read has returned
+// io.EOF. An error from Sums, such as a digest mismatch or a bad signature, aborts the write before it
+// becomes visible.
 type Body interface {
 	io.Reader
 	Sums() (Sums, error)
-	// SSEC returns the customer's key that the content is encrypted under, nil for none.
+	// SSEC returns the SSE-C key to encrypt the content with, or nil for no encryption.
 	SSEC() *ssec.Key
 }
 
-// Header is one stored header: a standard one that S3 keeps (Content-Type, Cache-Control, …) by its canonical
-// name, user metadata as "x-amz-meta-name" in lower case, HeaderClass, or HeaderTagging.
+// Header is a header stored with an object: a standard header under its canonical name (Content-Type,
+// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass or HeaderTagging.
 type Header struct {
 	Name  string `cbor:"1,keyasint"`
 	Value string `cbor:"2,keyasint"`
 }
 
-// Info describes a complete object.
+// Info is the metadata of an existing object or version.
 type Info struct {
 	Key     Key
 	Version VersionID
-	// VersionName is the id that clients know the version by; empty if the bucket keeps no versions.
+	// VersionName is the client-visible S3 version ID. It is empty in an unversioned bucket.
 	VersionName string
 	Stamp       hlc.Stamp
 	Size        int64
-	ETag        string // no quotes; "md5-N" for a multipart object
+	ETag        string // without quotes; "md5-N" for a multipart object
 	Headers     []Header
 	Checksums   []Checksum
-	Parts       int // number of parts of a multipart object, 0 for a plain one
-	// Encrypted is set for content that only a customer's key opens. Without the key there are no checksums.
+	Parts       int // number of parts of a multipart object; 0 for a single-part object
+	// Encrypted is set for SSE-C objects. Their Checksums are available only if the key was provided.
 	Encrypted bool
-	// Lock keeps the version from being deleted.
+	// Lock is the version's retention and legal hold.
 	Lock Lock
 }
 
-// Modified is the object's Last-Modified, in UTC. Answers show it in whole seconds.
+// Modified returns the object's Last-Modified time in UTC. S3 responses show it in whole seconds.
 func (i Info) Modified() time.Time { return i.Stamp.Time() }
 
-// Entry is one object of a listing.
+// Entry describes one object in a listing.
 type Entry struct {
 	Key      Key
 	Size     int64
 	ETag     string
 	Modified time.Time
-	Checksum string // algorithm of its checksum, empty if none
+	Checksum string // checksum algorithm, or empty if the object has no checksum
 	Class    string // storage class
 }
 
-// ListQuery asks for a page of a listing. Token, if not empty, is a NextToken of an earlier page and wins
-// over After.
+// ListQuery requests one page of an object listing. Token, if not empty, is the NextToken of the previous
+// page and takes precedence over After.
 type ListQuery struct {
 	Prefix    string
 	Delimiter string
-	After     string // only keys and common prefixes behind this key, or behind this common prefix
+	After     string // start after this key or common prefix
 	Token     string
-	Max       int // entries and common prefixes together, 1 to PageMax
+	Max       int // maximum number of entries plus common prefixes, 1 to PageMax
 }
 
 // Page is a page of a listing: entries and common prefixes, each in ascending order.
@@ -118,23 +120,24 @@ type Page struct {
 	Prefixes  []string
 	Truncated bool
 	NextToken string // opaque; set when Truncated
-	NextKey   string // the last key or prefix delivered: what ListObjects v1 calls NextMarker
+	NextKey   string // last key or common prefix of the page; NextMarker in ListObjects v1
 }
 
-// GetOptions say what of an object will be read, so that it comes with the first round.
+// GetOptions selects the version to read and the position at which reading will start, so that Get can fetch
+// the first content row in the same round trip.
 type GetOptions struct {
-	Offset int64     // first byte wanted; negative: that many from the end; ObjectMax: nothing
-	Part   int       // part wanted, 0 for none
-	SSEC   *ssec.Key // opens encrypted content; nil for other
-	// Version is the version to read; empty: the object as it is.
+	Offset int64     // first byte to read; negative counts from the end; ObjectMax if no content will be read
+	Part   int       // part number to read, or 0 to use Offset
+	SSEC   *ssec.Key // SSE-C key; nil for an unencrypted object
+	// Version is the version ID to read, or empty for the current version.
 	Version string
 }
 
-// PartRef names a part in a Complete.
+// PartRef identifies an uploaded part in a CompleteUpload request.
 type PartRef struct {
 	Number    int
 	ETag      string
-	Checksums []Checksum // those the client repeats; each must match
+	Checksums []Checksum // checksums repeated by the client; each must match the stored part
 }
 
 // PartInfo describes an uploaded part.
@@ -146,16 +149,16 @@ type PartInfo struct {
 	Checksums []Checksum
 }
 
-// UploadInfo describes an upload in progress.
+// UploadInfo describes a multipart upload in progress.
 type UploadInfo struct {
 	Key       Key
 	ID        UploadID
 	Initiated time.Time
-	Algo      string // of the checksums its parts carry, empty if none
-	Type      string // FULL_OBJECT or COMPOSITE
-	Class     string // storage class of the object to be
-	Encrypted bool   // under a customer's key, which every part needs
-	Lock      Lock   // that the object will have; zero: the bucket's default
+	Algo      string // checksum algorithm of the parts, or empty for none
+	Type      string // checksum type: FULL_OBJECT or COMPOSITE
+	Class     string // storage class of the resulting object
+	Encrypted bool   // the upload uses SSE-C, so every part requires the key
+	Lock      Lock   // lock of the resulting object; zero for the bucket's default
 }
 
 // UploadsPage is a page of the uploads in progress, ordered by key, then upload id, with common prefixes in
@@ -164,35 +167,41 @@ type UploadsPage struct {
 	Uploads    []UploadInfo
 	Prefixes   []string
 	Truncated  bool
-	NextKey    string // the last key or prefix delivered; set when Truncated
-	NextUpload string // the last upload's id as String shows it, empty after a prefix
+	NextKey    string // last key or common prefix of the page; set when Truncated
+	NextUpload string // ID of the last upload, in hexadecimal; empty if the page ends with a common prefix
 }
 
-// CompleteOptions are a Complete's parts, in order, and how the sums of the whole follow from theirs.
+// CompleteOptions holds the arguments of CompleteUpload: the parts, in ascending order, and the function that
+// combines their checksums.
 type CompleteOptions struct {
 	Parts []PartRef
-	Size  int64 // of the whole as the client claims it, -1 if it does not
-	// Combine returns the ETag and checksums of the object made of these parts; its error refuses the
-	// Complete.
+	Size  int64 // object size declared by the client, or -1 if not declared
+	// Combine computes the object's ETag and checksums from its parts. An error aborts the completion.
 	Combine func(UploadInfo, []PartInfo) (Sums, error)
-	// SSEC is the customer's key of an encrypted upload. Without it the object is made, but the checksums of
-	// the parts are not known, and none is kept.
+	// SSEC is the SSE-C key of an encrypted upload. Without it the upload still completes, but the part
+	// checksums cannot be decrypted and the object has no checksum.
 	SSEC *ssec.Key
 	// Condition must hold for the current object. If it does not, the upload stays open.
 	Condition Condition
 }
 
-// CopySource names what a copy reads. Check is called with the source before anything is written; its error
-// ends the copy, and the headers of the copy are read after it. Start and End are inclusive-exclusive and
-// only for parts; a zero End means the whole object.
-// Sums, if not nil, returns the checksums of the copy from the source and its parts; its error ends the copy,
-// too. Where content passes through Body, and for parts, it is not called.
-// Body, if not nil, makes the content pass through it, so that sums are computed again; copies into parts
-// always do, and so must all copies from or to encrypted content. SSEC opens the source.
+// CopySource describes the source of Copy or CopyPart.
+//
+// Check is called with the source's metadata before anything is written. An error aborts the copy, and the
+// copy's headers are read only after Check returns.
+//
+// Start and End select the half-open byte range for CopyPart; a zero End means the end of the object.
+//
+// Sums, if not nil, computes the copy's checksums from the source and its parts; an error aborts the copy. It
+// is not called by CopyPart or when Body is set.
+//
+// Body, if not nil, wraps the source content so that it is streamed and its checksums are recomputed. It is
+// required for CopyPart and whenever the source or destination is encrypted. SSEC is the SSE-C key of the
+// source.
 type CopySource struct {
 	Bucket     bucket.BucketID
 	Key        Key
-	Version    string // empty: the object as it is
+	Version    string // version ID; empty for the current version
 	Check      func(Info) error
 	Sums       func(Info, []PartInfo) ([]Checksum, error)
 	Start, End int64
@@ -200,7 +209,7 @@ type CopySource struct {
 	SSEC       *ssec.Key
 }
 
-// Kinds of errors, for errors.Is.
+// Errors returned by Store, for use with errors.Is.
 var (
 	ErrNoSuchKey      = errors.New("no such object")
 	ErrNoSuchUpload   = errors.New("no such upload")

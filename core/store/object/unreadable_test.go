@@ -49,17 +49,17 @@ func (n *testNode) object(k Key, part []byte) (id UploadID) {
 				return err
 			}
 		}
-		_, err = s.Complete(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.CompleteUpload(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})
 	return id
 }
 
-// A replica is away while objects are replaced and an upload is aborted. Its rows of them rot, and so does
-// its garbage of others: nobody can tell it any more which payloads, block lists and attempts it has. Nothing
-// of them stays, at any replica.
-func TestStoryRottenRowLeavesNothing(t *testing.T) {
+// A replica is offline while objects are overwritten and an upload is aborted. Its rows for them and some of
+// its garbage rows become corrupt, so its payloads, block lists and part attempts lose their references. All
+// of them must still be reclaimed on every replica.
+func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 	for _, mutant := range sched.Variants("reclaim: what an unreadable row knew stays") {
 		c := reclaimCluster(t, 51, mutant)
 		a, late := c.nodes[0], c.nodes[2]
@@ -83,9 +83,9 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 		})
 		c.Run(20 * time.Second)
 		late.must(func(context.Context, *Store) error {
-			return late.tables.Local(pkOf(testBucket), func(r *replica.Reader) error {
+			return late.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
 				start, end := partsRange("aborted", aborted, 0, PartMax)
-				attempt = late.store.rows.uploads.Sorts(r, start, end)[0]
+				attempt = late.store.rows.uploads.SortKeys(r, start, end)[0]
 				return nil
 			})
 		})
@@ -94,7 +94,7 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 			_, first := put(ctx, s, "inline", []byte("new"))
 			_, second := put(ctx, s, "long", long[:50*kib])
 			_, third := put(ctx, s, "parts", long[:60*kib])
-			return errors.Join(first, second, third, s.Abort(ctx, testBucket, "aborted", aborted))
+			return errors.Join(first, second, third, s.AbortUpload(ctx, testBucket, "aborted", aborted))
 		})
 		for _, k := range []string{"inline", "long", "parts"} {
 			late.rot(replica.Object, []byte(k))
@@ -122,9 +122,10 @@ func TestStoryRottenRowLeavesNothing(t *testing.T) {
 	}
 }
 
-// A write reaches one replica alone, which is cut off, and the payload rots there. When it is back the
-// version has no content anywhere: it must not win over what was acknowledged. Once the row rots too.
-func TestStoryRottenPayloadOfOne(t *testing.T) {
+// A write reaches only one replica, which is then partitioned, and its payload becomes corrupt there. After
+// the partition heals, the version has no content anywhere and must not win over the acknowledged version. A
+// variant also corrupts the row.
+func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 	for _, both := range []bool{false, true} {
 		c := reclaimCluster(t, 53)
 		late := c.nodes[2]
@@ -159,8 +160,8 @@ func TestStoryRottenPayloadOfOne(t *testing.T) {
 	}
 }
 
-// A write reaches one replica alone. Somebody asks how large the object is, and the others lack its row. Then
-// the payload rots at the one that had it: a version without content must not be what is left.
+// A write reaches only one replica, and a metadata read finds that the others lack its row. The payload then
+// becomes corrupt on the first replica. The surviving version must have its content.
 func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 	for _, mutant := range sched.Variants("read repair: row without its parts") {
 		c := newClusterOf(t, 54, 0, flat(), quick(), mutant)
@@ -170,8 +171,8 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			return err
 		})
 		c.Run(time.Second)
-		id, far := VersionID{9}, hlc.At(a.Env.Wall()).Add(time.Hour)
-		lonely.merge("k", version{ID: id, Stamp: far, State: complete, Size: 1, Inline: true},
+		id, far := VersionID{9}, hlc.At(a.Env.Wall()).AddVersion(time.Hour)
+		lonely.merge("k", version{ID: id, Stamp: far, State: stateComplete, Size: 1, Inline: true},
 			[]byte("y"))
 		a.must(func(ctx context.Context, s *Store) error {
 			_, err := s.Head(ctx, testBucket, "k", "")
@@ -193,9 +194,10 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 	}
 }
 
-// During the upload of a part, a replica has a segment of the block list and no row yet. A row of its key
-// rots there and is repaired. The part is noted as one that nobody knows, for a while, and becomes an object.
-func TestStoryRottenRowBesideAnUpload(t *testing.T) {
+// During a part upload, a replica has a block list segment but no attempt row yet. A row of the same key
+// becomes corrupt and is repaired. The part is temporarily marked as unreferenced, but must still become part
+// of the object.
+func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	c := reclaimBlocks(t, 52, kib)
 	a, b := c.nodes[0], c.nodes[1]
 	data := content(3, (segmentBlocks+10)*kib)
@@ -222,7 +224,7 @@ func TestStoryRottenRowBesideAnUpload(t *testing.T) {
 	}
 	c.settle()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Complete(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err := s.CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "slow"}}, Size: -1, Combine: combineNothing})
 		return err
 	})

@@ -13,8 +13,9 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// uploadState is what became of an upload. Lattice: open < aborted < completed. A replica accepts only one of
-// abort and completion from coordinators; where both got somewhere, the completion is seen.
+// uploadState is the state of a multipart upload. States form the lattice open < aborted < completed. A
+// replica accepts only one of abort and completion from coordinators; if different replicas accepted both,
+// the completion wins.
 type uploadState uint8
 
 const (
@@ -23,59 +24,61 @@ const (
 	uploadCompleted uploadState = 2
 )
 
-// uploadRow is an upload, or one attempt at a part of it: rows of one table, since they are checked in one
-// transaction.
+// uploadRow is a multipart upload or one of its part attempts. Both share a table because replicas validate
+// them in one transaction.
 type uploadRow struct {
 	Created hlc.Stamp   `cbor:"1,keyasint,omitempty"`
 	Headers []Header    `cbor:"2,keyasint,omitempty"`
 	Algo    string      `cbor:"3,keyasint,omitempty"`
 	Type    string      `cbor:"4,keyasint,omitempty"`
 	State   uploadState `cbor:"5,keyasint,omitempty"`
-	// Ended is when it was aborted or completed.
+	// Ended is when the upload was aborted or completed.
 	Ended hlc.Stamp `cbor:"6,keyasint,omitempty"`
-	// Done is the object that the upload became; set with uploadCompleted.
-	Done *version `cbor:"7,keyasint,omitempty"`
-	// Part is set in the row of an attempt, and only there.
+	// Completion is the version that the upload created. It is set when State is uploadCompleted.
+	Completion *version `cbor:"7,keyasint,omitempty"`
+	// Part is set only in the row of a part attempt.
 	Part *partRow `cbor:"8,keyasint,omitempty"`
-	// Try tells the call of Complete that set Done, which alone may stamp it again.
-	Try uint64 `cbor:"9,keyasint,omitempty"`
-	// EncryptedSums tells the right customer's key from others; nil: the upload is not encrypted.
+	// CompletionNonce identifies the CompleteUpload call that set Completion. Only that call may freely retry
+	// it with a later timestamp.
+	CompletionNonce uint64 `cbor:"9,keyasint,omitempty"`
+	// EncryptedSums is a ciphertext that verifies the upload's SSE-C key. It is nil if the upload is not
+	// encrypted.
 	EncryptedSums []byte `cbor:"10,keyasint,omitempty"`
-	// Size is that of the attempts at its parts, in bytes, as far as the call knew that ended it.
+	// Size is the total size in bytes of the part attempts seen by the call that ended the upload.
 	Size int64 `cbor:"11,keyasint,omitempty"`
-	// Lock is that of the object to be.
+	// Lock is the object lock to apply to the resulting object.
 	Lock Lock `cbor:"12,keyasint,omitzero"`
 	// PartsCharge is the sum of PartCharge over the attempts that Size counts.
 	PartsCharge int64 `cbor:"13,keyasint,omitempty"`
 }
 
-// partRow is one attempt to upload a part; its owner is in its sort key.
+// partRow is the stored metadata of one part attempt. The attempt's block owner is in the sort key.
 type partRow struct {
 	Stamp     hlc.Stamp  `cbor:"1,keyasint"`
 	Size      int64      `cbor:"2,keyasint"`
 	ETag      etag       `cbor:"3,keyasint"`
 	Checksums []Checksum `cbor:"4,keyasint,omitempty"`
 	BlockSize int64      `cbor:"5,keyasint"`
-	// EncryptedSums are the checksums of an encrypted part, which has no Checksums.
+	// EncryptedSums replaces Checksums for an SSE-C part.
 	EncryptedSums []byte `cbor:"6,keyasint,omitempty"`
 }
 
-// usageOfUpload is the usage of an encoded row of an upload or of an attempt: open uploads, and the size of
-// their attempts. Those of an ended upload stay until they are collected. So the row of the upload takes
-// their size and their charge off again.
+// usageOfUpload returns the usage of an encoded upload or part attempt row: the number of open uploads and
+// the size of their attempts. The attempts of an ended upload remain until they are collected, so the
+// upload's own row offsets them with a negative size and metadata charge.
 func usageOfUpload(sort, row []byte) merkle.Usage {
 	if uploadState(replica.PickUint(row, 5)) != uploadOpen {
 		return merkle.Usage{Bytes: -int64(replica.PickUint(row, 11)),
 			Metadata: -int64(replica.PickUint(row, 13))}
 	}
-	if replica.PickUint(row, 8, 1) > 0 { // the stamp of an attempt
+	if replica.PickUint(row, 8, 1) > 0 { // uploadRow.Part.Stamp
 		return merkle.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(keyOf(sort))}
 	}
 	return merkle.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
 
-// newest is the newest stamp in the row.
-func (u uploadRow) newest() hlc.Stamp {
+// newestStamp returns the newest timestamp in the row.
+func (u uploadRow) newestStamp() hlc.Stamp {
 	newest := max(u.Created, u.Ended)
 	if u.Part != nil {
 		newest = max(newest, u.Part.Stamp)
@@ -83,29 +86,30 @@ func (u uploadRow) newest() hlc.Stamp {
 	return newest
 }
 
-// uploadKept keeps the attempts of an upload until its end is as old as the purge mark. The upload's row goes
-// after them.
-func (r *Rows) uploadKept(reader *replica.Reader, at replica.Address, u uploadRow) (kept bool, err error) {
+// retainUpload keeps an upload's part attempts until the purge mark passes the upload's end, and keeps the
+// upload's own row until all attempts are collected.
+func (r *Rows) retainUpload(reader *replica.Reader, at replica.Address, u uploadRow) (kept bool, err error) {
 	if u.Part == nil {
 		k, id, _ := splitUpload(at.Sort)
 		start, end := partsRange(k, id, 0, PartMax)
 		return r.uploads.Any(reader, start, end), nil
 	}
 	gc, err := reader.GCState()
-	if err != nil || !gc.Final() {
+	if err != nil || !gc.PurgeMarkIsFinal() {
 		return true, err
 	}
-	up, ok, err := r.uploads.GetRow(reader, uploadOf(at.Sort))
+	up, ok, err := r.uploads.GetRow(reader, uploadSortOfPart(at.Sort))
 	if err != nil || !ok {
 		return false, err
 	}
-	ended := hlc.Stamp(replica.PickUint(up.Value, 6)) // not decoded: it may name 10,000 parts
+	ended := hlc.Stamp(replica.PickUint(up.Value, 6)) // avoid decoding the row, which may list 10,000 parts
 	return ended == 0 || ended > gc.Purged, err
 }
 
-func (u uploadRow) open() bool { return u.Part == nil && u.State == uploadOpen }
+func (u uploadRow) isOpen() bool { return u.Part == nil && u.State == uploadOpen }
 
-// Join implements crdt.Lattice: the greater row, with what was said when the upload was created.
+// Join implements crdt.Lattice. It keeps the greater row and fills in the creation parameters from either
+// row.
 func (u uploadRow) Join(o uploadRow) uploadRow {
 	if u.compare(o) < 0 {
 		u, o = o, u
@@ -118,16 +122,16 @@ func (u uploadRow) Join(o uploadRow) uploadRow {
 	return u
 }
 
-// compare orders the rows of one upload, or of one attempt. Of two different completions, which no quorum can
-// both have accepted, the one with the lower version id is greater; the row of an attempt never changes.
+// compare orders two states of an upload or part attempt row. Of two different completions, which cannot both
+// have reached a quorum, the one with the lower version ID is greater. Attempt rows are immutable.
 func (u uploadRow) compare(o uploadRow) int {
-	c := cmp.Or(cmp.Compare(u.State, o.State), orderNil(u.Done == nil, o.Done == nil))
-	if c == 0 && u.Done != nil {
-		c = cmp.Or(compareIDs(o.Done.ID, u.Done.ID), cmp.Compare(u.Try, o.Try),
-			cmp.Compare(u.Done.Stamp, o.Done.Stamp))
+	c := cmp.Or(cmp.Compare(u.State, o.State), compareNil(u.Completion == nil, o.Completion == nil))
+	if c == 0 && u.Completion != nil {
+		c = cmp.Or(compareIDs(o.Completion.ID, u.Completion.ID), cmp.Compare(u.CompletionNonce, o.CompletionNonce),
+			cmp.Compare(u.Completion.Stamp, o.Completion.Stamp))
 	}
 	if c == 0 {
-		c = orderNil(u.Part == nil, o.Part == nil)
+		c = compareNil(u.Part == nil, o.Part == nil)
 	}
 	if c == 0 && u.Part != nil {
 		c = cmp.Compare(u.Part.Stamp, o.Part.Stamp)
@@ -136,8 +140,8 @@ func (u uploadRow) compare(o uploadRow) int {
 		cmp.Compare(u.PartsCharge, o.PartsCharge))
 }
 
-// orderNil orders what is missing before what is there.
-func orderNil(a, b bool) int {
+// compareNil orders nil before non-nil; a and b report whether each value is nil.
+func compareNil(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -147,19 +151,20 @@ func orderNil(a, b bool) int {
 	return 1
 }
 
-// Refusals of a replica.
+// Codes with which a replica refuses a write to a multipart upload.
 const (
 	refusedAborted     = "upload-aborted"
-	refusedEnded       = "upload-ended" // and nobody knows how
+	refusedEnded       = "upload-ended" // the upload's row was collected, so its outcome is unknown
 	refusedCompleted   = "upload-completed"
 	refusedOverwritten = "upload-overwritten"
 	refusedAttempts    = "part-attempts"
 )
 
-// attemptsMax bounds the attempts at one part that count.
-const attemptsMax = 10
+// partAttemptsMax is the maximum number of times that one part may be uploaded.
+const partAttemptsMax = 10
 
-// admitUpload checks a coordinator's write against what became of the upload at this replica.
+// admitUpload validates a coordinator's write of an upload or part row against the upload's state at this
+// replica.
 func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, in uploadRow) error {
 	if err := r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK)); err != nil {
 		return err
@@ -170,8 +175,8 @@ func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, i
 	if _, _, ok := splitUpload(at.Sort); !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
-	if old == nil { // it ended, unless this replica missed that it was created
-		forgot, err := tx.Forgot(in.Created)
+	if old == nil { // either the upload ended and was collected, or this replica missed its creation
+		forgot, err := tx.WasCollected(in.Created)
 		if forgot {
 			return &replica.Refusal{Code: refusedEnded, Msg: "the upload has ended"}
 		}
@@ -180,22 +185,22 @@ func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, i
 	switch {
 	case old.State == uploadAborted && in.State == uploadCompleted:
 		return &replica.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
-	case old.State != uploadCompleted || old.Done == nil || in.State == uploadOpen:
+	case old.State != uploadCompleted || old.Completion == nil || in.State == uploadOpen:
 		return nil
-	case in.State == uploadAborted || in.Done == nil || in.Done.ID != old.Done.ID:
+	case in.State == uploadAborted || in.Completion == nil || in.Completion.ID != old.Completion.ID:
 		return &replica.Refusal{Code: refusedCompleted, Msg: "the upload was completed"}
-	case in.Try != old.Try && in.Done.Stamp > old.Done.Stamp:
-		return r.admitAgain(tx, at, *old.Done)
+	case in.CompletionNonce != old.CompletionNonce && in.Completion.Stamp > old.Completion.Stamp:
+		return r.admitRecompletion(tx, at, *old.Completion)
 	}
 	return nil
 }
 
-// admitPart checks an attempt at a part against the row of its upload, which came in the same batch.
+// admitPart validates a part attempt against its upload's row, which arrived in the same batch.
 func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) error {
 	if old != nil {
 		return nil
 	}
-	up, ok, err := r.uploads.Get(&tx.Reader, uploadOf(at.Sort))
+	up, ok, err := r.uploads.Get(&tx.Reader, uploadSortOfPart(at.Sort))
 	if err != nil {
 		return err
 	}
@@ -207,20 +212,21 @@ func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) err
 	}
 	attempts := 0
 	number := at.Sort[:max(0, len(at.Sort)-len(block.Owner{}))]
-	err = r.uploads.ScanRows(&tx.Reader, number, after(number), func(replica.Row) bool {
+	err = r.uploads.ScanRows(&tx.Reader, number, prefixEnd(number), func(replica.Row) bool {
 		attempts++
-		return attempts < attemptsMax
+		return attempts < partAttemptsMax
 	})
-	if attempts >= attemptsMax {
+	if attempts >= partAttemptsMax {
 		return &replica.Refusal{Code: refusedAttempts,
 			Msg: fmt.Sprintf("the part was uploaded %d times already: abort the upload", attempts)}
 	}
 	return err
 }
 
-// admitAgain refuses a later stamp for an upload that another call of Complete has completed, once something
-// newer has replaced the object: that must not come back.
-func (r *Rows) admitAgain(tx *replica.Tx, at replica.Address, done version) error {
+// admitRecompletion refuses a later timestamp for an upload that another CompleteUpload call has already
+// completed, if a newer write has since overwritten the object. Accepting it would resurrect the overwritten
+// object.
+func (r *Rows) admitRecompletion(tx *replica.Tx, at replica.Address, done version) error {
 	k, _, ok := splitUpload(at.Sort)
 	if !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
@@ -228,7 +234,7 @@ func (r *Rows) admitAgain(tx *replica.Tx, at replica.Address, done version) erro
 	now, ok, err := r.objects.Get(&tx.Reader, []byte(k))
 	head := now.Winner.head()
 	if err == nil && !ok {
-		head, err = goneHead(&tx.Reader)
+		head, err = collectedHead(&tx.Reader)
 	}
 	if err != nil || now.Winner.ID == done.ID || head.Compare(done.head()) < 0 ||
 		ok && head.Stamp == done.Stamp {
@@ -237,8 +243,9 @@ func (r *Rows) admitAgain(tx *replica.Tx, at replica.Address, done version) erro
 	return &replica.Refusal{Code: refusedOverwritten, Msg: "the upload was completed, and its object replaced"}
 }
 
-// after returns the first sort key after every one that begins with p; p is not all 0xff.
-func after(p []byte) []byte {
+// prefixEnd returns the smallest sort key greater than every key with prefix p. p must not consist only of
+// 0xff bytes.
+func prefixEnd(p []byte) []byte {
 	end := bytes.Clone(p)
 	for i := len(end) - 1; i >= 0; i-- {
 		if end[i]++; end[i] != 0 {
@@ -248,13 +255,13 @@ func after(p []byte) []byte {
 	return nil
 }
 
-// Kinds of rows of the upload table, the byte behind the upload id in their sort keys.
+// Row types of the upload table, stored in the sort key after the upload ID.
 const (
 	sortUpload = 0x00
 	sortPart   = 0x01
 )
 
-// escapePrefix encodes the beginning of an object key: a zero byte becomes 0x00 0xff.
+// escapePrefix encodes a prefix of an object key for use in a sort key: each zero byte becomes 0x00 0xff.
 func escapePrefix(p string) []byte {
 	out := make([]byte, 0, len(p)+2)
 	for i := range len(p) {
@@ -270,31 +277,34 @@ func unescapePrefix(sort []byte) string {
 	return string(bytes.ReplaceAll(sort, []byte{0, 0xff}, []byte{0}))
 }
 
-// escapeKey encodes a whole object key so that sort keys that begin with it are ordered by it: 0x00 0x00 ends
-// it.
+// escapeKey encodes a complete object key, terminated by 0x00 0x00, so that composite sort keys are ordered
+// by object key.
 func escapeKey(k Key) []byte { return append(escapePrefix(string(k)), 0, 0) }
 
-// keyLen is the length of the escaped key that a sort key of the upload table begins with, without its end.
-func keyLen(sort []byte) int {
+// escapedKeyLen returns the length of the escaped object key at the start of a sort key, excluding the
+// terminator.
+func escapedKeyLen(sort []byte) int {
 	if end := bytes.Index(sort, []byte{0, 0}); end >= 0 {
 		return end
 	}
 	return len(sort)
 }
 
-// keyOf is the object key that a sort key begins with, of all rows but those of objects.
-func keyOf(sort []byte) Key { return Key(unescapePrefix(sort[:keyLen(sort)])) }
+// keyOf returns the object key at the start of a composite sort key. It does not apply to object rows, whose
+// sort keys are not escaped.
+func keyOf(sort []byte) Key { return Key(unescapePrefix(sort[:escapedKeyLen(sort)])) }
 
-// skipParts passes over the rows of attempts at parts, whose upload's row comes before them.
+// skipParts returns the sort key that follows all part attempts of an upload, or nil if sort is not the key
+// of a part attempt.
 func skipParts(sort []byte) []byte {
-	n := keyLen(sort) + 2 + len(UploadID{})
+	n := escapedKeyLen(sort) + 2 + len(UploadID{})
 	if n >= len(sort) || sort[n] != sortPart {
 		return nil
 	}
 	return append(bytes.Clone(sort[:n]), sortPart+1)
 }
 
-// splitUpload takes the sort key of an upload row apart; ok is false for that of a part.
+// splitUpload parses the sort key of an upload row; ok is false for a part attempt.
 func splitUpload(sort []byte) (k Key, id UploadID, ok bool) {
 	n := len(sort) - len(id) - 1
 	if n < 2 || sort[len(sort)-1] != sortUpload {
@@ -307,43 +317,43 @@ func splitUpload(sort []byte) (k Key, id UploadID, ok bool) {
 	return Key(unescapePrefix(sort[:end])), UploadID(sort[n : n+len(id)]), true
 }
 
-// uploadPrefix is what the sort keys of an upload and of its parts begin with.
+// uploadPrefix returns the sort key prefix shared by an upload and its part attempts.
 func uploadPrefix(k Key, id UploadID) []byte { return append(escapeKey(k), id[:]...) }
 
 func uploadSort(k Key, id UploadID) []byte { return append(uploadPrefix(k, id), sortUpload) }
 
-// partTail is the length of what follows the upload id in a part's sort key.
-const partTail = 1 + 2 + len(block.Owner{})
+// partSuffixLen is the number of bytes after the upload ID in the sort key of a part attempt.
+const partSuffixLen = 1 + 2 + len(block.Owner{})
 
 func partSort(k Key, id UploadID, number int, owner block.Owner) []byte {
 	s := append(uploadPrefix(k, id), sortPart)
 	return append(binary.BigEndian.AppendUint16(s, uint16(number)), owner[:]...)
 }
 
-// partsRange is the range of the sort keys of an upload's parts with numbers from first to last.
+// partsRange returns the sort key range of an upload's attempts for part numbers first to last, inclusive.
 func partsRange(k Key, id UploadID, first, last int) (start, end []byte) {
 	base := append(uploadPrefix(k, id), sortPart)
 	start = binary.BigEndian.AppendUint16(slices.Clip(base), uint16(first))
 	return start, binary.BigEndian.AppendUint16(slices.Clip(base), uint16(last+1))
 }
 
-// uploadOf is the sort key of the upload that a part's row belongs to.
-func uploadOf(sort []byte) []byte {
-	return append(bytes.Clone(sort[:max(0, len(sort)-partTail)]), sortUpload)
+// uploadSortOfPart returns the sort key of the upload that a part attempt belongs to.
+func uploadSortOfPart(sort []byte) []byte {
+	return append(bytes.Clone(sort[:max(0, len(sort)-partSuffixLen)]), sortUpload)
 }
 
-// attemptOf takes the number and owner out of a part's sort key.
-func attemptOf(sort []byte) (number int, owner block.Owner) {
-	tail := sort[len(sort)-partTail+1:]
+// splitPartSort extracts the part number and owner from the sort key of a part attempt.
+func splitPartSort(sort []byte) (number int, owner block.Owner) {
+	tail := sort[len(sort)-partSuffixLen+1:]
 	return int(binary.BigEndian.Uint16(tail)), block.Owner(tail[2:])
 }
 
-// goneHead is the winner of a key of which there is no row: a deletion that was collected, as new as the GC
-// watermark at most. Versions up to that were replaced by it.
-func goneHead(reader *replica.Reader) (h replica.Head, err error) {
+// collectedHead returns the head to assume for a key that has no row: a collected tombstone as new as the GC
+// watermark, which supersedes all versions up to that timestamp.
+func collectedHead(reader *replica.Reader) (h replica.Head, err error) {
 	gc, err := reader.GCState()
 	if h.Stamp = gc.Watermark; h.Stamp > 0 {
-		h.ID = newestID
+		h.ID = maxVersionID
 	}
 	return h, err
 }

@@ -18,11 +18,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// inFlightMax is how many blocks one request may have on their way at once.
+// inFlightMax is the maximum number of concurrent block transfers per request.
 const inFlightMax = 16
 
-// boundedTasks is a group of tasks of one request, such as the transfers of an upload's blocks. If one task
-// fails, the group fails.
+// boundedTasks is a group of tasks that belong to one request, such as the block transfers of an upload, with
+// a limit on concurrency. If one task fails, the group fails.
 type boundedTasks struct {
 	group  *rt.Group
 	slots  *rt.Semaphore
@@ -34,10 +34,10 @@ func (s *Store) newBoundedTasks(ctx context.Context) boundedTasks {
 		failed: rt.NewFuture[struct{}](s.env)}
 }
 
-// spawn starts a task of the group.
+// spawn runs f as a task of the group.
 func (e boundedTasks) spawn(name string, f func(context.Context) error) {
 	e.group.Go(name, func(ctx context.Context) error {
-		err := harmless(f(ctx))
+		err := asDefiniteFailure(f(ctx))
 		if err != nil {
 			e.failed.Set(struct{}{}, err)
 		}
@@ -45,9 +45,9 @@ func (e boundedTasks) spawn(name string, f func(context.Context) error) {
 	})
 }
 
-// slot waits until one more block may be on its way. The caller calls slots.Release(1) when the block has
-// arrived. slot fails if the group has failed.
-func (e boundedTasks) slot(ctx context.Context) error {
+// acquireSlot waits until another block transfer may start, and fails if the group has failed. The caller
+// must call slots.Release(1) when the transfer ends.
+func (e boundedTasks) acquireSlot(ctx context.Context) error {
 	if err := e.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -62,9 +62,9 @@ func (e boundedTasks) slot(ctx context.Context) error {
 // wait waits for all tasks, and returns the first error.
 func (e boundedTasks) wait() error { return e.group.Wait() }
 
-// ready returns a future that is set when all tasks have ended. The node's group waits for them. No task may
-// be spawned after this call.
-func (e boundedTasks) ready(env rt.Env, node *rt.Group) *rt.Future[struct{}] {
+// doneFuture returns a future that is set when all tasks have ended. The waiting task runs in the node's
+// group. No task may be spawned after this call.
+func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group) *rt.Future[struct{}] {
 	ready := rt.NewFuture[struct{}](env)
 	node.Go("effort", func(context.Context) error {
 		ready.Set(struct{}{}, e.wait())
@@ -73,54 +73,56 @@ func (e boundedTasks) ready(env rt.Env, node *rt.Group) *rt.Future[struct{}] {
 	return ready
 }
 
-// abandon cancels the writes in progress, unless the object is complete without them.
-func (g *uploadWriter) abandon() {
-	if !g.detached {
-		g.boundedTasks.abandon()
+// cancelUnlessCommitted cancels the writes in progress, unless the object has been committed and they may
+// finish in the background.
+func (g *uploadWriter) cancelUnlessCommitted() {
+	if !g.committed {
+		g.boundedTasks.cancelAndWait()
 	}
 }
 
-// abandon cancels all tasks, and waits until they have ended.
-func (e boundedTasks) abandon() {
+// cancelAndWait cancels all tasks and waits for them to end.
+func (e boundedTasks) cancelAndWait() {
 	e.group.Cancel()
 	e.group.Wait()
 }
 
-// harmless takes the doubt out of a failed write of rows that nothing refers to yet: whether they are there
-// or not, nothing became visible.
-func harmless(err error) error {
+// asDefiniteFailure turns an unknown outcome into a definite failure. It is for writes of data that no row
+// references yet, which stay invisible whether or not they were stored.
+func asDefiniteFailure(err error) error {
 	if e := (*quorum.Error)(nil); errors.As(err, &e) && e.Unknown {
-		known := *e
-		known.Unknown = false
-		return &known
+		definite := *e
+		definite.Unknown = false
+		return &definite
 	}
 	return err
 }
 
-// uploadWriter cuts a body into blocks and stores them under one owner while it is still being read.
+// uploadWriter splits a request body into blocks and stores them under one owner while the body is still
+// being read.
 type uploadWriter struct {
 	boundedTasks
-	s      *Store
-	ref    block.Ref
-	key    *ssec.Key // encrypts the blocks, if not nil
-	sized  int64     // what their subject has for a size
-	room   int64     // of a block, for content
-	hashes []byte    // since the last full segment
-	blocks int
-	size   int64
-	began  hlc.Stamp
+	s             *Store
+	ref           block.Ref
+	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
+	scopeSize     int64     // content size in the blocks' cipherScope
+	blockCapacity int64     // plaintext bytes per block
+	hashes        []byte    // hashes of the current, incomplete block list segment
+	blocks        int
+	size          int64
+	began         hlc.Stamp
 
-	lock     rt.Locker
-	started  int                   // writes, so far
-	writes   map[int]*pendingWrite // in progress or failed
-	detached bool                  // the object is complete; the writes in progress may end later
+	lock      rt.Locker
+	started   int                   // number of writes started
+	writes    map[int]*pendingWrite // writes in progress or failed
+	committed bool                  // the object is committed, so remaining writes may finish in the background
 }
 
-// pendingWrite is a write that the final batch refers to, of a block or a block list. It is set when the
-// write is durable, or as soon as a block lacks only one copy.
+// pendingWrite tracks the write of a block or block list segment that the commit depends on. It is set when
+// the write is durable, or as soon as a block is only one copy short of its quorum.
 type pendingWrite = rt.Future[*block.Pending]
 
-// startWrite starts a write that the final batch refers to.
+// startWrite starts a write that the commit depends on.
 func (g *uploadWriter) startWrite(name string,
 	f func(ctx context.Context, pending func(block.Pending)) error) {
 	write := rt.NewFuture[*block.Pending](g.s.env)
@@ -130,7 +132,7 @@ func (g *uploadWriter) startWrite(name string,
 	g.writes[n] = write
 	g.lock.Unlock()
 	g.spawn(name, func(ctx context.Context) error {
-		err := harmless(f(ctx, func(p block.Pending) { write.Set(&p, nil) }))
+		err := asDefiniteFailure(f(ctx, func(p block.Pending) { write.Set(&p, nil) }))
 		write.Set(nil, err)
 		if err == nil {
 			g.lock.Lock()
@@ -141,8 +143,9 @@ func (g *uploadWriter) startWrite(name string,
 	})
 }
 
-// pending waits until every write is durable, but for blocks that lack one copy each. It returns these.
-func (g *uploadWriter) pending(ctx context.Context) (blocks []block.Pending, err error) {
+// awaitPendingBlocks waits until every write is durable or is a block one copy short of its quorum, and
+// returns the blocks that are still short.
+func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.Pending, err error) {
 	g.lock.Lock()
 	order := slices.Sorted(maps.Keys(g.writes))
 	writes := make([]*pendingWrite, len(order))
@@ -162,7 +165,7 @@ func (g *uploadWriter) pending(ctx context.Context) (blocks []block.Pending, err
 	return blocks, nil
 }
 
-// newUploadWriter returns the writer of an owner's blocks.
+// newUploadWriter returns a writer that stores blocks for the owner in ref.
 func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref block.Ref,
 	key *ssec.Key) (*uploadWriter, error) {
 	began, err := s.clock.Now(ctx)
@@ -171,15 +174,15 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	}
 	ref.Bucket = b
 	return &uploadWriter{boundedTasks: s.newBoundedTasks(s.env.Background()), s: s, ref: ref, key: key,
-		room: s.room(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
+		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
 }
 
-// read stores a body. first, if not nil, holds its beginning; read releases it. It returns when the last
-// block is on its way.
-func (g *uploadWriter) read(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
+// storeBody reads body and starts a write for each block, returning once the last write has started. first,
+// if not nil, holds the beginning of the body, and storeBody releases it.
+func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
 	for buf := first; ; buf = nil {
 		if buf == nil {
-			if buf, eof, err = g.s.blocks.Fill(ctx, body, g.room); err != nil {
+			if buf, eof, err = g.s.blocks.Fill(ctx, body, g.blockCapacity); err != nil {
 				return err
 			}
 		}
@@ -187,15 +190,15 @@ func (g *uploadWriter) read(ctx context.Context, body io.Reader, first *block.Bu
 			buf.Release()
 			return nil
 		}
-		if err := g.add(ctx, buf); err != nil || eof {
+		if err := g.storeBlock(ctx, buf); err != nil || eof {
 			return err
 		}
 	}
 }
 
-// add starts to store one block, and releases buf.
-func (g *uploadWriter) add(ctx context.Context, buf *block.Buffer) error {
-	err := g.slot(ctx)
+// storeBlock starts to store one block and takes ownership of buf.
+func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error {
+	err := g.acquireSlot(ctx)
 	if err == nil && g.size+int64(len(buf.Data)) > PutMax {
 		err = fmt.Errorf("body of more than %d bytes: %w: use a multipart upload", int64(PutMax), ErrTooLarge)
 	}
@@ -204,7 +207,7 @@ func (g *uploadWriter) add(ctx context.Context, buf *block.Buffer) error {
 		return err
 	}
 	g.size += int64(len(buf.Data))
-	buf.Data = g.s.encrypt(g.key, subject{g.ref, g.sized}, g.blocks, buf.Data)
+	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, g.blocks, buf.Data)
 	h := block.HashOf(buf.Data)
 	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
 	g.startWrite("put block", func(ctx context.Context, pending func(block.Pending)) error {
@@ -212,11 +215,11 @@ func (g *uploadWriter) add(ctx context.Context, buf *block.Buffer) error {
 		defer buf.Release()
 		return g.s.blocks.Put(ctx, h, buf, g.ref, pending)
 	})
-	return g.list(h)
+	return g.appendHash(h)
 }
 
-// list adds a block's hash to the block list, and starts to store the list's segment when it is full.
-func (g *uploadWriter) list(h block.Hash) error {
+// appendHash adds a hash to the block list, and starts to store the current segment once it is full.
+func (g *uploadWriter) appendHash(h block.Hash) error {
 	g.hashes = append(g.hashes, h[:]...)
 	g.blocks++
 	if g.blocks%segmentBlocks != 0 {
@@ -225,37 +228,38 @@ func (g *uploadWriter) list(h block.Hash) error {
 	full, segment := contentRow{Hashes: g.hashes, Began: g.began}, g.blocks/segmentBlocks-1
 	g.hashes = nil
 	g.startWrite("put block list", func(ctx context.Context, _ func(block.Pending)) error {
-		return g.s.saveList(ctx, g.ref, segment, full)
+		return g.s.saveSegment(ctx, g.ref, segment, full)
 	})
 	return nil
 }
 
-// finish waits until every block lacks at most one copy, and commits. write writes the final batch, with the
-// given rows. Its second argument is nil if all blocks are durable; else the commit is speculative. If that
-// times out, finish commits again once the blocks are durable. It does not where a monotonic read may have
-// seen the first commit. size is the announced length of the body, -1 if there is none.
-func (g *uploadWriter) finish(ctx context.Context, size int64, write func([]replica.Row,
+// commitUpload waits until every block is at most one copy short of its quorum, and then calls write to
+// commit the final batch with the given rows. The second argument of write is nil if all blocks are durable;
+// otherwise the commit is speculative. If a speculative commit times out, it is repeated once the blocks are
+// durable, unless a monotonic read may have observed the first commit. size is the declared content length,
+// or -1 if unknown.
+func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func([]replica.Row,
 	*table.Speculative) error) error {
-	if err := announced(size, g.size); err != nil {
+	if err := checkContentLength(size, g.size); err != nil {
 		return err
 	}
-	with, err := g.last()
+	with, err := g.lastSegment()
 	if err != nil {
 		return err
 	}
-	blocks, err := g.pending(ctx)
+	blocks, err := g.awaitPendingBlocks(ctx)
 	if err != nil {
 		return err
 	}
-	ready := g.ready(g.s.env, g.s.group)
-	var unknown error // of a speculative commit that may have been merged
+	ready := g.doneFuture(g.s.env, g.s.group)
+	var unknown error // error of a speculative commit that may have been merged
 	if len(blocks) > 0 {
 		needs, err := block.MarshalPending(blocks)
 		if err != nil {
 			return err
 		}
 		err = write(with, &table.Speculative{Preconditions: needs, Ready: ready})
-		g.detached = err == nil
+		g.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
 		case timedOut && !ready.Done() && table.ConsistencyOf(ctx) != table.Monotonic:
 			g.s.env.Sometimes("a batch sent ahead ran out of time", true)
@@ -275,8 +279,8 @@ func (g *uploadWriter) finish(ctx context.Context, size int64, write func([]repl
 	return err
 }
 
-// last returns the last segment of the block list, if it is not full.
-func (g *uploadWriter) last() ([]replica.Row, error) {
+// lastSegment returns the row of the final, partial block list segment, if there is one.
+func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
 	if len(g.hashes) == 0 {
 		return nil, nil
 	}
@@ -285,8 +289,9 @@ func (g *uploadWriter) last() ([]replica.Row, error) {
 	return []replica.Row{row}, err
 }
 
-// announced checks the length of a body.
-func announced(size, got int64) error {
+// checkContentLength checks that a body of got bytes matches the declared size. A negative size means that
+// none was declared.
+func checkContentLength(size, got int64) error {
 	if size >= 0 && got != size {
 		return fmt.Errorf("body of %d bytes where %d were announced: %w", got, size, io.ErrUnexpectedEOF)
 	}

@@ -23,7 +23,7 @@ func (c *testCluster) uses(when string, want Usage) {
 			if err == nil && all != want {
 				err = fmt.Errorf("%s, replicas count %+v, want %+v", when, all, want)
 			}
-			here, ok, failed := s.UsageHere(testBucket)
+			here, ok, failed := s.LocalUsage(testBucket)
 			if failed == nil && (!ok || here != want) {
 				failed = fmt.Errorf("%s, %s counts %+v (%v), want %+v", when, n.Name, here, ok, want)
 			}
@@ -32,8 +32,8 @@ func (c *testCluster) uses(when string, want Usage) {
 	}
 }
 
-// Usage is what clients see, after each step and right after a crash. What ended uploads left does not count,
-// neither before it is collected nor after.
+// Usage matches the client-visible state after each step and immediately after a crash. The parts of ended
+// uploads are not counted, before or after collection.
 func TestUsage(t *testing.T) {
 	c := reclaimBlocks(t, 3, 256*kib)
 	step := 0
@@ -88,7 +88,7 @@ func TestUsage(t *testing.T) {
 			return err
 		})
 	after("an abort", Usage{Objects: 3, Bytes: 50 + part + 9},
-		func(ctx context.Context, s *Store) error { return s.Abort(ctx, testBucket, given.k, given.id) })
+		func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, given.k, given.id) })
 	c.settle()
 	c.clean()
 	c.uses("after garbage collection", Usage{Objects: 3, Bytes: 50 + part + 9})

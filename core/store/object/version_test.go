@@ -53,7 +53,7 @@ func (n *testNode) writes(k Key, data string) (version string) {
 }
 
 // removes deletes an object or a version, and returns the version that it names.
-func (n *testNode) removes(k Key, version string) (r Removed) {
+func (n *testNode) removes(k Key, version string) (r RemoveResult) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		r = s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0]
@@ -75,7 +75,7 @@ func (n *testNode) version(k Key, version string) (text string) {
 		text = string(data)
 		return err
 	})
-	var marker *DeleteMarker
+	var marker *DeleteMarkerError
 	switch {
 	case err == nil:
 		return text
@@ -141,8 +141,8 @@ func (n *testNode) expect(k Key, want ...string) {
 	}
 }
 
-// TestVersions: an object from before is the null version. Each write adds one, and each deletion a marker.
-// If the newest version is deleted by its id, the one before returns.
+// TestVersions: an object that predates versioning becomes the null version. Each write adds a version and
+// each deletion a delete marker. Deleting the newest version by ID restores the previous one.
 func TestVersions(t *testing.T) {
 	for _, size := range []int{1, 50 * kib} { // in a row, and in blocks
 		c := newTestCluster(t, 21, 16*kib)
@@ -199,7 +199,7 @@ func TestSuspended(t *testing.T) {
 	}
 	a.expect("k", "", "bb", "null", "bb", one, "one")
 	a.lists("k:20* k:3")
-	if r := a.removes("k", ""); r != (Removed{NullVersion, true, nil}) {
+	if r := a.removes("k", ""); r != (RemoveResult{NullVersion, true, nil}) {
 		t.Errorf("%+v", r)
 	}
 	b.lists("k:marker0* k:3")
@@ -285,9 +285,9 @@ func removing(k Key, version string) func(context.Context, *Store) error {
 	}
 }
 
-// TestVersionsInARace: deletions of versions, writes and conditional writes meet. The present state is always
-// the newest version that is left.
-func TestVersionsInARace(t *testing.T) {
+// TestConcurrentVersionChanges races version deletions, writes and conditional writes. The current object
+// must always be the newest remaining version.
+func TestConcurrentVersionChanges(t *testing.T) {
 	for seed := range uint64(12) {
 		c := newTestCluster(t, 100+seed, 0)
 		c.setVersioning(bucket.Versioned)
@@ -326,16 +326,17 @@ func TestVersionsInARace(t *testing.T) {
 	}
 }
 
-// TestStampedAgain: a write whose first stamp was too old leaves one version.
-func TestStampedAgain(t *testing.T) {
+// TestRetriedWriteLeavesOneVersion: a write that is retried because its first timestamp was too old leaves
+// exactly one version.
+func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	c := newTestCluster(t, 24, 16*kib)
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
 	for _, size := range []int{10, 50 * kib} {
 		k := Key(fmt.Sprint(size))
 		data := string(content(1, size))
-		ahead := version{ID: VersionID{1}, Stamp: a.now().Add(time.Second), State: marker,
-			Kept: bucket.Versioned}
+		ahead := version{ID: VersionID{1}, Stamp: a.now().AddVersion(time.Second), State: stateMarker,
+			Versioning: bucket.Versioned}
 		for _, n := range c.nodes {
 			n.merge(k, ahead, nil)
 		}
@@ -376,8 +377,8 @@ func TestVersionOfUpload(t *testing.T) {
 	a.expect("k", names[0], string(data))
 }
 
-// TestRoundsOfVersions: a write into a bucket with versions takes one round trip, and so do reads.
-func TestRoundsOfVersions(t *testing.T) {
+// TestVersionedRoundTrips: writes and reads in a versioned bucket take one round trip.
+func TestVersionedRoundTrips(t *testing.T) {
 	c := newTestCluster(t, 26, 0)
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
@@ -402,9 +403,9 @@ func TestRoundsOfVersions(t *testing.T) {
 	}
 }
 
-// TestSpaceOfVersions: the content of a version stays until it is deleted by its id, and then its space comes
-// free, wherever it was written: in one request, as a copy, or in parts.
-func TestSpaceOfVersions(t *testing.T) {
+// TestDeletedVersionFreesSpace: a version's content is kept until the version is deleted by ID and is then
+// freed, whether it came from a single request, a copy or a multipart upload.
+func TestDeletedVersionFreesSpace(t *testing.T) {
 	c := reclaimCluster(t, 51)
 	a := c.nodes[0]
 	data := content(1, 70*kib)
@@ -451,7 +452,7 @@ func TestSpaceOfVersions(t *testing.T) {
 	check()
 }
 
-// TestTagsOfVersions: tags change on the version that is named, and on the object if that is it.
+// TestTagsOfVersions: tags change on the requested version, and on the object if that version is current.
 func TestTagsOfVersions(t *testing.T) {
 	c := newTestCluster(t, 27, 0)
 	a, b := c.nodes[0], c.nodes[1]
@@ -484,8 +485,8 @@ func TestTagsOfVersions(t *testing.T) {
 	a.expect("k", "", "1")
 }
 
-// TestLevelsOfVersions: a version is read at each level of consistency, also while a replica lacks it.
-func TestLevelsOfVersions(t *testing.T) {
+// TestVersionReadsAtEachConsistency: a version is read at each level of consistency, also while a replica lacks it.
+func TestVersionReadsAtEachConsistency(t *testing.T) {
 	c := newTestCluster(t, 28, 0)
 	c.setVersioning(bucket.Versioned)
 	a, late := c.nodes[0], c.nodes[2]
@@ -519,7 +520,7 @@ func TestOrderOfVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(name string) version {
 			v := version{ID: genID(t), Stamp: hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)),
-				Kept: bucket.Versioned}
+				Versioning: bucket.Versioned}
 			h := replica.Head{Stamp: v.Stamp, ID: v.ID}
 			for range rapid.IntRange(0, 2).Draw(t, "conditional writes") {
 				h = h.Next(hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)), genID(t))
@@ -528,11 +529,11 @@ func TestOrderOfVersions(t *testing.T) {
 		}
 		a, b := draw("a"), draw("b")
 		order := a.head().Compare(b.head())
-		if got := bytes.Compare(b.sort("k"), a.sort("k")); got != order {
+		if got := bytes.Compare(b.sortKey("k"), a.sortKey("k")); got != order {
 			t.Fatalf("%+v and %+v: order %d, sort keys %d", a, b, order, got)
 		}
-		if sort, err := versionSort("k", a.name()); err != nil || !bytes.Equal(sort, a.sort("k")) {
-			t.Fatalf("%q leads to %x, %v", a.name(), sort, err)
+		if sort, err := versionSort("k", a.versionName()); err != nil || !bytes.Equal(sort, a.sortKey("k")) {
+			t.Fatalf("%q leads to %x, %v", a.versionName(), sort, err)
 		}
 	})
 }
@@ -540,7 +541,7 @@ func TestOrderOfVersions(t *testing.T) {
 // named is the version that a write with a head makes.
 func (v version) named(h replica.Head) version {
 	v.ID = h.ID
-	return v.at(h)
+	return v.withHead(h)
 }
 
 // TestListVersionsWhileReplaced: each object from before versioning is in every listing, also if a version

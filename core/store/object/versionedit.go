@@ -15,116 +15,116 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// versionEdit is a change or a deletion of one version. decideEdit changes the version's row and marks it as
-// pending, applyEdit brings the object row up to date, and clearPending removes the mark.
+// versionEdit is an amendment or deletion of one version, in three steps: decideEdit changes the version row
+// and marks it as pending, applyEdit brings the object row up to date, and clearPending removes the mark.
 //
 // Source: DESIGN.md, "Changes of versions".
 type versionEdit struct {
 	bucket bucket.BucketID
 	key    Key
 	name   string
-	// onlyCurrent refuses the edit with errPassed unless the version is the current one.
+	// onlyCurrent makes the edit fail with errStateChanged unless the version is the key's current version.
 	onlyCurrent bool
-	// reading is a read of the object row that runs beside the first round of the decision.
-	reading *rt.Future[version]
-	// result is the version's row after the edit, or the row that made the edit fail.
-	result snapshot
+	// currentRead is a read of the object row that runs concurrently with the first round trip of decideEdit.
+	currentRead *rt.Future[version]
+	// result is the version row after the edit, or the row that caused the edit to fail.
+	result versionSnapshot
 }
 
-// newEdit starts to read the object row for an edit.
+// newEdit creates a version edit and starts its read of the object row.
 func (s *Store) newEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
-	e := &versionEdit{bucket: b, key: k, name: name, reading: rt.NewFuture[version](s.env)}
+	e := &versionEdit{bucket: b, key: k, name: name, currentRead: rt.NewFuture[version](s.env)}
 	s.group.Go("read current version", func(context.Context) error {
 		var v version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
 			v, err = s.readCurrent(ctx, b, k)
 			return err
 		})
-		e.reading.Set(v, err)
+		e.currentRead.Set(v, err)
 		return nil
 	})
 	return e
 }
 
-// decideEdit changes the row of a version by a conditional write, unless change or the version's lock refuses
-// it. A refusal reveals the last change of the version, so that change is finished first.
+// decideEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
+// A refusal reveals the version's latest change, so that change is finished before the error is returned.
 //
-// Errors: as rewrite; ErrLocked; errPassed; ErrNoSuchVersion if a version was deleted before.
-// Cost: 2 rounds.
+// Errors: as rewriteRow; ErrLocked; errStateChanged; ErrNoSuchVersion if the version was already deleted.
+// Cost: 2 round trips.
 func (s *Store) decideEdit(ctx context.Context, e *versionEdit, change func(*version) error) error {
 	decide := func() (err error) {
-		e.result, err = s.rewrite(ctx, e.bucket, e.key, e.name, func(v *version) error {
+		e.result, err = s.rewriteRow(ctx, e.bucket, e.key, e.name, func(v *version) error {
 			now := *v
 			v.Bypass, v.Pending = false, true
 			if err := change(v); err != nil {
 				return err
 			}
-			return s.rows.mayReplace(e.key, now, *v)
-		}, func(found snapshot) error { return s.prepareObject(ctx, e, found) })
+			return s.rows.checkReplace(e.key, now, *v)
+		}, func(found versionSnapshot) error { return s.prepareObject(ctx, e, found) })
 		return err
 	}
 	ctx = table.WithConsistency(ctx, table.ReadAfterWrite)
 	err := decide()
-	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && conditionalName(e.name) {
+	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalName(e.name) {
 		if err = s.finishCreation(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}
 	}
-	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == removed) {
+	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == stateRemoved) {
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.version), err)
 	}
-	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedChange {
+	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedVersionChange {
 		err = fmt.Errorf("%w, say replicas: %s", ErrLocked, r.Msg)
 	}
 	return err
 }
 
-// prepareObject waits for the read of the object row, before the edit of a version is proposed. The write of
-// that version may have reached too few replicas. Its object row is then completed first, or it could spread
-// after the edit and undo it.
-func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found snapshot) error {
-	now, err := e.reading.Get(ctx)
+// prepareObject waits for the read of the object row before a version edit is proposed. If the version's
+// original write reached too few replicas, prepareObject first writes it to a quorum; otherwise its object
+// row could propagate after the edit and undo it.
+func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found versionSnapshot) error {
+	now, err := e.currentRead.Get(ctx)
 	switch {
 	case err != nil:
 		return err
 	case e.onlyCurrent && (!now.exists() || now.rowName() != e.name):
-		return errPassed
-	case found.Kept != bucket.Versioned || found.Amended != (replica.Head{}) ||
+		return errStateChanged
+	case found.Versioning != bucket.Versioned || found.Amended != (replica.Head{}) ||
 		now.head().Compare(found.head()) >= 0:
 		return nil
 	}
-	rows, err := s.rowsOf(e.key, found.version)
+	rows, err := s.buildRows(e.key, found.version)
 	if err != nil {
 		return err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quote(e.key), PK: pkOf(e.bucket),
+	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(e.key), PK: pkOf(e.bucket),
 		Origin: replica.WriteBack, Items: []table.Item{{With: slices.Concat(found.content, rows)}}})
 	return err
 }
 
-// applyEdit brings the object row up to date after an edit was decided.
+// applyEdit brings the object row up to date after an edit has been decided.
 //
-// Errors: as reconcile. Cost: 1 round, and another one if the current version was deleted.
+// Errors: as reconcileObject. Cost: 1 round trip, and one more if the current version was deleted.
 func (s *Store) applyEdit(ctx context.Context, e *versionEdit) error {
-	now, err := e.reading.Get(ctx)
+	now, err := e.currentRead.Get(ctx)
 	for ; err == nil && now.outdatedBy(e.result.version); now, err = s.readCurrent(ctx, e.bucket, e.key) {
-		if err := s.advanceObject(ctx, e.bucket, e.key, now, e.result); !errors.Is(err, errPassed) {
+		if err := s.advanceObject(ctx, e.bucket, e.key, now, e.result); !errors.Is(err, errStateChanged) {
 			return err
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return s.reconcile(ctx, e.bucket, e.key, now)
+	return s.reconcileObject(ctx, e.bucket, e.key, now)
 }
 
-// editVersion changes a version that exists, and the object row if it is the current one.
+// editVersion amends an existing version, and also the object row if the version is current.
 //
-// Errors: as decideEdit; *DeleteMarker. Cost: 3 rounds.
+// Errors: as decideEdit; *DeleteMarkerError. Cost: 3 round trips.
 func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*version)) error {
 	err := s.decideEdit(ctx, e, func(v *version) error {
 		if !v.exists() {
-			return v.missing(e.key, e.name)
+			return v.notFoundError(e.key, e.name)
 		}
 		change(v)
 		return nil
@@ -133,29 +133,29 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*ve
 		return err
 	}
 	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEdit(ctx, e) },
-		func(ctx context.Context) error { return s.saveLock(ctx, e) })
+		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
 	if err != nil {
-		return quorum.Incomplete("version of object "+quote(e.key), err)
+		return quorum.Incomplete("version of object "+quoteKey(e.key), err)
 	}
 	s.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
 }
 
-// saveLock writes a guarded version to a write quorum. A late write of the same row ends what is being
-// decided there, so it must meet the lock in the row.
-func (s *Store) saveLock(ctx context.Context, e *versionEdit) error {
-	if !e.result.Guarded {
+// saveLockedVersion writes a version whose lock has changed to a write quorum. A late write of the same row
+// cancels any proposal still held by the acceptors, so the lock must already be in the row itself.
+func (s *Store) saveLockedVersion(ctx context.Context, e *versionEdit) error {
+	if !e.result.LockChanged {
 		return nil
 	}
-	row, err := s.rows.versions.Row(e.result.sort(e.key), objectRow{Winner: e.result.version})
+	row, err := s.rows.versions.Row(e.result.sortKey(e.key), objectRow{Winner: e.result.version})
 	if err != nil {
 		return err
 	}
 	rows := append(slices.Clone(e.result.content), row)
-	return s.save(ctx, e.bucket, "lock of object "+quote(e.key), rows...)
+	return s.saveRows(ctx, e.bucket, "lock of object "+quoteKey(e.key), rows...)
 }
 
-// clearPending records in the rows of versions that their edits have been applied.
+// clearPending clears the Pending mark in the version rows of edits that have been applied.
 func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*versionEdit) error {
 	w := table.Write{Subject: "versions", PK: pkOf(b)}
 	for _, e := range edits {
@@ -163,7 +163,7 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 		v.Pending = false
 		w.Items = append(w.Items, table.Item{With: e.result.content, Unvoted: true,
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				row, err := s.rows.versions.Row(v.sort(e.key), objectRow{Winner: v, Applied: stamp})
+				row, err := s.rows.versions.Row(v.sortKey(e.key), objectRow{Winner: v, Applied: stamp})
 				return []replica.Row{row}, err
 			}})
 	}
@@ -175,10 +175,11 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 	return nil
 }
 
-// clearPendingLater is clearPending in the background. If it fails, the replicas' job does it.
+// clearPendingLater runs clearPending in the background. If it fails, the replicas' versionJob clears the
+// marks instead.
 func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
 	s.group.Go("clear pending versions", func(ctx context.Context) error {
-		for batch := range slices.Chunk(edits, removesMax) {
+		for batch := range slices.Chunk(edits, versionDeletesMax) {
 			if err := s.clearPending(ctx, b, batch); err != nil {
 				s.env.Debug("changes of versions stay pending", "err", err)
 				break

@@ -12,34 +12,35 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// VersionJob is the name of the job that finishes changes of versions whose coordinators stopped.
+// VersionJob is the name of the background job that finishes version changes interrupted by a coordinator
+// failure.
 const VersionJob = "version-changes"
 
 const (
-	// versionJobInterval is the mean time between two passes. A row that is flagged in two consecutive passes
-	// is repaired.
+	// versionJobInterval is the mean interval between passes of the version job. A row is repaired if it is
+	// flagged in two consecutive passes.
 	versionJobInterval = 3 * time.Second
-	// versionJobTasks is the number of rows that are repaired at a time.
+	// versionJobTasks is the number of rows repaired concurrently.
 	versionJobTasks = 16
 )
 
-// flagObject flags an object row while it disagrees with this replica's versions of the key. That finds the
-// rows of unacknowledged writes that arrive after a change was finished. An unreadable row must not fail the
-// merge of another one, so it only sets the flag.
+// flagObject flags an object row for repair while it disagrees with the key's local version rows. This
+// catches unacknowledged writes that arrive after a version change has finished. A corrupt row must not fail
+// the merge of another row, so a read error only sets the flag.
 func (r *Rows) flagObject(tx *replica.Tx, key []byte) {
-	if tx.Origin() != replica.Bootstrap { // where the versions of a key arrive long after its object row
+	if tx.Origin() != replica.Bootstrap { // during bootstrap, version rows arrive long after the object row
 		differs, err := r.objectDisagrees(&tx.Reader, Key(key))
 		r.objects.SetFlag(tx, key, differs || err != nil)
 	}
 }
 
-// objectDisagrees reports whether the local object row of a key is outdated, or hides a newer version.
+// objectDisagrees reports whether the local object row of a key is outdated or hides a newer version.
 func (r *Rows) objectDisagrees(reader *replica.Reader, k Key) (bool, error) {
 	object, _, err := r.objects.Get(reader, []byte(k))
 	now := object.Winner
-	if err == nil && now.kept() {
+	if err == nil && now.isListable() {
 		var row objectRow
-		if row, _, err = r.versions.Get(reader, now.sort(k)); now.outdatedBy(row.Winner) {
+		if row, _, err = r.versions.Get(reader, now.sortKey(k)); now.outdatedBy(row.Winner) {
 			return true, nil
 		}
 	}
@@ -48,33 +49,34 @@ func (r *Rows) objectDisagrees(reader *replica.Reader, k Key) (bool, error) {
 	}
 	hides, prefix := false, escapeKey(k)
 	var row objectRow
-	failed := r.versions.ScanRows(reader, prefix, after(prefix), func(raw replica.Row) bool {
-		if s := state(replica.PickUint(raw.Value, 1, 3)); s != complete && s != marker {
+	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(raw replica.Row) bool {
+		if s := versionState(replica.PickUint(raw.Value, 1, 3)); s != stateComplete && s != stateMarker {
 			return true
 		}
 		row, err = r.versions.Decode(raw.Value)
-		hides = now.hides(row.Winner) || now.missed(row.Winner)
-		return err == nil && !hides && row.Winner.Kept != bucket.Versioned // the null version comes first
+		hides = now.hidesNewer(row.Winner) || now.missedWrite(row.Winner)
+		// the null version sorts first, so continue past it
+		return err == nil && !hides && row.Winner.Versioning != bucket.Versioned
 	})
 	return hides, errors.Join(failed, err)
 }
 
-// versionJob repairs the rows that stay flagged at this node.
+// versionJob repairs the object and version rows that remain flagged on this node.
 type versionJob struct {
-	s    *Store
-	job  *job.Job
-	seen map[string]bool // the flags of the last pass
+	s           *Store
+	job         *job.Job
+	lastFlagged map[string]bool // rows that were flagged in the previous pass
 }
 
 func newVersionJob(s *Store, jobs *job.Registry) *versionJob {
 	return &versionJob{s: s, job: jobs.New(VersionJob, "changes of versions that were finished")}
 }
 
-func (j *versionJob) pause() time.Duration {
+func (j *versionJob) nextInterval() time.Duration {
 	return rt.Jitter(j.s.env.Rand("object/versions"), versionJobInterval)
 }
 
-func (j *versionJob) pass(ctx context.Context) error {
+func (j *versionJob) runPass(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
@@ -87,15 +89,15 @@ func (j *versionJob) pass(ctx context.Context) error {
 		}
 		for _, at := range flagged {
 			name := fmt.Sprintf("%d/%x/%x", kind.table.ID(), at.PK, at.Sort)
-			if seen[name] = true; j.seen[name] {
+			if seen[name] = true; j.lastFlagged[name] {
 				due = append(due, func(ctx context.Context) error { return kind.repair(ctx, at) })
 			}
 		}
 	}
-	if j.seen = seen; len(due) == 0 {
+	if j.lastFlagged = seen; len(due) == 0 {
 		return nil
 	}
-	j.job.Begin(int64(len(due)))
+	j.job.BeginPass(int64(len(due)))
 	return rt.Each(ctx, j.s.env, "finish change of version", versionJobTasks, len(due),
 		func(ctx context.Context, i int) error {
 			ctx, cancel := j.s.env.WithTimeout(ctx, replica.WriteTimeout)
@@ -111,7 +113,7 @@ func (j *versionJob) pass(ctx context.Context) error {
 // repairVersion finishes the pending change of a version.
 func (s *Store) repairVersion(ctx context.Context, at replica.Address) error {
 	var local objectRow
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
 		if local, _, err = s.rows.versions.Get(&tx.Reader, at.Sort); err == nil {
 			s.rows.versions.SetFlag(tx, at.Sort, local.Winner.Pending)
@@ -125,21 +127,21 @@ func (s *Store) repairVersion(ctx context.Context, at replica.Address) error {
 	if e.result, err = s.readVersion(ctx, e.bucket, e.key, local.Winner.rowName()); err != nil {
 		return err
 	}
-	if e.result.State == 0 { // anti-entropy brings the row to the others, or removes it here
+	if e.result.State == 0 { // anti-entropy will either copy the row to the other replicas or remove it here
 		return nil
 	}
-	if err := s.reconcile(ctx, e.bucket, e.key, e.result.version); err != nil {
+	if err := s.reconcileObject(ctx, e.bucket, e.key, e.result.version); err != nil {
 		return err
 	}
 	return s.clearPending(ctx, e.bucket, []*versionEdit{e})
 }
 
-// repairObject makes an object row a copy of the newest version of its key. The flag stays until this
-// replica's rows agree.
+// repairObject resets an object row to a copy of its key's newest version. The row stays flagged until this
+// replica's object and version rows agree.
 func (s *Store) repairObject(ctx context.Context, at replica.Address) error {
 	b, k := bucketOf(at.PK), Key(at.Sort)
 	differs := false
-	err := s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
 		if differs, err = s.rows.objectDisagrees(&tx.Reader, k); err == nil {
 			s.rows.objects.SetFlag(tx, at.Sort, differs)
@@ -149,34 +151,35 @@ func (s *Store) repairObject(ctx context.Context, at replica.Address) error {
 	if err != nil || !differs {
 		return err
 	}
-	if err := s.reconcile(ctx, b, k, version{}); err != nil {
+	if err := s.reconcileObject(ctx, b, k, version{}); err != nil {
 		return err
 	}
 	now, err := s.readCurrent(ctx, b, k)
 	if err != nil {
 		return err
 	}
-	newest, err := s.newestVersion(ctx, b, k, version{}.sort(k))
-	if err == nil && now.missed(newest.version) {
+	newest, err := s.newestVersion(ctx, b, k, version{}.sortKey(k))
+	if err == nil && now.missedWrite(newest.version) {
 		return s.completeWrite(ctx, at, newest.version)
 	}
-	if err != nil || !now.hides(newest.version) {
+	if err != nil || !now.hidesNewer(newest.version) {
 		return err
 	}
-	if err := s.replaceObject(ctx, b, k, now, newest); !errors.Is(err, errPassed) {
+	if err := s.replaceObject(ctx, b, k, now, newest); !errors.Is(err, errStateChanged) {
 		return err
 	}
 	return nil
 }
 
-// completeWrite stores at this replica the object row that was written together with a version. It must have
-// the original head: later conditional writes are ordered behind it. Other replicas might refuse a row of
-// that age, so each one does this for itself, or receives the row by anti-entropy.
+// completeWrite stores locally the object row that was originally written together with version v. The row
+// must keep its original head, because later conditional writes are ordered after it. Other replicas might
+// refuse such an old row, so each replica does this itself or receives the row through anti-entropy.
 func (s *Store) completeWrite(ctx context.Context, at replica.Address, v version) error {
-	return s.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
-		local, _, err := s.rows.versions.Get(&tx.Reader, v.sort(Key(at.Sort)))
-		if err != nil || local.Winner.head() != v.head() { // without the version, its content is not here
+		local, _, err := s.rows.versions.Get(&tx.Reader, v.sortKey(Key(at.Sort)))
+		// without the version row, its content is not on this replica
+		if err != nil || local.Winner.head() != v.head() {
 			return err
 		}
 		return s.rows.objects.Merge(tx, at.Sort, objectRow{Winner: v})

@@ -8,8 +8,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Apply is replica.Store.Apply for coordinators: it returns when ctx ends, even if this node's disk is still
-// committing the rows. They may be stored after an error.
+// Apply is like replica.Store.Apply, but returns as soon as ctx ends, even if the local commit is still in
+// progress. The rows may therefore be stored despite an error.
 func (t *Tables) Apply(ctx context.Context, pk []byte, rows []replica.Row) error {
 	_, err := rt.Await(ctx, t.group, "apply rows", func() (struct{}, error) {
 		return struct{}{}, t.Store.Apply(ctx, pk, rows)
@@ -17,12 +17,13 @@ func (t *Tables) Apply(ctx context.Context, pk []byte, rows []replica.Row) error
 	return err
 }
 
-// errCallerGone ends a conditional write whose caller no longer waits for it.
-var errCallerGone = errors.New("the caller of the write has returned")
+// errCallerReturned aborts a conditional write after WriteIf has returned to its caller.
+var errCallerReturned = errors.New("the caller of the write has returned")
 
-// revocable returns c with a Judge and a Make that fail once revoke was called. revoke waits for a call in
-// progress. A write may outlive its caller, but these functions share the caller's variables.
-func (c Conditional) revocable(env rt.Env) (_ Conditional, revoke func()) {
+// withRevocation wraps c.Check and c.Build so that they fail once revoke has been called. revoke waits for a
+// call in progress. This is needed because a write can outlive its caller, while the callbacks share the
+// caller's variables.
+func (c Conditional) withRevocation(env rt.Env) (_ Conditional, revoke func()) {
 	mutex, revoked := rt.NewMutex(env), false
 	unlessRevoked := func(f func() error) error {
 		if err := mutex.Lock(rt.Forever); err != nil {
@@ -30,13 +31,13 @@ func (c Conditional) revocable(env rt.Env) (_ Conditional, revoke func()) {
 		}
 		defer mutex.Unlock()
 		if revoked {
-			return errCallerGone
+			return errCallerReturned
 		}
 		return f()
 	}
-	judge, makeRows := c.Judge, c.Make
-	c.Judge = func(f *Fetched) error { return unlessRevoked(func() error { return judge(f) }) }
-	c.Make = func(h replica.Head) (rows []replica.Row, err error) {
+	check, makeRows := c.Check, c.Build
+	c.Check = func(f *Fetched) error { return unlessRevoked(func() error { return check(f) }) }
+	c.Build = func(h replica.Head) (rows []replica.Row, err error) {
 		err = unlessRevoked(func() (err error) { rows, err = makeRows(h); return err })
 		return rows, err
 	}

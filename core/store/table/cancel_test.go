@@ -10,17 +10,17 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A transaction whose context ends during its commit is still reported as committed, and its After functions
-// run. They wake polls and queue repairs, which would otherwise be lost.
-func TestAfterRunsWhenCancelledDuringCommit(t *testing.T) {
+// A transaction whose context ends during the commit is still reported as committed, and its AfterCommit
+// callbacks run. They wake polls and queue repairs, which would otherwise be lost.
+func TestAfterCommitRunsDespiteCancellation(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	n, ran := c.nodes[0], false
 	n.commit = time.Minute
 	c.do(n, func(ctx context.Context) {
 		ctx, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
-			rows(markPK).After(func() { ran = true })
+		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			rows(markPK).AfterCommit(func() { ran = true })
 			return place(rows(markPK), n.marks, "k", mark{Stamp: 5})
 		})
 		if err != nil || !ran {
@@ -29,7 +29,7 @@ func TestAfterRunsWhenCancelledDuringCommit(t *testing.T) {
 	})
 }
 
-// A coordinator's Apply returns at its deadline, and the slow commit goes on.
+// Tables.Apply returns at its deadline while the slow commit continues.
 func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	n := c.nodes[0]
@@ -51,7 +51,7 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 	}
 }
 
-// Judge and Make write to their caller's variables, so they must not run after WriteIf has returned.
+// Check and Build write to their caller's variables, so they must not run after WriteIf has returned.
 func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	c.warm()
@@ -63,13 +63,13 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 		request, cancel := n.Env.WithCancel(ctx)
 		c.Sched.After(roundTrip/2, cancel)
 		_, err := n.tables.WriteIf(request, Conditional{Subject: "lock", Row: lockRow, ID: [16]byte{9},
-			Judge: func(*Fetched) error {
+			Check: func(*Fetched) error {
 				if returned {
 					t.Error("Judge ran after WriteIf had returned")
 				}
 				return nil
 			},
-			Make: func(h replica.Head) ([]replica.Row, error) {
+			Build: func(h replica.Head) ([]replica.Row, error) {
 				row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: 2})
 				return []replica.Row{row}, err
 			}})

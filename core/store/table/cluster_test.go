@@ -58,7 +58,7 @@ func (o topologyOf) View(p layout.Prefix) (migration.View, error) {
 	}
 	return o.c.View, nil
 }
-func (o topologyOf) Learn(context.Context, rt.NodeID) error {
+func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error {
 	if o.c.learn != nil {
 		o.c.learn()
 	}
@@ -101,14 +101,14 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		n.marks = replica.Register(reg, voted)
 		n.cells = replica.Register(reg, cellDef())
 		n.locks = replica.Register(reg, lockDef())
-		collect := GC{WriteMax: testKeep, ReadMax: testWait, Every: time.Hour}
+		collect := GC{WriteMax: testKeep, ReadMax: testWait, Interval: time.Hour}
 		if full { // it runs its jobs
 			collect = GC{}
 		}
 		n.tables = New(Config{Env: n.Env, Store: n.store, Clock: n.Clock,
 			Topology: topologyOf{testcluster.Topology{Host: h}, c},
 			Quorum:   n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group,
-			Jobs: n.Jobs, Room: func() error { return n.full },
+			Jobs: n.Jobs, CheckSpace: func() error { return n.full },
 			GC:              collect,
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited }})
 		n.tables.RegisterFetch("row", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
@@ -153,7 +153,7 @@ func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
 func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.Change(ctx, func(of func([]byte) *replica.Tx) error {
+		err := n.tables.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range rows.keys() {
 				if err := place(of(pk), tab, k, rows[k]); err != nil {
 					return err
@@ -171,7 +171,7 @@ func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, row
 func place[T any](tx *replica.Tx, tab *replica.Table[T], sort string, v T) error {
 	row, err := tab.Row([]byte(sort), v)
 	if err == nil {
-		_, err = tx.Offer(replica.Bootstrap, []replica.Row{row})
+		_, err = tx.MergeFrom(replica.Bootstrap, []replica.Row{row})
 	}
 	return err
 }
@@ -186,7 +186,7 @@ func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) ma
 	c.T.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(pk, func(r *replica.Reader) error {
+		err := n.tables.ViewLocal(pk, func(r *replica.Reader) error {
 			return tab.Scan(r, nil, nil, func(sort []byte, v mark) bool {
 				all[string(sort)] = v
 				return true

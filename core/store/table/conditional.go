@@ -14,41 +14,45 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Conditional is a write of one row that happens only if the present state of the row allows it.
+// Conditional describes a compare-and-swap: a write of one row that takes effect only if the row's current
+// state satisfies a condition.
 type Conditional struct {
-	Subject string // names the write in errors
-	// Row is the row. Its Query returns the row with what belongs to it.
+	Subject string // describes the write in error messages
+	// Row identifies the row to write. Its Query must return the row and its dependent rows.
 	Row replica.RowQuery
-	// ID identifies the new state. Began is as in Batch.
+	// ID uniquely identifies the new state. For Began, see replica.Batch.
 	ID    [16]byte
 	Began hlc.Stamp
-	// Judge returns an error if the state that was read does not allow the write. WriteIf returns that error.
-	Judge func(*Fetched) error
-	// Make makes the row batch of the new state, the voted row last.
-	Make func(replica.Head) ([]replica.Row, error)
+	// Check evaluates the condition against the current state, and returns an error if the write must not
+	// proceed. WriteIf returns that error.
+	Check func(*Fetched) error
+	// Build returns the rows of the new state for the given head, with the voted row last.
+	Build func(replica.Head) ([]replica.Row, error)
 }
 
-// ErrConflict means that other conditional writes of the row were faster until the deadline. Certainly
-// nothing happened.
+// ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
+// its deadline expired. The write definitely had no effect.
 var ErrConflict = errors.New("other conditional writes were faster")
 
-// ErrOverwritten is the cause of an unknown outcome if later writes of the row hide whether a conditional
-// write happened. The row has certainly left the state that Judge accepted.
+// ErrOverwritten is the cause of an unknown outcome when later writes have erased the evidence of whether a
+// conditional write took effect. The row is definitely no longer in the state that Conditional.Check
+// accepted.
 var ErrOverwritten = errors.New("later writes have replaced the row")
 
 // conflictBackoff is the mean delay before a conditional write that lost to a concurrent one is retried.
 var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
-// WriteIf writes a row if Judge accepts its present state, and returns the head of the new state.
+// WriteIf writes a row if c.Check accepts its current state, and returns the head of the new state.
 //
-// Conditional writes of a row are linearizable, with each other and with plain writes. If Judge refuses, that
-// was right at a time between call and return, and nothing was written. Judge and Make do not run after
-// WriteIf has returned, although a cancelled write continues with the proposal that it has made.
+// Conditional writes of a row are linearizable, both with each other and with plain writes. If Check returns
+// an error, the condition was false at some point during the call, and the row was not written. Check and
+// Build are never called after WriteIf has returned, although a cancelled write continues with a proposal
+// that it has already made.
 //
-// Errors: that of Judge; *Refusal; ErrConflict; *quorum.Error, with quorum.ErrUnknown if the write may have
-// happened, or may yet.
-// Cost: one round trip to the farthest replica if no other write is in the way; two to a write quorum if a
-// replica is silent; one if Judge refuses.
+// Errors: the error from Check; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
+// if the write may have taken effect or still may.
+// Cost: one round trip to the farthest replica without contention; two round trips to a write quorum if a
+// replica is unresponsive; one round trip if Check fails.
 // Source: DESIGN.md, "Conditional writes".
 func (t *Tables) WriteIf(ctx context.Context, c Conditional) (replica.Head, error) {
 	head, _, err := t.writeIf(ctx, c, false)
@@ -62,173 +66,180 @@ func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ re
 		unanimous bool
 		err       error
 	}
-	c, revoke := c.revocable(t.env)
+	c, revoke := c.withRevocation(t.env)
 	defer revoke()
-	r, sent, err := outlive(ctx, t, func(ctx context.Context) (r result) {
-		d := decider{Tables: t, row: c.Row, subject: c.Subject}
-		write := &contest{decider: d, Conditional: c, lasting: lasting}
+	r, sent, err := runDetached(ctx, t, func(ctx context.Context) (r result) {
+		d := paxosClient{Tables: t, row: c.Row, subject: c.Subject}
+		write := &proposer{paxosClient: d, Conditional: c, lasting: lasting}
 		r.head, r.err = write.run(ctx)
 		r.unanimous = write.unanimous
 		return r
 	})
 	if err != nil {
-		return r.head, false, ownError("write", c.Subject, err, sent)
+		return r.head, false, localError("write", c.Subject, err, sent)
 	}
 	return r.head, r.unanimous, r.err
 }
 
-// contest is a conditional write under way.
-type contest struct {
-	decider
+// proposer is the Paxos proposer of one conditional write in progress.
+type proposer struct {
+	paxosClient
 	Conditional
-	// mine was proposed, and may have been decided; nil: nothing may.
-	mine *replica.Proposal
-	// slow says that mine was also proposed after a promise.
-	slow bool
-	// refused is a replica's refusal of mine.
-	refused error
-	// lasting is as in replica.Proposal. unanimous says that all replicas accepted mine in one round.
+	// proposal is this write's outstanding proposal, which may have been decided. It is nil if the write
+	// cannot have taken effect.
+	proposal *replica.Proposal
+	// usedSlowPath is set once the proposal has been sent in a regular Accept phase.
+	usedSlowPath bool
+	// refusal is the error with which a replica refused the proposal, or nil.
+	refusal error
+	// lasting is copied to replica.Proposal.Lasting. unanimous is set if all replicas accepted the proposal
+	// in one round.
 	lasting, unanimous bool
 }
 
-// errUndecided means that the write goes on.
+// errUndecided means that a conditional write has no outcome yet and needs another attempt.
 var errUndecided = errors.New("not decided yet")
 
-func (c *contest) run(ctx context.Context) (replica.Head, error) {
-	now, err := c.nearest(ctx)
+func (c *proposer) run(ctx context.Context) (replica.Head, error) {
+	current, err := c.readAndCheck(ctx)
 	if err != nil {
 		return replica.Head{}, err
 	}
-	if now != nil {
-		head, err := c.fast(ctx, now)
-		now.Close()
+	if current != nil {
+		head, err := c.tryFastPath(ctx, current)
+		current.Close()
 		if err != errUndecided {
 			return head, err
 		}
 	}
-	for rest := conflictBackoff.Min; quorum.InTime(c.env, ctx); {
+	for backoff := conflictBackoff.Min; quorum.BeforeDeadline(c.env, ctx); {
 		began := c.env.Now()
-		head, err := c.attempt(ctx)
+		head, err := c.trySlowPath(ctx)
 		switch err {
 		case errUndecided:
 			continue
-		case errPassed:
+		case errPreempted:
 		default:
 			return head, err
 		}
-		rest = max(rest, c.env.Now()-began) // others need as long
-		if err := c.env.Sleep(ctx, rt.Jitter(c.env.Rand("table/conditional"), rest)); err != nil {
+		backoff = max(backoff, c.env.Now()-began) // a competing attempt needs about as long to finish
+		if err := c.env.Sleep(ctx, rt.Jitter(c.env.Rand("table/conditional"), backoff)); err != nil {
 			break
 		}
-		rest = conflictBackoff.Next(rest)
+		backoff = conflictBackoff.Next(backoff)
 	}
-	return replica.Head{}, c.timedOut()
+	return replica.Head{}, c.timeoutError()
 }
 
-// timedOut is the error after the deadline.
-func (c *contest) timedOut() error {
-	if c.mine == nil && len(c.causes) == 0 {
+// timeoutError returns the error of a conditional write whose deadline has expired.
+func (c *proposer) timeoutError() error {
+	if c.proposal == nil && len(c.causes) == 0 {
 		return fmt.Errorf("write %s: %w", c.subject, ErrConflict)
 	}
-	return c.unknown()
+	return c.quorumError()
 }
 
-// unknown is the error of a write that may have happened.
-func (c *contest) unknown() error {
-	e := &quorum.Error{Op: "write", Subject: c.subject, Unknown: c.mine != nil}
+// quorumError returns the failures of the last round as a *quorum.Error. The outcome is unknown if a proposal
+// is outstanding.
+func (c *proposer) quorumError() error {
+	e := &quorum.Error{Op: "write", Subject: c.subject, Unknown: c.proposal != nil}
 	for _, f := range c.causes {
 		e.Causes = append(e.Causes, quorum.Cause{Node: c.topology.Describe(f.Node), Err: f.Err})
 	}
 	return e
 }
 
-// nearest reads the row of the nearest replica, which is mostly here. If that does not allow the write, a
-// monotonic read makes sure. It returns nil if both failed.
-func (c *contest) nearest(ctx context.Context) (*Fetched, error) {
+// readAndCheck reads the row from the nearest replica, usually this node, and evaluates the condition. A
+// false condition is confirmed with a monotonic read before its error is returned. If a read fails, both
+// results are nil.
+func (c *proposer) readAndCheck(ctx context.Context) (*Fetched, error) {
 	f, err := c.FetchRow(WithConsistency(ctx, Eventual), c.row, c.subject)
 	if err != nil {
 		return nil, nil
 	}
-	if c.Judge(f) == nil {
+	if c.Check(f) == nil {
 		return f, nil
 	}
 	f.Close()
 	if f, err = c.FetchRow(WithConsistency(ctx, Monotonic), c.row, c.subject); err != nil {
 		return nil, nil
 	}
-	if err := c.Judge(f); err != nil {
+	if err := c.Check(f); err != nil {
 		f.Close()
 		return nil, err
 	}
 	return f, nil
 }
 
-// propose makes the proposal that follows a state.
-func (c *contest) propose(b replica.Ballot, f *Fetched) error {
-	now, err := f.state(c.row)
+// buildProposal sets c.proposal to a successor of the state in f.
+func (c *proposer) buildProposal(b replica.Ballot, f *Fetched) error {
+	state, err := f.paxosState(c.row)
 	if err != nil {
 		return err
 	}
-	head := now.Next(f.purged, b.Stamp, c.ID)
-	rows, err := c.Make(head)
-	c.mine, c.slow = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: c.lasting}, false
+	head := state.Next(f.purged, b.Stamp, c.ID)
+	rows, err := c.Build(head)
+	c.proposal, c.usedSlowPath = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: c.lasting}, false
 	return err
 }
 
-// fast proposes without asking before, which decides if all replicas accept. It tries twice: behind the state
-// that it was given, and behind the newer one that the answers show. In a table without votes no head tells a
-// replica that the coordinator has missed a plain write. So there it proposes nothing.
-func (c *contest) fast(ctx context.Context, now *Fetched) (replica.Head, error) {
+// tryFastPath proposes without a Prepare phase, which decides the write if all replicas accept. It tries
+// twice: on top of the given state, and then on top of the newer state found in the replies. Unvoted tables
+// have no fast path, because without a head a replica cannot detect that the coordinator missed a plain
+// write.
+func (c *proposer) tryFastPath(ctx context.Context, current *Fetched) (replica.Head, error) {
 	if s, err := c.Registry().Schema(c.row.Table); err != nil || !s.Voted() {
 		return replica.Head{}, errUndecided
 	}
 	for range 2 {
-		view, err := c.view()
+		view, err := c.currentView()
 		if err != nil || len(view.Live) != 1 {
 			return replica.Head{}, errUndecided
 		}
-		b, err := c.ballot(ctx)
+		b, err := c.nextBallot(ctx)
 		if err == nil {
-			err = c.propose(b, now)
+			err = c.buildProposal(b, current)
 		}
 		if err != nil {
 			return replica.Head{}, err
 		}
-		seen, err := c.offer(ctx, view, b)
+		seen, err := c.sendFastAccept(ctx, view, b)
 		if err == nil {
-			c.unanimous = !c.slow
-			return c.mine.Head, nil
+			c.unanimous = !c.usedSlowPath
+			return c.proposal.Head, nil
 		}
 		if seen == nil {
 			return replica.Head{}, errUndecided
 		}
-		dead := c.mine.Head
-		if c.mine = nil; c.refused != nil {
-			return replica.Head{}, c.refused
+		abandoned := c.proposal.Head
+		if c.proposal = nil; c.refusal != nil {
+			return replica.Head{}, c.refusal
 		}
-		if !seen.conclusive(c.row, dead) || c.Judge(seen) != nil {
+		if !seen.isConclusive(c.row, abandoned) || c.Check(seen) != nil {
 			return replica.Head{}, errUndecided
 		}
-		now = seen
+		current = seen
 	}
 	return replica.Head{}, errUndecided
 }
 
-// offer sends a fast proposal. If a replica is silent or refuses, but a write quorum has accepted, a second
-// round decides. If too few can ever accept, it returns what the replicas have instead.
-func (c *contest) offer(ctx context.Context, view migration.View, b replica.Ballot) (seen *Fetched, err error) {
+// sendFastAccept sends a fast proposal to all replicas. If a write quorum accepts it but another replica
+// rejects it or is unresponsive, a regular Accept round decides it. If a write quorum has become impossible,
+// it returns the join of the replicas' rows along with errPreempted.
+func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b replica.Ballot) (seen *Fetched,
+	err error) {
 	set := view.Live[0]
-	round := c.start(view, replica.Ask{Phase: replica.FastAccept, Ballot: b, Proposal: c.mine,
+	round := c.sendToAll(view, replica.PaxosRequest{Phase: replica.FastAccept, Ballot: b, Proposal: c.proposal,
 		Began: c.Began})
-	defer round.Detach(c.mine.Size())
+	defer round.Detach(c.proposal.Size())
 	seen = c.newFetched(view, c.row.PK, c.row.Query.Name, c.subject)
 	c.promised = map[rt.NodeID]replica.Ballot{}
 	for _, n := range set.Nodes {
 		c.promised[n] = b
 	}
 	accepted, refused, begun := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}, c.env.Now()
-	quorate := func() bool { return set.Writes(func(n rt.NodeID) bool { return accepted[n] }) }
-	possible := func() bool { return set.Writes(func(n rt.NodeID) bool { return !refused[n] }) }
+	quorate := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return accepted[n] }) }
+	possible := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return !refused[n] }) }
 	answered := func(n rt.NodeID) bool { return accepted[n] || refused[n] }
 	for round.Outstanding() > 0 && possible() && !(quorate() && len(refused) > 0) {
 		wait := begun + c.expectedDelay(set.Nodes, answered) - c.env.Now()
@@ -239,7 +250,7 @@ func (c *contest) offer(ctx context.Context, view migration.View, b replica.Ball
 		if err != nil {
 			break
 		}
-		c.hear(reply)
+		c.observeStamps(reply)
 		if reply.Err == nil {
 			c.promised[reply.Node] = b.Higher(reply.Value.Promised)
 		}
@@ -248,136 +259,140 @@ func (c *contest) offer(ctx context.Context, view migration.View, b replica.Ball
 			accepted[reply.Node] = true
 		case quorum.Refused:
 			if r := (*replica.Refusal)(nil); errors.As(answer.Err, &r) {
-				c.refused = r
+				c.refusal = r
 			}
 			refused[reply.Node] = true
 		case quorum.TooOld:
 			refused[reply.Node] = true
 		}
 		if reply.Err == nil && reply.Value.InSync {
-			_ = seen.add(reply)
+			_ = seen.addReply(reply)
 		}
 	}
 	switch {
 	case !possible():
-		return seen, errPassed
+		return seen, errPreempted
 	case !quorate():
-		return nil, errPassed
+		return nil, errPreempted
 	case len(accepted) < len(set.Nodes):
-		c.slow = true
-		if accepted, err = c.accept(ctx, view, replica.Ask{Ballot: b, Proposal: c.mine,
+		c.usedSlowPath = true
+		if accepted, err = c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: c.proposal,
 			Began: c.Began}); err != nil {
 			return nil, err
 		}
 	}
-	if !quorum.InTime(c.env, ctx) {
+	if !quorum.BeforeDeadline(c.env, ctx) {
 		return nil, context.DeadlineExceeded
 	}
 	c.env.Sometimes("a conditional write took one round", len(accepted) == len(set.Nodes))
-	c.learn(view, b, c.mine, accepted).Detach(0)
+	c.sendLearn(view, b, c.proposal, accepted).Detach(0)
 	return nil, nil
 }
 
-// attempt finds the present state under a new ballot, judges it, and proposes.
+// trySlowPath runs one full Paxos attempt: it prepares a new ballot, evaluates the condition against the
+// current state, and proposes the write.
 //
-// Errors: errPassed if others were faster; errUndecided if a new ballot is needed at once.
-func (c *contest) attempt(ctx context.Context) (replica.Head, error) {
-	view, err := c.view()
+// Errors: errPreempted if a competing attempt won; errUndecided if the caller should retry immediately with a
+// new ballot.
+func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
+	view, err := c.currentView()
 	if err != nil {
 		return replica.Head{}, err
 	}
-	b, err := c.ballot(ctx)
+	b, err := c.nextBallot(ctx)
 	if err != nil {
 		return replica.Head{}, err
 	}
-	f, used, err := c.current(ctx, view, b)
+	f, used, err := c.runPrepare(ctx, view, b)
 	if err != nil {
-		return replica.Head{}, errPassed
+		return replica.Head{}, errPreempted
 	}
 	defer f.Close()
-	now, err := f.state(c.row)
+	state, err := f.paxosState(c.row)
 	if err != nil {
 		return replica.Head{}, err
 	}
-	if done, err := c.fate(now); done || err != nil {
-		c.close(view, b, f).Detach(0)
-		return c.mine.Head, err
+	if done, err := c.resolveOutcome(state); done || err != nil {
+		c.closeBallot(view, b, f).Detach(0)
+		return c.proposal.Head, err
 	}
-	if err := c.Judge(f); err != nil {
-		if c.mine != nil { // the state changed without a new head, or the judgement depends on the time
-			return replica.Head{}, c.withdraw(ctx, view, b, f, err)
+	if err := c.Check(f); err != nil {
+		if c.proposal != nil { // the row changed without a new head, or the condition depends on the time
+			return replica.Head{}, c.withdrawProposal(ctx, view, b, f, err)
 		}
-		c.close(view, b, f).Detach(0)
+		c.closeBallot(view, b, f).Detach(0)
 		return replica.Head{}, err
 	}
-	if c.refused != nil {
-		return replica.Head{}, c.withdraw(ctx, view, b, f, c.refused)
+	if c.refusal != nil {
+		return replica.Head{}, c.withdrawProposal(ctx, view, b, f, c.refusal)
 	}
 	if used {
 		return replica.Head{}, errUndecided
 	}
-	if c.mine == nil {
-		if err := c.propose(b, f); err != nil {
+	if c.proposal == nil {
+		if err := c.buildProposal(b, f); err != nil {
 			return replica.Head{}, err
 		}
 	}
-	c.slow = true
-	accepted, err := c.accept(ctx, view, replica.Ask{Ballot: b, Proposal: c.mine, Began: c.Began})
+	c.usedSlowPath = true
+	accepted, err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: c.proposal, Began: c.Began})
 	if err != nil {
 		i := slices.IndexFunc(c.causes, func(f quorum.Failure) bool {
 			return errors.As(f.Err, new(*replica.Refusal))
 		})
 		if i >= 0 {
-			c.refused = c.causes[i].Err
+			c.refusal = c.causes[i].Err
 		}
-		return replica.Head{}, errPassed
+		return replica.Head{}, errPreempted
 	}
-	c.learn(view, b, c.mine, accepted).Detach(0)
-	return c.mine.Head, nil
+	c.sendLearn(view, b, c.proposal, accepted).Detach(0)
+	return c.proposal.Head, nil
 }
 
-// withdraw makes sure that mine is never decided, and then returns the refusal. A write quorum must close
-// ballot b before any of its replicas has promised a higher one, under which another node may finish mine.
+// withdrawProposal ensures that the outstanding proposal can never be decided, and then returns refusal. This
+// requires a write quorum to close ballot b before any of its members has promised a higher ballot, under
+// which another node could recover the proposal.
 //
-// Errors: refusal; errPassed if that is not certain.
-func (c *contest) withdraw(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
+// Errors: refusal; errPreempted if the withdrawal is not certain.
+func (c *proposer) withdrawProposal(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
 	refusal error) error {
-	round := c.close(view, b, f)
+	round := c.closeBallot(view, b, f)
 	defer round.Detach(0)
 	highest := b
-	err := c.gather(ctx, view, round, func(reply quorum.Reply[*fetchResponse]) {
+	err := c.awaitQuorum(ctx, view, round, func(reply quorum.Reply[*fetchResponse]) {
 		highest = highest.Higher(reply.Value.Promised)
 	})
 	if err != nil || highest != b {
-		return errPassed
+		return errPreempted
 	}
 	return refusal
 }
 
-// fate finds out from the present state what became of mine. done says that it was decided. Afterwards mine
-// is nil if it was not and never will be.
+// resolveOutcome determines from the current state whether the outstanding proposal was decided. It clears
+// c.proposal if the proposal was not decided and never can be.
 //
-// Errors: *quorum.Error with ErrOverwritten if mine may have been decided, and replaced by a plain write.
-func (c *contest) fate(now replica.State) (done bool, err error) {
-	if c.mine == nil {
+// Errors: *quorum.Error with ErrOverwritten if the proposal may have been decided and then replaced by a
+// plain write.
+func (c *proposer) resolveOutcome(state replica.State) (done bool, err error) {
+	if c.proposal == nil {
 		return false, nil
 	}
-	mine := c.mine.Head
-	happened, known := now.Head.Fate(mine)
+	proposed := c.proposal.Head
+	happened, known := state.Head.Outcome(proposed)
 	switch {
-	case now.Admits(mine): // only this write can still decide it
+	case state.Admits(proposed): // still undecided, and only this write can decide the proposal
 		return false, nil
-	case happened, now.Confirms(c.mine):
+	case happened, state.Confirms(c.proposal):
 		return true, nil
 	case known:
-		c.mine = nil // another state took its place
+		c.proposal = nil // a competing proposal was decided instead
 		return false, nil
-	case !c.slow && !c.raised && !c.lasting:
-		// Not all replicas accepted mine. So only a node that finished it can have had it decided. A
-		// replica of this quorum would have promised the ballot of that node. A lasting proposal is
-		// different: it can still be finished after a plain write.
-		c.mine = nil
+	case !c.usedSlowPath && !c.sawHigherPromise && !c.lasting:
+		// Not all replicas accepted the fast proposal, so it can only have been decided by another node's
+		// recovery, and a replica of this quorum would then have promised that node's ballot. This does not
+		// hold for a lasting proposal, which can still be recovered after a plain write.
+		c.proposal = nil
 		return false, nil
 	}
-	return false, ownError("write", c.subject, ErrOverwritten, true)
+	return false, localError("write", c.subject, ErrOverwritten, true)
 }

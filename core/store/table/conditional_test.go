@@ -61,13 +61,13 @@ var errHeld = errors.New("the condition is false")
 func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
 	return n.tables.WriteIf(ctx, Conditional{Subject: "lock", Row: lockRow,
 		ID: [16]byte{byte(id >> 8), byte(id)},
-		Judge: func(f *Fetched) error {
+		Check: func(f *Fetched) error {
 			if l, _, err := Joined(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
 				return errors.Join(errHeld, err)
 			}
 			return nil
 		},
-		Make: func(h replica.Head) ([]replica.Row, error) {
+		Build: func(h replica.Head) ([]replica.Row, error) {
 			row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: holder})
 			return []replica.Row{row}, err
 		}})
@@ -204,14 +204,14 @@ func (c *testCluster) trouble(random func(int) int) {
 			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
 			continue
 		}
-		slow := netsim.Extra{Delay: millis(2000)}
+		slow := netsim.Degradation{Delay: millis(2000)}
 		c.Sched.After(at, func() { fail(c.Model.Degrade(from, to, slow)) })
-		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Extra{})) })
+		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Degradation{})) })
 	}
 }
 
-// TestConditionalIsLinearizable: a row that is written under conditions only is one linearizable register,
-// also for reads of the default level. Beside plain writes that holds for monotonic reads.
+// A row that receives only conditional writes is a linearizable register, even for reads at the default
+// level. With concurrent plain writes, this holds for monotonic reads.
 func TestConditionalIsLinearizable(t *testing.T) {
 	for _, tc := range []struct {
 		level Consistency
@@ -244,7 +244,7 @@ func TestConditionalIsLinearizable(t *testing.T) {
 func TestConditionalAcrossPurgeMarks(t *testing.T) {
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, false)
-		random, mark := c.Sched.Rand("purge marks"), c.stamp().Add(-time.Hour)
+		random, mark := c.Sched.Rand("purge marks"), c.stamp().AddVersion(-time.Hour)
 		for i := range 50 {
 			n := c.nodes[random.IntN(3)]
 			c.Sched.After(time.Duration(i)*200*time.Millisecond, func() {
@@ -264,8 +264,8 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 	}
 }
 
-// TestConditionalRounds: an uncontended conditional write takes one round trip, and so does one whose
-// condition is false. With a node cut off it takes two.
+// An uncontended conditional write takes one round trip, as does a write whose condition is false. With one
+// node partitioned away it takes two.
 func TestConditionalRounds(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	c.warm()
@@ -294,7 +294,7 @@ func TestConditionalRounds(t *testing.T) {
 	take(c.nodes[1], 6, 4, errHeld, 1)
 }
 
-// TestConditionalMutants: without any one of the rules behind it, the history is not linearizable.
+// Disabling any single rule of the conditional write protocol produces a history that is not linearizable.
 func TestConditionalMutants(t *testing.T) {
 	for _, mutant := range []string{
 		"conditional: promises are not kept",
@@ -304,7 +304,7 @@ func TestConditionalMutants(t *testing.T) {
 		"conditional: its own proposal is forgotten",
 		"conditional: reads ignore open proposals",
 	} {
-		if !sched.Fits(mutant) {
+		if !sched.InThisBuild(mutant) {
 			continue
 		}
 		t.Run(mutant, func(t *testing.T) {
@@ -338,14 +338,14 @@ func (c *testCluster) hold(n *testNode, holder byte) lock {
 func (c *testCluster) accept(holder byte, at ...*testNode) {
 	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
-	head := replica.State{Gone: true}.Next(0, b.Stamp, b.ID)
+	head := replica.State{Absent: true}.Next(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
 			row, err := n.locks.Row(lockRow.Sort, lock{Head: head, Holder: holder})
 			if err != nil {
 				c.T.Error(err)
 			}
-			resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.Ask{Phase: replica.Accept,
+			resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Accept,
 				Row:    lockRow,
 				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
 			if err != nil || !resp.OK {
@@ -370,9 +370,9 @@ func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
 // promise has a replica promise a ballot of a coordinator that then stops.
 func (c *testCluster) promise(n *testNode) {
 	c.T.Helper()
-	b := replica.Ballot{Stamp: c.stamp().Add(time.Second)}
+	b := replica.Ballot{Stamp: c.stamp().AddVersion(time.Second)}
 	c.do(n, func(ctx context.Context) {
-		resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.Ask{Phase: replica.Prepare,
+		resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Prepare,
 			Row: lockRow, Ballot: b, Plan: c.View.Plan()})
 		if err != nil || !resp.OK {
 			c.T.Errorf("not promised: %+v, %v", resp, err)
@@ -399,8 +399,8 @@ func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool))
 	}
 }
 
-// TestConditionalWriteBack: a plain write reached one replica. It is the reason why a conditional write is
-// refused, so the next one must not miss it.
+// A plain write that reached only one replica causes a conditional write to be refused. The next conditional
+// write must then see that plain write too.
 func TestConditionalWriteBack(t *testing.T) {
 	c := newGCCluster(t)
 	c.hold(c.nodes[0], 1)
@@ -417,8 +417,8 @@ func TestConditionalWriteBack(t *testing.T) {
 	}
 }
 
-// TestConditionalNewStore: two replicas have accepted a write, so it happened. One of them loses its store.
-// The new one takes over from the others only when the write is in their rows.
+// Two replicas have accepted a conditional write, so it is decided, and one of them loses its store. The
+// replacement store copies the others only after the write is in their rows.
 func TestConditionalNewStore(t *testing.T) {
 	rival(t, "conditional: a new store knows no open row", func(c *testCluster) bool {
 		a, b := c.nodes[0], c.nodes[1]
@@ -432,8 +432,8 @@ func TestConditionalNewStore(t *testing.T) {
 	})
 }
 
-// TestConditionalAfterCollection: a plain write was deleted, and its tombstone collected. A late copy of it
-// must lose against the conditional write that came next.
+// A plain write was deleted and its tombstone purged. A delayed copy of that write must lose against the
+// following conditional write.
 func TestConditionalAfterCollection(t *testing.T) {
 	rival(t, "conditional: creations follow nothing", func(c *testCluster) bool {
 		old := c.hold(c.nodes[0], 1)
@@ -458,8 +458,8 @@ func TestConditionalAfterCollection(t *testing.T) {
 	})
 }
 
-// TestConditionalReachesAll: a replica missed a conditional write. A monotonic read through it brings the
-// row, so that later listings find equal rows.
+// A monotonic read through a replica that missed a conditional write delivers the row to it, so that later
+// listings find identical rows.
 func TestConditionalReachesAll(t *testing.T) {
 	c := newGCCluster(t)
 	a, missed := c.nodes[0], c.nodes[2]
@@ -478,7 +478,7 @@ func TestConditionalReachesAll(t *testing.T) {
 	})
 	c.Run(time.Second)
 	c.do(missed, func(context.Context) {
-		err := missed.tables.Local(markPK, func(r *replica.Reader) error {
+		err := missed.tables.ViewLocal(markPK, func(r *replica.Reader) error {
 			l, _, err := missed.locks.Get(r, lockRow.Sort)
 			if l.Holder != 1 {
 				t.Error("the replica still lacks it")
@@ -491,17 +491,17 @@ func TestConditionalReachesAll(t *testing.T) {
 	})
 }
 
-// TestConditionalBehindClock: a row was written under a condition by a node whose clock is an hour ahead. The
-// next one to write it has a right clock, and the others answer late. Its write must count all the same.
+// A node whose clock is an hour ahead writes a row conditionally. The next writer has a correct clock and the
+// other replicas answer late, but its write must still take effect.
 func TestConditionalBehindClock(t *testing.T) {
 	c := newGCCluster(t)
-	ahead := replica.Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
+	ahead := replica.Ballot{Stamp: c.stamp().AddVersion(time.Hour), ID: [16]byte{9}}
 	l := lock{Head: replica.Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
 	for _, n := range c.nodes {
 		c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
 	}
 	for _, late := range []string{"b", "c"} {
-		if err := c.Model.Degrade(late, "a", netsim.Extra{Delay: 4 * roundTrip}); err != nil {
+		if err := c.Model.Degrade(late, "a", netsim.Degradation{Delay: 4 * roundTrip}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -520,8 +520,7 @@ func TestConditionalBehindClock(t *testing.T) {
 	}
 }
 
-// TestConditionalListing: a listing shows a conditional write that replicas have accepted and not heard the
-// end of.
+// A listing includes a conditional write that replicas have accepted but not yet learned.
 func TestConditionalListing(t *testing.T) {
 	rival(t, "conditional: listings ignore open proposals", func(c *testCluster) (missed bool) {
 		c.accept(1, c.nodes[0], c.nodes[2])
@@ -535,9 +534,9 @@ func TestConditionalListing(t *testing.T) {
 	})
 }
 
-// TestConditionalLeftOpen: a coordinator stopped after two replicas accepted. They finish the write by
-// themselves, and nothing stays open.
-func TestConditionalLeftOpen(t *testing.T) {
+// A coordinator stops after two replicas have accepted its proposal. The replicas complete the write
+// themselves, leaving no pending state.
+func TestAbandonedConditionalIsRecovered(t *testing.T) {
 	for _, mutant := range sched.Variants("conditional: open rows stay open") {
 		c := newTestCluster(t, 1, true, mutant)
 		c.warm()
@@ -546,7 +545,7 @@ func TestConditionalLeftOpen(t *testing.T) {
 		open := 0
 		for _, n := range c.nodes {
 			c.do(n, func(context.Context) {
-				err := n.tables.eachOpen(rowkey.Under(0, 0xffff), func(replica.RowQuery, replica.Acceptor) bool {
+				err := n.tables.eachPending(rowkey.Under(0, 0xffff), func(replica.RowQuery, replica.Acceptor) bool {
 					open++
 					return true
 				})

@@ -13,25 +13,27 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Consistency is what a request is promised about the rows that it reads.
+// Consistency is the consistency level of a request's reads and writes.
 type Consistency uint8
 
-// The levels of consistency, and what each costs.
+// The consistency levels and their costs.
 const (
-	// ReadAfterWrite: a read returns the newest write that was acknowledged before it began, or a newer one.
-	// One read may see an unacknowledged write, and the next one miss it. One round.
+	// ReadAfterWrite, the default, guarantees that a read returns the latest write acknowledged before the
+	// read began, or a newer write. An unacknowledged write may be visible to one read and not to the next. A
+	// read costs one round trip.
 	ReadAfterWrite Consistency = iota
-	// Monotonic: no read returns an older state than an earlier read, of any client. Each row is one
-	// linearizable register (ABD), if all its reads and writes have this level. One round while replicas
-	// agree. Else a second one writes the row back to a write quorum before it is returned.
+	// Monotonic guarantees that no read returns an older state than an earlier read by any client. A row is a
+	// linearizable register (ABD) if all its reads and writes use this level. A read costs one round trip if
+	// the replicas agree, and otherwise a second round trip to write the row back to a write quorum.
 	Monotonic
-	// Eventual: a read returns what the nearest replica has. One round trip to it.
+	// Eventual reads from the nearest replica only, and may return stale data. A read costs one round trip to
+	// that replica.
 	Eventual
 )
 
 var consistencyNames = [...]string{"read-after-write", "monotonic", "eventual"}
 
-// String returns the name that ParseConsistency reads.
+// String returns the name of the level, as accepted by ParseConsistency.
 func (c Consistency) String() string {
 	if int(c) < len(consistencyNames) {
 		return consistencyNames[c]
@@ -39,12 +41,12 @@ func (c Consistency) String() string {
 	return fmt.Sprintf("consistency %d of a later version", c)
 }
 
-// ErrBadConsistency is the kind of error for an unknown name of a level.
+// ErrBadConsistency means that the name of a consistency level is not recognized.
 var ErrBadConsistency = errors.New("unknown consistency")
 
-// ParseConsistency returns the level with a name.
+// ParseConsistency returns the consistency level with the given name.
 //
-// Errors: ErrBadConsistency, naming the levels.
+// Errors: ErrBadConsistency, with a message that lists the valid names.
 func ParseConsistency(name string) (Consistency, error) {
 	for c, n := range consistencyNames {
 		if n == name {
@@ -56,21 +58,22 @@ func ParseConsistency(name string) (Consistency, error) {
 
 type consistencyKey struct{}
 
-// WithConsistency returns a context whose reads and writes of rows have level c. The level belongs to the
-// request, and applies to all work done for it. Global tables have no levels.
+// WithConsistency returns a context in which rows are read and written at level c. The level is a property of
+// the request and applies to all work done on its behalf. Global tables ignore it.
 func WithConsistency(ctx context.Context, c Consistency) context.Context {
 	return context.WithValue(ctx, consistencyKey{}, c)
 }
 
-// ConsistencyOf returns the level of a context, ReadAfterWrite if none was set.
+// ConsistencyOf returns the consistency level of a context. The default is ReadAfterWrite.
 func ConsistencyOf(ctx context.Context) Consistency {
 	c, _ := ctx.Value(consistencyKey{}).(Consistency)
 	return c
 }
 
-// fetchMonotonic repeats a read, of which f is the first result, until a write quorum of every live set holds
-// what it returned. Then that never gets a higher stamp, and no later read misses it.
-// Source: DESIGN.md, "Monotonic reads"; the write-back of reads is that of ABD (Attiya, Bar-Noy and Dolev).
+// fetchMonotonic writes back the result f, and repeats the read if necessary, until a write quorum of every
+// live replica set holds the result. From then on the write cannot be retried with a higher timestamp, and no
+// later read can miss it.
+// Source: DESIGN.md, "Monotonic reads"; the write-back phase of ABD (Attiya, Bar-Noy and Dolev).
 func (t *Tables) fetchMonotonic(ctx context.Context, f *Fetched, again func() (*Fetched, error)) (*Fetched,
 	error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
@@ -91,32 +94,34 @@ func (t *Tables) fetchMonotonic(ctx context.Context, f *Fetched, again func() (*
 	}
 }
 
-// writeBack sends the join to the replicas that may lack it. held is false, without an error, if one of them
-// knows something newer, a row or a layout.
+// writeBack sends the joined rows to the replicas that may lack them, and reports whether a write quorum now
+// holds them. It returns false without an error if the read must be repeated because a replica has a newer
+// row or layout.
 func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	t := f.tables
 	if f.decided {
-		return true, f.bring()
+		return true, f.spreadDecided()
 	}
-	voted, newest, err := f.heads()
+	voted, newest, err := f.newestVotedStamp()
 	if err != nil {
 		return false, err
 	}
-	tally, rest, err := f.holders(voted)
+	tally, rest, err := f.tallyHolders(voted)
 	if err != nil {
 		return false, err
 	}
 	if tally.Verdict(false) == quorum.Acked {
 		return true, nil
 	}
-	brought := f.pruned()
-	if len(brought.rows) == 0 {
+	repairable := f.prunedCopy()
+	if len(repairable.rows) == 0 {
 		return true, nil
 	}
 	t.env.Sometimes("monotonic read wrote back", true)
 	t.env.Count("table_writebacks_total", 1)
-	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{brought.batch(brought.ordered())}, Over: newest,
-		Back: true, Plan: f.view.Plan()}
+	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{repairable.repairBatch(repairable.sortedRows())},
+		StampFloor: newest,
+		WriteBack:  true, Plan: f.view.Plan()}
 	round := quorum.Start(t.quorum, t.topology.Nearest(rest), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
@@ -127,7 +132,7 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 		answer := answerOf(reply, 0)
 		if answer.Vote == quorum.TooOld {
 			refused = true
-			if err := f.offer(ctx, reply.Node); err != nil {
+			if err := f.requestPull(ctx, reply.Node); err != nil {
 				answer = quorum.Answer{Vote: quorum.Failed, Err: err}
 			}
 		}
@@ -138,27 +143,27 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	if tally.Verdict(true) == quorum.Acked {
 		return true, nil
 	}
-	current := func() (migration.View, error) { return t.view(f.pk) }
-	if refused || quorum.Learn(ctx, t.topology, tally.Failures(), quorum.Replanned(f.view.Plan(), current)) {
+	current := func() (migration.View, error) { return t.viewOfPK(f.pk) }
+	if refused || quorum.RefreshLayout(ctx, t.topology, tally.Failures(), quorum.PlanChanged(f.view.Plan(), current)) {
 		return false, nil
 	}
-	return false, tally.Missed(f.subject, t.topology.Describe, false)
+	return false, tally.QuorumError(f.subject, t.topology.Describe, false)
 }
 
-// bring has the replicas that replied without a decided row pull it. The read does not wait for that, but
-// later listings find equal rows.
-func (f *Fetched) bring() error {
-	_, rest, err := f.holders(true)
-	if err != nil || len(rest) == len(f.view.Targets()) { // none has merged it yet
+// spreadDecided asks the replicas that replied without a decided conditional write to pull it. This runs in
+// the background, so that later listings find identical rows.
+func (f *Fetched) spreadDecided() error {
+	_, rest, err := f.tallyHolders(true)
+	if err != nil || len(rest) == len(f.view.Targets()) { // no replica has merged the decided row yet
 		return err
 	}
-	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which gets further replies
+	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which continues to receive replies
 	for _, reply := range replies {
-		if !slices.Contains(rest, reply.Node) || !t.compares.TryAcquire(1) {
+		if !slices.Contains(rest, reply.Node) || !t.backgroundReads.TryAcquire(1) {
 			continue
 		}
 		t.group.Go("bring decided row", func(ctx context.Context) error {
-			defer t.compares.Release(1)
+			defer t.backgroundReads.Release(1)
 			if err := t.offerReplies(ctx, pk, replies, reply.Node); err != nil {
 				t.env.Debug("a replica did not pull a decided row", "err", err)
 			}
@@ -168,9 +173,10 @@ func (f *Fetched) bring() error {
 	return nil
 }
 
-// offer has a replica pull the rows from the replicas that replied. It takes rows up to its closed timestamp
-// from no reader. The replica may be this node, so the reader does not wait for its commit beyond ctx.
-func (f *Fetched) offer(ctx context.Context, to rt.NodeID) error {
+// requestPull asks a replica to pull the rows from the replicas that replied, because it does not accept rows
+// below its closed timestamp from a reader. The replica may be this node, so the call runs in a separate task
+// and does not wait for the commit after ctx ends.
+func (f *Fetched) requestPull(ctx context.Context, to rt.NodeID) error {
 	t, pk, replies := f.tables, f.pk, f.replies
 	_, err := rt.Await(ctx, t.group, "offer rows", func() (struct{}, error) {
 		return struct{}{}, t.offerReplies(ctx, pk, replies, to)
@@ -178,7 +184,7 @@ func (f *Fetched) offer(ctx context.Context, to rt.NodeID) error {
 	return err
 }
 
-// offerReplies has the replica to pull the rows of each reply from the replica that sent it.
+// offerReplies asks the target replica to pull the rows of each reply from the replica that sent the reply.
 func (t *Tables) offerReplies(ctx context.Context, pk []byte, replies []quorum.Reply[*fetchResponse],
 	to rt.NodeID) error {
 	t.env.Sometimes("a reader offered old rows", true)
@@ -203,9 +209,10 @@ func (t *Tables) offerReplies(ctx context.Context, pk []byte, replies []quorum.R
 	return nil
 }
 
-// heads returns whether the join has a voted row, and the newest stamp of one.
-func (f *Fetched) heads() (voted bool, newest hlc.Stamp, err error) {
-	for _, row := range f.ordered() {
+// newestVotedStamp reports whether the join contains voted rows, and returns the newest timestamp of their
+// heads.
+func (f *Fetched) newestVotedStamp() (voted bool, newest hlc.Stamp, err error) {
+	for _, row := range f.sortedRows() {
 		s, err := f.tables.Registry().Schema(row.Table)
 		if err != nil {
 			return false, 0, err
@@ -222,8 +229,9 @@ func (f *Fetched) heads() (voted bool, newest hlc.Stamp, err error) {
 	return voted, newest, nil
 }
 
-// holders counts the replicas that replied with the whole join, and returns the others.
-func (f *Fetched) holders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
+// tallyHolders returns a tally of the replicas whose replies contained the whole join, and a list of the
+// remaining replicas.
+func (f *Fetched) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
 	tally := quorum.NewTally(f.view, voted)
 	holds := map[rt.NodeID]bool{}
 	for _, reply := range f.replies {
@@ -245,22 +253,23 @@ func (f *Fetched) holders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
 	return tally, rest, nil
 }
 
-// heldBy reports whether a replica with these rows holds the join. Of a voted row only the head counts: the
-// replica voted Newest for it, since it still is the newest there. The rest of the row follows later, so a
-// row with a zero head is held where there is none. Derived rows count through the rows that they belong to.
+// heldBy reports whether a replica that returned the rows in have holds the join. For a voted row only the
+// head is compared: the replica voted Newest for that head, because it is still the newest there. The rest of
+// the row may arrive later, so a missing row matches a row with the zero head. Derived rows are covered by
+// their owning rows.
 func (f *Fetched) heldBy(have []replica.Row) (bool, error) {
 	values := map[rowKey][]byte{}
 	for _, row := range have {
 		values[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
-	for _, row := range f.ordered() {
+	for _, row := range f.sortedRows() {
 		s, err := f.tables.Registry().Schema(row.Table)
 		if err != nil {
 			return false, err
 		}
 		value, ok := values[rowKey{row.Table, string(row.Sort)}]
 		switch {
-		case s.Derived() || s.Settled(row.Value, f.purged):
+		case s.Derived() || s.BelowPurgeMark(row.Value, f.purged):
 			continue
 		case !s.Voted():
 			ok = ok && string(value) == string(row.Value)

@@ -78,7 +78,7 @@ func (c *testCluster) put(n *testNode, v cell) {
 func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
+		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
 		if err != nil {
 			c.T.Error(err)
 		}
@@ -88,9 +88,9 @@ func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 // stamp returns the current time as a stamp.
 func (c *testCluster) stamp() hlc.Stamp { return hlc.Stamp(far(c, 0).Stamp) }
 
-// TestMonotonicRead: a write reached one replica, and a read returned it. Later reads return it too, although
-// they do not ask that replica. That costs one more round, once. Without the write-back, or at the default
-// level, later reads miss it.
+// Once a monotonic read has returned a write that reached only one replica, later reads return it too, even
+// without querying that replica. The write-back costs one extra round, once. Without it, or at the default
+// level, later reads miss the write.
 func TestMonotonicRead(t *testing.T) {
 	for _, tc := range []struct {
 		level  Consistency
@@ -102,7 +102,7 @@ func TestMonotonicRead(t *testing.T) {
 		{ReadAfterWrite, "", 1, 0},
 		{Monotonic, "monotonic: no write-back", 1, 0},
 	} {
-		if !sched.Fits(tc.mutant) {
+		if !sched.InThisBuild(tc.mutant) {
 			continue
 		}
 		c := newTestCluster(t, 0, false, tc.mutant)
@@ -131,7 +131,7 @@ func TestMonotonicRead(t *testing.T) {
 	}
 }
 
-// TestMonotonicPruned: a monotonic read returns rows that it may not write back, such as block lists.
+// A monotonic read also returns rows that it must not write back, such as block lists.
 func TestMonotonicPruned(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	c.warm()
@@ -148,8 +148,8 @@ func TestMonotonicPruned(t *testing.T) {
 	}
 }
 
-// TestMonotonicAgreed: a monotonic read takes one round while replicas agree, also if none has the row.
-func TestMonotonicAgreed(t *testing.T) {
+// A monotonic read takes one round if the replicas agree, including when none of them has the row.
+func TestMonotonicReadTakesOneRoundWhenReplicasAgree(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	c.warm()
 	for want := range byte(2) {
@@ -172,8 +172,8 @@ func TestMonotonicAgreed(t *testing.T) {
 	}
 }
 
-// TestMonotonicZeroHead: a monotonic read does not write back a row with a zero head, as an upload has before
-// it ends. Replicas may refuse it, and no reader sees it.
+// A monotonic read does not write back a row with the zero head, such as that of an unfinished upload.
+// Replicas may refuse such a row, and it is invisible to readers.
 func TestMonotonicZeroHead(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	c.warm()
@@ -188,8 +188,8 @@ func TestMonotonicZeroHead(t *testing.T) {
 	}
 }
 
-// TestEventualRead: an eventual read returns the row of the nearest replica, without a round trip if that is
-// this node. If that one does not answer it asks another, and no more.
+// An eventual read returns the row from the nearest replica, without a round trip if that is this node. If
+// the nearest replica is unresponsive, exactly one other replica is queried.
 func TestEventualRead(t *testing.T) {
 	c := newTestCluster(t, 2, false)
 	c.warm()
@@ -217,7 +217,7 @@ func TestEventualRead(t *testing.T) {
 	}
 }
 
-// TestConsistencyNames: the name of every level can be parsed. Other names are refused with the list.
+// The name of every consistency level can be parsed. The error for any other name lists the valid names.
 func TestConsistencyNames(t *testing.T) {
 	for c := ReadAfterWrite; c <= Eventual; c++ {
 		if got, err := ParseConsistency(c.String()); got != c || err != nil {
@@ -297,9 +297,9 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
 			continue
 		}
-		slow := netsim.Extra{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
+		slow := netsim.Degradation{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
 		c.Sched.After(at, func() { fail(c.Model.Degrade(from, to, slow)) })
-		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Extra{})) })
+		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Degradation{})) })
 	}
 	if err := c.Sched.Run(30 * time.Second); err != nil {
 		c.T.Fatal(err)
@@ -324,7 +324,7 @@ func TestMonotonicIsLinearizable(t *testing.T) {
 	}
 }
 
-// TestMonotonicMutants: without any one of the rules behind it, the history is not linearizable.
+// Disabling any single rule of the monotonic protocol produces a history that is not linearizable.
 func TestMonotonicMutants(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -335,7 +335,7 @@ func TestMonotonicMutants(t *testing.T) {
 		{"no write-back", Monotonic, "monotonic: no write-back"},
 		{"hedged retry", Monotonic, "monotonic: hedged retry"},
 	} {
-		if !sched.Fits(tc.mutant) {
+		if !sched.InThisBuild(tc.mutant) {
 			continue
 		}
 		t.Run(tc.name, func(t *testing.T) {
@@ -353,16 +353,16 @@ func TestMonotonicMutants(t *testing.T) {
 	}
 }
 
-// TestMonotonicReadOfTwo: one of two replicas answers a read, and so agrees with itself. The read still
-// writes its row back to the other before it returns.
-func TestMonotonicReadOfTwo(t *testing.T) {
+// With two replicas, a single reply is a read quorum and trivially agrees with itself. A monotonic read must
+// still write the row back to the other replica before returning.
+func TestMonotonicReadWithTwoReplicas(t *testing.T) {
 	for mutant, want := range map[string]byte{"": 1, "monotonic: no write-back": 0} {
-		if !sched.Fits(mutant) {
+		if !sched.InThisBuild(mutant) {
 			continue
 		}
 		c := newTestCluster(t, 0, false, mutant)
 		c.warm()
-		c.View.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes[:2])}
+		c.View.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes[:2])}
 		c.put(c.nodes[0], cell{c.stamp(), 1})
 		for at, want := range []byte{1, want} {
 			n := c.nodes[at]

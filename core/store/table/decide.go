@@ -10,40 +10,40 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// methodDecide goes from a coordinator to a replica: it prepares, proposes or tells what follows the present
-// state of a row, and returns the row (conditional writes, CASPaxos).
-var methodDecide = rpc.NewMethod[replica.Ask, fetchResponse]("table.decide", rpc.Meta)
+// methodDecide goes from a coordinator to a replica: it runs a Paxos phase (prepare, accept or learn) for a
+// row, and returns the row (conditional writes, CASPaxos).
+var methodDecide = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.decide", rpc.Meta)
 
-func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.Ask) (*fetchResponse, error) {
+func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*fetchResponse, error) {
 	resp := &fetchResponse{}
 	read := func(r *replica.Reader) (err error) {
 		*resp = fetchResponse{}
 		if req.Phase == replica.Learn {
 			return nil
 		}
-		if resp.Rows, err = t.query(r, req.Row.Query); err == nil {
+		if resp.Rows, err = t.runQuery(r, req.Row.Query); err == nil {
 			resp.Purged, err = r.Purged()
 		}
 		return err
 	}
-	p, err := t.Decide(ctx, req, t.stampMax(req.Over), read)
+	p, err := t.Decide(ctx, req, t.stampMax(req.StampFloor), read)
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &fetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil
 	}
 	if err != nil {
-		return nil, t.Suspect(from, err)
+		return nil, t.ReportFutureStamp(from, err)
 	}
-	resp.Promise = p
+	resp.PaxosReply = p
 	return resp, nil
 }
 
-// answerOfDecide is a reply to an Ask as a vote. A refused ballot is too old: a higher one may be
-// accepted.
+// answerOfDecide converts the reply to a replica.PaxosRequest into a vote. A rejected ballot maps to TooOld,
+// because a higher ballot may succeed.
 func answerOfDecide(reply quorum.Reply[*fetchResponse]) quorum.Answer {
 	v := reply.Value
 	switch {
-	case reply.Err != nil && certain(reply.Err):
+	case reply.Err != nil && isDefiniteFailure(reply.Err):
 		return quorum.Answer{Vote: quorum.Refused, Err: reply.Err}
 	case reply.Err != nil:
 		return quorum.Answer{Vote: quorum.Failed, Err: reply.Err}

@@ -14,27 +14,31 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// errPassed means that replicas have promised a higher ballot, or know something newer.
-var errPassed = errors.New("a newer attempt was faster")
+// errPreempted means that a Paxos round failed because replicas have promised a higher ballot or hold a newer
+// state.
+var errPreempted = errors.New("a newer attempt was faster")
 
-// decider finds out which state of a row is decided, and has it decided if that is open.
-type decider struct {
+// paxosClient runs the Paxos phases for one row. It determines the row's decided state, completing any
+// pending conditional write.
+type paxosClient struct {
 	*Tables
-	row     replica.RowQuery
-	subject string
-	heard   hlc.Stamp        // the newest stamp of an answer
-	causes  []quorum.Failure // of the last round that failed
-	// promised has the highest ballot that each replica is known to have promised. raised says that the last
-	// Prepare found a higher one somewhere.
-	promised map[rt.NodeID]replica.Ballot
-	raised   bool
+	row          replica.RowQuery
+	subject      string
+	maxStampSeen hlc.Stamp        // highest ballot timestamp in any reply
+	causes       []quorum.Failure // failures of the last unsuccessful round
+	// promised holds the highest ballot that each replica is known to have promised. sawHigherPromise is set
+	// if the last Prepare found a higher promise on some replica.
+	promised         map[rt.NodeID]replica.Ballot
+	sawHigherPromise bool
 }
 
-func (d *decider) view() (migration.View, error) { return d.topology.View(layout.PrefixOf(d.row.PK)) }
+func (d *paxosClient) currentView() (migration.View, error) {
+	return d.topology.View(layout.PrefixOf(d.row.PK))
+}
 
-// ballot returns a ballot above all that were heard of.
-func (d *decider) ballot(ctx context.Context) (b replica.Ballot, err error) {
-	b.Stamp, err = d.clock.After(ctx, d.heard)
+// nextBallot returns a new ballot that is higher than every ballot seen so far.
+func (d *paxosClient) nextBallot(ctx context.Context) (b replica.Ballot, err error) {
+	b.Stamp, err = d.clock.After(ctx, d.maxStampSeen)
 	r := d.env.Rand("table/ballot").Uint64()
 	for i := range 8 {
 		b.ID[i] = byte(r >> (8 * i))
@@ -42,71 +46,73 @@ func (d *decider) ballot(ctx context.Context) (b replica.Ballot, err error) {
 	return b, err
 }
 
-// hear notes the stamps of an answer.
-func (d *decider) hear(reply quorum.Reply[*fetchResponse]) {
+// observeStamps raises maxStampSeen to the ballots in a reply.
+func (d *paxosClient) observeStamps(reply quorum.Reply[*fetchResponse]) {
 	if reply.Err != nil {
 		return
 	}
-	d.heard = max(d.heard, reply.Value.Promised.Stamp)
+	d.maxStampSeen = max(d.maxStampSeen, reply.Value.Promised.Stamp)
 	if p := reply.Value.Accepted; p != nil {
-		d.heard = max(d.heard, p.Ballot.Stamp)
+		d.maxStampSeen = max(d.maxStampSeen, p.Ballot.Stamp)
 	}
 }
 
-// start sends a message to all replicas of a view.
-func (d *decider) start(view migration.View, req replica.Ask) *quorum.Round[*fetchResponse] {
-	req.Row, req.Plan, req.Over = d.row, view.Plan(), d.heard
+// sendToAll sends a Paxos request to every replica in the view.
+func (d *paxosClient) sendToAll(view migration.View, req replica.PaxosRequest) *quorum.Round[*fetchResponse] {
+	req.Row, req.Plan, req.StampFloor = d.row, view.Plan(), d.maxStampSeen
 	return quorum.Start(d.quorum, d.topology.Nearest(view.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
-			return d.checked(methodDecide.Call(ctx, d.endpoint, to, &req))
+			return d.checkReplyStamps(methodDecide.Call(ctx, d.endpoint, to, &req))
 		})
 }
 
-// gather waits until a write quorum of every live set has done what it was asked. It calls f for each node
-// that has.
+// awaitQuorum waits until a write quorum of every live replica set has performed the requested phase. It
+// calls f for each successful reply.
 //
-// Errors: errPassed; the reason of the quorum that is missed.
-func (d *decider) gather(ctx context.Context, view migration.View, round *quorum.Round[*fetchResponse],
+// Errors: errPreempted; a *quorum.Error if the quorum is unavailable.
+func (d *paxosClient) awaitQuorum(ctx context.Context, view migration.View, round *quorum.Round[*fetchResponse],
 	f func(quorum.Reply[*fetchResponse])) error {
 	tally := quorum.NewTally(view, true)
 	for reply := range round.GatherBallot(ctx, d.expectedDelay, tally) {
-		d.hear(reply)
+		d.observeStamps(reply)
 		answer := answerOfDecide(reply)
 		if tally.Add(reply.Node, answer); answer.Vote >= quorum.Stored {
 			f(reply)
 		}
 	}
 	verdict := tally.Verdict(false)
-	if verdict == quorum.Acked && quorum.InTime(d.env, ctx) {
+	if verdict == quorum.Acked && quorum.BeforeDeadline(d.env, ctx) {
 		return nil
 	}
 	d.causes = tally.Failures()
-	quorum.Learn(ctx, d.topology, d.causes, func() bool { return d.replanned(view) })
+	quorum.RefreshLayout(ctx, d.topology, d.causes, func() bool { return d.layoutChanged(view) })
 	if verdict == quorum.RetryNewer || verdict == quorum.Waiting && tally.Contested() || len(d.causes) == 0 {
-		return errPassed
+		return errPreempted
 	}
-	return tally.Missed(d.subject, d.topology.Describe, false)
+	return tally.QuorumError(d.subject, d.topology.Describe, false)
 }
 
-// accept proposes under a ballot that a write quorum has promised, and returns who accepted.
-func (d *decider) accept(ctx context.Context, view migration.View, req replica.Ask) (map[rt.NodeID]bool,
+// runAccept runs the Accept phase under a ballot that a write quorum has promised, and returns the replicas
+// that accepted.
+func (d *paxosClient) runAccept(ctx context.Context, view migration.View, req replica.PaxosRequest) (map[rt.NodeID]bool,
 	error) {
 	req.Phase = replica.Accept
 	accepted := map[rt.NodeID]bool{}
-	round := d.start(view, req)
-	err := d.gather(ctx, view, round,
+	round := d.sendToAll(view, req)
+	err := d.awaitQuorum(ctx, view, round,
 		func(reply quorum.Reply[*fetchResponse]) { accepted[reply.Node] = true })
 	round.Detach(req.Proposal.Size())
 	return accepted, err
 }
 
-// learn tells all replicas what was decided at a ballot. Those that have the rows get only the head.
-func (d *decider) learn(view migration.View, b replica.Ballot, p *replica.Proposal,
+// sendLearn announces to all replicas that p was decided at ballot b. Replicas in has already hold the rows,
+// and receive only the head.
+func (d *paxosClient) sendLearn(view migration.View, b replica.Ballot, p *replica.Proposal,
 	has map[rt.NodeID]bool) *quorum.Round[*fetchResponse] {
 	head := &replica.Proposal{Head: p.Head}
 	return quorum.Start(d.quorum, view.Targets(), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
-			req := &replica.Ask{Phase: replica.Learn, Row: d.row, Ballot: b, Proposal: p, Plan: view.Plan()}
+			req := &replica.PaxosRequest{Phase: replica.Learn, Row: d.row, Ballot: b, Proposal: p, Plan: view.Plan()}
 			if has[to] {
 				req.Proposal = head
 			}
@@ -114,28 +120,29 @@ func (d *decider) learn(view migration.View, b replica.Ballot, p *replica.Propos
 		})
 }
 
-// current returns the state of the row, after a write quorum has promised ballot b and holds that state. It
-// first finishes what may have been decided. used says that b was needed for that.
-func (d *decider) current(ctx context.Context, view migration.View, b replica.Ballot) (f *Fetched, used bool,
+// runPrepare runs the Prepare phase for ballot b and returns the row's current state, once a write quorum has
+// promised b and holds that state. It first recovers any proposal that may have been decided. used reports
+// whether the recovery consumed b.
+func (d *paxosClient) runPrepare(ctx context.Context, view migration.View, b replica.Ballot) (f *Fetched, used bool,
 	err error) {
 	var replies []quorum.Reply[*fetchResponse]
 	f = d.newFetched(view, d.row.PK, d.row.Query.Name, d.subject)
-	f.round = d.start(view, replica.Ask{Phase: replica.Prepare, Ballot: b})
-	d.raised = false
-	err = d.gather(ctx, view, f.round, func(reply quorum.Reply[*fetchResponse]) {
-		d.raised = d.raised || reply.Value.Promised.Compare(d.promised[reply.Node]) > 0
+	f.round = d.sendToAll(view, replica.PaxosRequest{Phase: replica.Prepare, Ballot: b})
+	d.sawHigherPromise = false
+	err = d.awaitQuorum(ctx, view, f.round, func(reply quorum.Reply[*fetchResponse]) {
+		d.sawHigherPromise = d.sawHigherPromise || reply.Value.Promised.Compare(d.promised[reply.Node]) > 0
 		if replies = append(replies, reply); reply.Value.InSync {
-			_ = f.add(reply)
+			_ = f.addReply(reply)
 		}
 	})
 	if err == nil {
-		used, err = d.finish(ctx, view, b, f, replies)
+		used, err = d.recoverProposal(ctx, view, b, f, replies)
 	}
 	if err == nil {
 		err = d.storeLasting(ctx, view, f, replies)
 	}
 	if err == nil {
-		err = d.hold(ctx, view, b, f)
+		err = d.replicateState(ctx, view, b, f)
 	}
 	if err != nil {
 		f.round.Close()
@@ -144,34 +151,35 @@ func (d *decider) current(ctx context.Context, view migration.View, b replica.Ba
 	return f, used, nil
 }
 
-// hold makes sure that the state is at a write quorum before anything is built upon it. Whatever was decided
-// below ballot b is in that state, or older.
-func (d *decider) hold(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched) error {
-	tally, rest, err := f.holders(true)
+// replicateState ensures that a write quorum holds the state in f before a successor is proposed. Every
+// proposal decided below ballot b is part of that state or superseded by it.
+func (d *paxosClient) replicateState(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched) error {
+	tally, rest, err := f.tallyHolders(true)
 	if err != nil || tally.Verdict(false) == quorum.Acked {
 		return err
 	}
-	now, err := f.state(d.row)
+	now, err := f.paxosState(d.row)
 	if err != nil {
 		return err
 	}
-	f = f.pruned()
+	f = f.prunedCopy()
 	d.env.Sometimes("a conditional write spread what it found", true)
 	has := map[rt.NodeID]bool{}
 	for _, node := range view.Targets() {
 		has[node] = !slices.Contains(rest, node)
 	}
-	p := &replica.Proposal{Head: now.Head, Rows: f.batch(f.ordered())}
+	p := &replica.Proposal{Head: now.Head, Rows: f.repairBatch(f.sortedRows())}
 	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
-	round := d.learn(view, below, p, has)
+	round := d.sendLearn(view, below, p, has)
 	defer round.Detach(p.Size())
-	return d.gather(ctx, view, round, func(quorum.Reply[*fetchResponse]) {})
+	return d.awaitQuorum(ctx, view, round, func(quorum.Reply[*fetchResponse]) {})
 }
 
-// finish has accepted under ballot b what may have been decided under a lower one.
-func (d *decider) finish(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
+// recoverProposal proposes again, under ballot b, the highest pending proposal that may have been decided
+// under a lower ballot. used reports whether there was such a proposal.
+func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
 	replies []quorum.Reply[*fetchResponse]) (used bool, err error) {
-	now, err := f.state(d.row)
+	now, err := f.paxosState(d.row)
 	if err != nil {
 		return false, err
 	}
@@ -181,7 +189,7 @@ func (d *decider) finish(ctx context.Context, view migration.View, b replica.Bal
 		lacks := func(o quorum.Reply[*fetchResponse]) bool {
 			return o.Value.InSync && (o.Value.Accepted == nil || o.Value.Accepted.Head != p.Head)
 		}
-		if p == nil || now.Over(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
+		if p == nil || now.Resolved(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
 			continue
 		}
 		if found == nil || found.Ballot.Compare(p.Ballot) < 0 {
@@ -192,31 +200,31 @@ func (d *decider) finish(ctx context.Context, view migration.View, b replica.Bal
 		return false, nil
 	}
 	d.env.Sometimes("a conditional write was finished by another node", true)
-	if _, err := d.accept(ctx, view, replica.Ask{Ballot: b, Proposal: found, Finish: true}); err != nil {
+	if _, err := d.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: found, Recovery: true}); err != nil {
 		return false, err
 	}
 	return true, f.joinDecided(d.row, found, b)
 }
 
-// settle runs one Paxos round that completes or rules out any pending conditional write of the row, and returns
+// resolvePending runs one Paxos round that completes or rules out any pending conditional write of the row, and returns
 // the resulting state.
 //
-// Errors: errPassed if the caller should try again; *quorum.Error; context errors.
-func (d *decider) settle(ctx context.Context) (*Fetched, error) {
-	view, err := d.view()
+// Errors: errPreempted if the caller should try again; *quorum.Error; context errors.
+func (d *paxosClient) resolvePending(ctx context.Context) (*Fetched, error) {
+	view, err := d.currentView()
 	if err != nil {
 		return nil, err
 	}
-	b, err := d.ballot(ctx)
+	b, err := d.nextBallot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	f, _, err := d.current(ctx, view, b)
+	f, _, err := d.runPrepare(ctx, view, b)
 	if err == nil {
 		f.decided = true
-		d.close(view, b, f).Detach(0)
-	} else if d.replanned(view) {
-		err = errPassed
+		d.closeBallot(view, b, f).Detach(0)
+	} else if d.layoutChanged(view) {
+		err = errPreempted
 	}
 	return f, err
 }
@@ -227,29 +235,29 @@ func (d *decider) settle(ctx context.Context) (*Fetched, error) {
 var recoveryBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
 
 // retryPreempted repeats attempt, with exponential backoff, for as long as a competing ballot preempts it.
-func (d *decider) retryPreempted(ctx context.Context,
+func (d *paxosClient) retryPreempted(ctx context.Context,
 	attempt func(context.Context) (*Fetched, error)) (*Fetched, error) {
 	for delay := recoveryBackoff.Min; ; delay = recoveryBackoff.Next(delay) {
 		began := d.env.Now()
 		f, err := attempt(ctx)
-		if !errors.Is(err, errPassed) {
+		if !errors.Is(err, errPreempted) {
 			return f, err
 		}
 		delay = min(max(delay, d.env.Now()-began), recoveryBackoff.Max) // the competitor needs about as long
 		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), delay)); err != nil {
-			return nil, ownError("read", d.subject, err, false)
+			return nil, localError("read", d.subject, err, false)
 		}
 	}
 }
 
-// replanned reports whether this node has learned a newer layout since view.
-func (d *decider) replanned(view migration.View) bool {
-	now, err := d.view()
+// layoutChanged reports whether this node has learned a newer layout since view was taken.
+func (d *paxosClient) layoutChanged(view migration.View) bool {
+	now, err := d.currentView()
 	return err == nil && now.Plan() != view.Plan()
 }
 
-// close tells all replicas that nothing is open any more up to ballot b, at which f is the state.
-func (d *decider) close(view migration.View, b replica.Ballot, f *Fetched) *quorum.Round[*fetchResponse] {
-	now, _ := f.state(d.row) // which was decoded before
-	return d.learn(view, b, &replica.Proposal{Head: now.Head}, nil)
+// closeBallot announces to all replicas that every ballot up to b is resolved, with f as the resulting state.
+func (d *paxosClient) closeBallot(view migration.View, b replica.Ballot, f *Fetched) *quorum.Round[*fetchResponse] {
+	now, _ := f.paxosState(d.row) // cannot fail: the row has been decoded before
+	return d.sendLearn(view, b, &replica.Proposal{Head: now.Head}, nil)
 }

@@ -18,16 +18,17 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Limits of reading.
+// Limits of read repair.
 const (
-	// stragglerTime is how long after a read its late replies are still compared.
-	stragglerTime = 5 * time.Second
-	// comparesMax bounds the reads that go on in the background: for late replies, or for replicas that lag.
-	comparesMax = 1024
+	// lateReplyTimeout is how long read repair waits for the remaining replies after a read has returned.
+	lateReplyTimeout = 5 * time.Second
+	// backgroundReadsMax limits the number of completed reads that are still collecting late replies or
+	// updating stale replicas.
+	backgroundReadsMax = 1024
 )
 
-// Fetcher chooses the rows of one partition key that a named Fetch returns: a row and those that depend on
-// it. It runs inside a read transaction and must be pure.
+// Fetcher selects the rows of one partition key that a replica returns for a named Fetch, typically a row and
+// its dependent rows. It runs inside a read transaction and must be pure.
 type Fetcher func(r *replica.Reader, args []byte) ([]replica.Row, error)
 
 type fetchRequest struct {
@@ -35,33 +36,36 @@ type fetchRequest struct {
 	PK   []byte         `cbor:"2,keyasint"`
 	Args []byte         `cbor:"3,keyasint,omitempty"`
 	Plan migration.Plan `cbor:"4,keyasint,omitzero"`
-	// Table and Sort name the row whose open proposal the reader must know; zero: none.
+	// Table and Sort identify the row for which the reply must include any pending proposal. They are zero if
+	// no proposal is needed.
 	Table replica.ID `cbor:"5,keyasint,omitempty"`
 	Sort  []byte     `cbor:"6,keyasint,omitempty"`
 }
 
-// fetchResponse has the rows, and what is being decided about them.
+// fetchResponse holds a replica's rows and its Paxos state for them.
 type fetchResponse struct {
 	Rows []replica.Row `cbor:"1,keyasint,omitempty"`
-	// Purged is the purge mark, set if there are no rows: tombstones up to it may be gone.
+	// Purged is the replica's purge mark, up to which tombstones may have been removed. A read sets it only
+	// if Rows is empty.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Promise answers a replica.Ask. A read has only Accepted.
-	replica.Promise `cbor:"3,keyasint,omitzero"`
+	// PaxosReply answers a replica.PaxosRequest. A plain read sets only its Accepted field.
+	replica.PaxosReply `cbor:"3,keyasint,omitzero"`
 
-	Code string `cbor:"4,keyasint,omitempty"` // of a Refusal
+	Code string `cbor:"4,keyasint,omitempty"` // Refusal.Code if the request was refused
 	Msg  string `cbor:"5,keyasint,omitempty"`
 }
 
 // methodFetch goes from a coordinator to a replica: it returns the rows of one partition key that a named
-// query chooses.
+// query selects.
 var methodFetch = rpc.NewMethod[fetchRequest, fetchResponse]("table.fetch", rpc.Meta)
 
-// RegisterFetch names a Fetcher. Call it before the node starts.
+// RegisterFetch registers a Fetcher under a name for use with Fetch. It must be called before the node
+// starts.
 func (t *Tables) RegisterFetch(name string, f Fetcher) { t.fetchers[name] = f }
 
-// PruneFetch names a function that runs on a copy of the joined rows of a Fetch before any of them is brought
-// to replicas. By Prune it removes those that must not be: of a state older than the join, or without what
-// owns them. Call it before the node starts.
+// PruneFetch registers a filter for the named Fetch. The filter runs on a copy of the joined rows before they
+// are used for read repair or write-back, and calls Prune to remove rows that must not be replicated: rows of
+// a superseded state, and parts without their owning row. PruneFetch must be called before the node starts.
 func (t *Tables) PruneFetch(name string, f func(*Fetched)) { t.pruners[name] = f }
 
 // Prune removes the joined rows of a table for which keep returns false.
@@ -80,7 +84,7 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 			return err
 		}
 		at := replica.NewReader(r, req.PK)
-		resp.Rows, err = t.query(at, replica.Query{Name: req.Name, Args: req.Args})
+		resp.Rows, err = t.runQuery(at, replica.Query{Name: req.Name, Args: req.Args})
 		if err == nil && len(resp.Rows) == 0 {
 			resp.Purged, err = at.Purged()
 		}
@@ -97,8 +101,8 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 	return resp, nil
 }
 
-// query runs a Fetcher and copies the rows out of the transaction.
-func (t *Tables) query(r *replica.Reader, q replica.Query) ([]replica.Row, error) {
+// runQuery runs the named Fetcher and copies its rows out of the transaction.
+func (t *Tables) runQuery(r *replica.Reader, q replica.Query) ([]replica.Row, error) {
 	f := t.fetchers[q.Name]
 	if f == nil {
 		return nil, fmt.Errorf("fetch %q: unknown", q.Name)
@@ -115,7 +119,8 @@ func cloneRows(rows []replica.Row) []replica.Row {
 	return rows
 }
 
-// Fetched is the joined result of a quorum read. It belongs to one task. Close it.
+// Fetched holds the joined rows of a quorum read; decode them with Joined or JoinedAll. It is not safe for
+// concurrent use. The caller must call Close, which starts read repair.
 type Fetched struct {
 	tables  *Tables
 	round   *quorum.Round[*fetchResponse]
@@ -125,10 +130,11 @@ type Fetched struct {
 	prune   func(*Fetched)
 	replies []quorum.Reply[*fetchResponse]
 	rows    map[rowKey]replica.Row
-	purged  hlc.Stamp // the newest purge mark of a reply
+	purged  hlc.Stamp // highest purge mark in any reply
 	closed  bool
-	decided bool // what the rows say was decided, so no later read misses it
-	// hedgeDelay is the time after which another replica is asked; 0 if all were asked.
+	decided bool // the rows reflect a decided conditional write, which no later read can miss
+	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were
+	// queried at once.
 	hedgeDelay time.Duration
 }
 
@@ -137,33 +143,33 @@ type rowKey struct {
 	sort  string
 }
 
-// Fetch asks the replicas of pk's read set for the rows that the named Fetcher returns there. It joins the
-// first R replies, or as many as the consistency of ctx requires. subject names the read in errors.
+// Fetch runs the named Fetcher on the replicas of partition key pk, and joins the replies of a read quorum,
+// or as many replies as the consistency level of ctx requires. subject describes the read in error messages.
 //
 // Errors: *quorum.Error.
-// Cost: 1 round. Monotonic: another one when replicas disagree. Eventual: one round trip to the nearest
-// replica.
+// Cost: one round trip. A Monotonic read takes a second one if the replicas disagree. An Eventual read
+// contacts only the nearest replica.
 func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string) (*Fetched, error) {
 	return t.FetchRow(ctx, replica.RowQuery{PK: pk, Query: replica.Query{Name: name, Args: args}}, subject)
 }
 
-// FetchRow is Fetch of a row that may be written under conditions. It never returns a conditional write that
-// is not decided, nor misses one that is.
+// FetchRow is like Fetch, but for a row that supports conditional writes. It never returns an undecided
+// conditional write, and never misses a decided one.
 //
-// Cost: as Fetch. While a write of the row is being decided: up to 3 rounds.
+// Cost: the same as Fetch, or up to three round trips while a conditional write of the row is pending.
 func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string) (*Fetched, error) {
 	level := ConsistencyOf(ctx)
-	view := func() (migration.View, error) { return t.view(row.PK) }
+	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
 	if level != Eventual {
 		req.Table, req.Sort = row.Table, row.Sort
 	}
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
-	d := &decider{Tables: t, row: row, subject: subject}
+	d := &paxosClient{Tables: t, row: row, subject: subject}
 	attempt := func(ctx context.Context) (*Fetched, error) {
 		f, err := t.fetch(ctx, view, level == Eventual, req, subject)
 		if err == nil && req.Table != 0 {
-			return t.resolve(ctx, f, d)
+			return t.resolveRead(ctx, f, d)
 		}
 		return f, err
 	}
@@ -175,37 +181,39 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	return t.fetchMonotonic(ctx, f, read)
 }
 
-// FetchGlobal is Fetch over a read quorum of the voters of the global tables.
+// FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
 func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*Fetched,
 	error) {
 	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
 	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
 }
 
-// fetch asks the read set, and that of a newer layout if a replica knows one.
-func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error), any bool, req fetchRequest,
+// fetch queries the read set, and retries with a newer layout if a replica reports one.
+func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error), nearestOnly bool, req fetchRequest,
 	subject string) (f *Fetched, err error) {
-	err = t.planned(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
-		asked, wants := req, v.ReadSet().Reading()
+	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
+		asked, wants := req, v.ReadSet().ForReads()
 		asked.Plan = v.Plan()
-		if any {
+		if nearestOnly {
 			wants.Write, wants.Zones = 1, nil
 		}
-		f, fails, err = t.fetchOf(ctx, v, wants, &asked, subject)
+		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject)
 		return fails, err
 	})
 	return f, err
 }
 
-// planned is quorum.Planned for this node.
-func (t *Tables) planned(ctx context.Context, view func() (migration.View, error),
+// withLayoutRetry calls attempt with the current view, and again if its failures reveal a newer layout; see
+// quorum.RetryOnOldLayout.
+func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.View, error),
 	attempt func(migration.View) ([]quorum.Failure, error)) error {
-	return quorum.Planned(ctx, t.env, t.topology, view, attempt)
+	return quorum.RetryOnOldLayout(ctx, t.env, t.topology, view, attempt)
 }
 
-// fetchOf joins the first replies that are a write quorum of wants. It asks all replicas at once. If one
-// reply is enough it asks the nearest, and the next one when that fails or the hedge delay is over.
-func (t *Tables) fetchOf(ctx context.Context, view migration.View, wants layout.Set, req *fetchRequest,
+// fetchFromSet joins replies until they form a write quorum of wants. It normally queries all replicas at
+// once. If a single reply suffices, it queries the nearest replica, and the next one after a failure or the
+// hedge delay.
+func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants layout.QuorumSet, req *fetchRequest,
 	subject string) (*Fetched, []quorum.Failure, error) {
 	f := t.newFetched(view, req.PK, req.Name, subject)
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
@@ -217,19 +225,19 @@ func (t *Tables) fetchOf(ctx context.Context, view migration.View, wants layout.
 	defer cancel()
 	f.round = quorum.Start(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
-			return t.checked(methodFetch.Call(ctx, t.endpoint, to, req))
+			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
 		})
 	tally := quorum.NewReadTally(wants)
-	if !f.gather(rctx, tally) {
+	if !f.gatherReplies(rctx, tally) {
 		f.round.Close()
-		return nil, tally.Failures(), t.missed("read", subject, tally, f.round.Err())
+		return nil, tally.Failures(), t.readQuorumError("read", subject, tally, f.round.Err())
 	}
 	return f, nil, nil
 }
 
-// checked refuses an answer that makes this node's next write of the row impossible. The rows are checked
-// when they are joined.
-func (t *Tables) checked(resp *fetchResponse, err error) (*fetchResponse, error) {
+// checkReplyStamps rejects a reply if its ballots or purge mark are so far in the future that this node could
+// never write the row again. Rows are checked separately, when they are joined.
+func (t *Tables) checkReplyStamps(resp *fetchResponse, err error) (*fetchResponse, error) {
 	if err == nil {
 		err = t.CheckBallot(resp.Promised.Higher(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
 	}
@@ -241,43 +249,44 @@ func (t *Tables) newFetched(view migration.View, pk []byte, query, subject strin
 		rows: map[rowKey]replica.Row{}}
 }
 
-// gather adds replies until they decide tally, and reports whether there were enough.
-func (f *Fetched) gather(ctx context.Context, tally *quorum.Tally) bool {
+// gatherReplies joins replies until the tally reaches a verdict, and reports whether the quorum was reached.
+func (f *Fetched) gatherReplies(ctx context.Context, tally *quorum.Tally) bool {
 	for reply := range f.round.Gather(ctx, f.hedgeDelay, tally) {
-		reply.Err = f.add(reply)
+		reply.Err = f.addReply(reply)
 		tally.Add(reply.Node, reply.Answer(quorum.Stored))
 	}
 	return tally.Verdict(false) == quorum.Acked
 }
 
-// add joins the rows of a reply.
-func (f *Fetched) add(reply quorum.Reply[*fetchResponse]) error {
+// addReply joins the rows of a reply into the result.
+func (f *Fetched) addReply(reply quorum.Reply[*fetchResponse]) error {
 	if reply.Err != nil {
 		return reply.Err
 	}
 	if err := f.joinAll(reply.Value.Rows); err != nil {
-		return f.tables.Suspect(reply.Node, err)
+		return f.tables.ReportFutureStamp(reply.Node, err)
 	}
 	f.replies, f.purged = append(f.replies, reply), max(f.purged, reply.Value.Purged)
 	return nil
 }
 
-// settled reports whether a replica that lacks a row of the join has known it, and dropped it.
-func (f *Fetched) settled(row replica.Row) bool {
+// belowPurgeMark reports whether row is a tombstone that replicas may already have purged, so that its
+// absence needs no repair.
+func (f *Fetched) belowPurgeMark(row replica.Row) bool {
 	s, err := f.tables.Registry().Schema(row.Table)
-	return err == nil && s.Settled(row.Value, f.purged)
+	return err == nil && s.BelowPurgeMark(row.Value, f.purged)
 }
 
 func (f *Fetched) joinAll(rows []replica.Row) error {
 	for _, row := range rows {
-		if err := f.join(row); err != nil {
+		if err := f.joinRow(row); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f *Fetched) join(row replica.Row) error {
+func (f *Fetched) joinRow(row replica.Row) error {
 	key := rowKey{row.Table, string(row.Sort)}
 	have, ok := f.rows[key]
 	if ok && bytes.Equal(have.Value, row.Value) {
@@ -301,27 +310,29 @@ func (f *Fetched) join(row replica.Row) error {
 	return nil
 }
 
-// missed explains a read or a listing that failed. own is why this node stopped waiting, if it did.
-func (t *Tables) missed(op, subject string, tally *quorum.Tally, own error) error {
-	t.quorum.Missed(op)
-	e := tally.Missed(subject, t.topology.Describe, false)
-	if e.Op = op; own != nil {
-		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: own})
+// readQuorumError builds the error of a read or listing that missed its quorum. localErr is the reason why
+// this node stopped waiting, or nil.
+func (t *Tables) readQuorumError(op, subject string, tally *quorum.Tally, localErr error) error {
+	t.quorum.CountFailure(op)
+	e := tally.QuorumError(subject, t.topology.Describe, false)
+	if e.Op = op; localErr != nil {
+		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: localErr})
 	}
 	return e
 }
 
-// Asked is the number of replicas in the read set.
-func (f *Fetched) Asked() int { return len(f.view.ReadSet().Nodes) }
+// ReplicaCount returns the number of replicas in the read set.
+func (f *Fetched) ReplicaCount() int { return len(f.view.ReadSet().Nodes) }
 
-// More waits for one more reply without an error and joins it. It returns false if there will be none.
-func (f *Fetched) More(ctx context.Context) bool {
+// AwaitReply waits for one more successful reply and joins it into the result. It returns false if no further
+// reply will arrive.
+func (f *Fetched) AwaitReply(ctx context.Context) bool {
 	one := f.view.ReadSet()
 	one.Write, one.Zones = 1, nil
-	return !f.closed && f.gather(ctx, quorum.NewReadTally(one))
+	return !f.closed && f.gatherReplies(ctx, quorum.NewReadTally(one))
 }
 
-// Joined decodes the joined row of a table at sort; ok is false if no replica had one.
+// Joined decodes the joined row of table t at sort. ok is false if no replica returned such a row.
 func Joined[T any](f *Fetched, t *replica.Table[T], sort []byte) (v T, ok bool, err error) {
 	row, ok := f.rows[rowKey{t.ID(), string(sort)}]
 	if !ok {
@@ -333,7 +344,7 @@ func Joined[T any](f *Fetched, t *replica.Table[T], sort []byte) (v T, ok bool, 
 
 // JoinedAll decodes all joined rows of a table, ordered by sort key.
 func JoinedAll[T any](f *Fetched, t *replica.Table[T]) (sorts [][]byte, values []T, err error) {
-	for _, row := range f.ordered() {
+	for _, row := range f.sortedRows() {
 		if row.Table != t.ID() {
 			continue
 		}
@@ -346,7 +357,7 @@ func JoinedAll[T any](f *Fetched, t *replica.Table[T]) (sorts [][]byte, values [
 	return sorts, values, nil
 }
 
-func (f *Fetched) ordered() []replica.Row {
+func (f *Fetched) sortedRows() []replica.Row {
 	rows := make([]replica.Row, 0, len(f.rows))
 	for _, row := range f.rows {
 		rows = append(rows, row)
@@ -358,51 +369,51 @@ func (f *Fetched) ordered() []replica.Row {
 	return rows
 }
 
-// Close ends the read. In the background it compares the replies that are still on their way, and sends each
-// replica the joined rows that it lacks (read repair; source: Dynamo).
+// Close ends the read. In the background it collects the outstanding replies and sends each stale replica the
+// joined rows that it lacks (read repair; source: Dynamo).
 func (f *Fetched) Close() {
 	if f.closed {
 		return
 	}
 	f.closed = true
 	t := f.tables
-	if f.round.Outstanding() == 0 && f.agree() {
+	if f.round.Outstanding() == 0 && f.repliesAgree() {
 		f.round.Close()
 		return
 	}
-	if !t.compares.TryAcquire(1) {
+	if !t.backgroundReads.TryAcquire(1) {
 		f.round.Close()
 		return
 	}
 	t.group.Go("read repair", func(ctx context.Context) error {
-		defer t.compares.Release(1)
+		defer t.backgroundReads.Release(1)
 		defer f.round.Close()
-		ctx, cancel := t.env.WithTimeout(ctx, stragglerTime)
+		ctx, cancel := t.env.WithTimeout(ctx, lateReplyTimeout)
 		defer cancel()
 		for {
 			reply, err := f.round.Next(ctx, 0)
 			if err != nil {
 				break
 			}
-			_ = f.add(reply)
+			_ = f.addReply(reply)
 		}
-		f.repair(ctx)
+		f.readRepair(ctx)
 		return nil
 	})
 }
 
-// agree reports whether all replies are the same.
-func (f *Fetched) agree() bool {
+// repliesAgree reports whether every reply already contains all joined rows.
+func (f *Fetched) repliesAgree() bool {
 	for i := range f.replies {
-		if len(f.lacking(f.replies[i].Value.Rows)) > 0 {
+		if len(f.missingFrom(f.replies[i].Value.Rows)) > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// lacking returns the joined rows that a reply lacks, or has in an older state.
-func (f *Fetched) lacking(have []replica.Row) []replica.Row {
+// missingFrom returns the joined rows that are missing or stale in a replica's reply.
+func (f *Fetched) missingFrom(have []replica.Row) []replica.Row {
 	same := 0
 	for _, row := range have {
 		if bytes.Equal(f.rows[rowKey{row.Table, string(row.Sort)}].Value, row.Value) {
@@ -417,17 +428,18 @@ func (f *Fetched) lacking(have []replica.Row) []replica.Row {
 		got[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
 	var lacks []replica.Row
-	for _, row := range f.ordered() {
+	for _, row := range f.sortedRows() {
 		v, ok := got[rowKey{row.Table, string(row.Sort)}]
-		if (!ok || !bytes.Equal(v, row.Value)) && !f.settled(row) {
+		if (!ok || !bytes.Equal(v, row.Value)) && !f.belowPurgeMark(row) {
 			lacks = append(lacks, row)
 		}
 	}
 	return lacks
 }
 
-// pruned returns a copy with the rows that may be brought to replicas.
-func (f *Fetched) pruned() *Fetched {
+// prunedCopy returns a copy of f that contains only the rows that may be sent to replicas; see
+// Tables.PruneFetch.
+func (f *Fetched) prunedCopy() *Fetched {
 	p := *f
 	if f.prune != nil {
 		p.rows = maps.Clone(f.rows)
@@ -436,9 +448,9 @@ func (f *Fetched) pruned() *Fetched {
 	return &p
 }
 
-// batch makes a row batch of the rows that a replica lacks. It adds the voted rows that they belong to, and
-// puts those last, so that their hooks see the others.
-func (f *Fetched) batch(lacks []replica.Row) []replica.Row {
+// repairBatch builds a batch from the unvoted rows that a replica lacks, followed by all voted rows of the
+// join. The voted rows come last so that their hooks can see the other rows.
+func (f *Fetched) repairBatch(lacks []replica.Row) []replica.Row {
 	isVoted := func(row replica.Row) bool {
 		s, err := f.tables.Registry().Schema(row.Table)
 		return err == nil && s.Voted()
@@ -449,7 +461,7 @@ func (f *Fetched) batch(lacks []replica.Row) []replica.Row {
 			rows = append(rows, row)
 		}
 	}
-	for _, row := range f.ordered() {
+	for _, row := range f.sortedRows() {
 		if isVoted(row) {
 			rows = append(rows, row)
 		}
@@ -457,29 +469,29 @@ func (f *Fetched) batch(lacks []replica.Row) []replica.Row {
 	return rows
 }
 
-// repair sends each replica that replied the rows that it lacks, as one row batch. A replica refuses a row if
-// its parts are neither there nor in the batch: else the row would be at a quorum, and its content at one
-// replica. Anti-entropy brings both.
-func (f *Fetched) repair(ctx context.Context) {
-	if f.agree() {
+// readRepair sends each replica that replied the rows that it lacks, as one batch. A replica refuses a row if
+// its parts are neither stored there nor in the batch, because the row would then be on a quorum while its
+// content is on a single replica. Anti-entropy later transfers both.
+func (f *Fetched) readRepair(ctx context.Context) {
+	if f.repliesAgree() {
 		return
 	}
-	t, f := f.tables, f.pruned()
+	t, f := f.tables, f.prunedCopy()
 	for _, reply := range f.replies {
-		rows := f.lacking(reply.Value.Rows)
+		rows := f.missingFrom(reply.Value.Rows)
 		if len(rows) == 0 {
 			continue
 		}
 		t.env.Sometimes("read repair", true)
 		t.env.Count("table_repairs_total", 1)
-		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.batch(rows)}, Merge: true,
+		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.repairBatch(rows)}, ReadRepair: true,
 			Plan: f.view.Plan()}
 		resp, err := methodWrite.Call(ctx, t.endpoint, reply.Node, req)
 		switch {
 		case err != nil:
 			t.env.Debug("read repair failed", "node", t.topology.Describe(reply.Node), "err", err)
-		case len(resp.Answers) > 0 && resp.Answers[0].Vote.vote() == quorum.TooOld:
-			t.HintMissed(reply.Node, f.view) // only anti-entropy brings such rows
+		case len(resp.Answers) > 0 && resp.Answers[0].Vote.toVote() == quorum.TooOld:
+			t.HintMissed(reply.Node, f.view) // only anti-entropy can deliver rows below the closed timestamp
 		}
 	}
 }

@@ -16,62 +16,64 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// ConditionalJob is the name of the job that finishes conditional writes whose coordinators stopped.
+// ConditionalJob is the name of the job that recovers conditional writes abandoned by their coordinators.
 const ConditionalJob = "conditional-writes"
 
 const (
-	// finishEvery is the mean time between two looks at the open rows. A row that is open in the same state
-	// twice is finished.
-	finishEvery = 5 * time.Second
-	// openMax bounds the open rows that are finished together, and finishTasks the rows at a time.
-	openMax     = 1024
-	finishTasks = 16
+	// recoveryInterval is the mean time between scans for pending conditional writes. A write is recovered if
+	// two consecutive scans find the same promised ballot.
+	recoveryInterval = 5 * time.Second
+	// pendingMax limits the number of pending conditional writes handled per scan or request.
+	// recoveryConcurrency limits how many are recovered in parallel.
+	pendingMax          = 1024
+	recoveryConcurrency = 16
 )
 
-// finisher is that job.
-type finisher struct {
+// recoveryJob completes conditional writes that were abandoned by their coordinators.
+type recoveryJob struct {
 	t    *Tables
 	job  *job.Job
-	seen map[string]replica.Ballot // the promises of the last look
+	seen map[string]replica.Ballot // promised ballot of each pending row in the previous scan
 }
 
-func newFinisher(t *Tables, jobs *job.Registry) *finisher {
-	return &finisher{t: t, job: jobs.New(ConditionalJob, "rows whose conditional writes were finished")}
+func newRecoveryJob(t *Tables, jobs *job.Registry) *recoveryJob {
+	return &recoveryJob{t: t, job: jobs.New(ConditionalJob, "rows whose conditional writes were finished")}
 }
 
-func (f *finisher) pause() time.Duration {
-	return rt.Jitter(f.t.env.Rand("table/conditional"), finishEvery)
+func (f *recoveryJob) nextInterval() time.Duration {
+	return rt.Jitter(f.t.env.Rand("table/conditional"), recoveryInterval)
 }
 
-func (f *finisher) pass(ctx context.Context) error {
+func (f *recoveryJob) recoverStale(ctx context.Context) error {
 	now := map[string]replica.Ballot{}
 	var stale []replica.RowQuery
-	err := f.t.eachOpen(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
+	err := f.t.eachPending(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		key := fmt.Sprintf("%d/%x/%x", row.Table, row.PK, row.Sort)
 		if f.seen[key] == a.Promised {
 			stale = append(stale, row)
 		}
 		now[key] = a.Promised
-		return len(now) < openMax
+		return len(now) < pendingMax
 	})
 	f.seen = now
 	if err != nil || len(stale) == 0 {
 		return err
 	}
 	f.t.env.Sometimes("a conditional write was left open", true)
-	f.job.Begin(int64(len(stale)))
-	return f.t.settleRows(ctx, stale, func() { f.job.Add(1) })
+	f.job.BeginPass(int64(len(stale)))
+	return f.t.resolveRows(ctx, stale, func() { f.job.Add(1) })
 }
 
-// eachOpen calls f for this node's open rows in a key range, until it returns false.
-func (t *Tables) eachOpen(in rowkey.Range, f func(replica.RowQuery, replica.Acceptor) bool) error {
-	return t.store.View(func(r kv.Reader) error { return t.Registry().EachOpen(r, in, f) })
+// eachPending calls f for each local row in a key range that has a pending conditional write, until f returns
+// false.
+func (t *Tables) eachPending(in rowkey.Range, f func(replica.RowQuery, replica.Acceptor) bool) error {
+	return t.store.View(func(r kv.Reader) error { return t.Registry().EachPending(r, in, f) })
 }
 
-// Proposed calls f for the rows of a table that this node has accepted under conditions, and that may be
-// decided yet.
-func Proposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
-	err := t.eachOpen(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
+// EachProposed calls f for each row of a table that this node has accepted as the proposal of a conditional
+// write, and that may still be decided.
+func EachProposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
+	err := t.eachPending(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		if row.Table != of.ID() || a.Accepted == nil {
 			return true
 		}
@@ -84,14 +86,14 @@ func Proposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Address,
 	return errors.Join(err, failed)
 }
 
-// settleRows has everything decided that is open for some rows.
-func (t *Tables) settleRows(ctx context.Context, rows []replica.RowQuery, done func()) error {
-	return rt.Each(ctx, t.env, "finish conditional write", finishTasks, len(rows),
+// resolveRows resolves the pending conditional writes of the given rows, calling done after each row.
+func (t *Tables) resolveRows(ctx context.Context, rows []replica.RowQuery, done func()) error {
+	return rt.Each(ctx, t.env, "finish conditional write", recoveryConcurrency, len(rows),
 		func(ctx context.Context, i int) error {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
-			d := &decider{Tables: t, row: rows[i], subject: "open row"}
-			f, err := d.retryPreempted(ctx, d.settle)
+			d := &paxosClient{Tables: t, row: rows[i], subject: "open row"}
+			f, err := d.retryPreempted(ctx, d.resolvePending)
 			if err == nil {
 				f.Close()
 				done()
@@ -101,18 +103,18 @@ func (t *Tables) settleRows(ctx context.Context, rows []replica.RowQuery, done f
 }
 
 type settleRequest struct {
-	Ranges []rowkey.Range   `cbor:"1,keyasint"`
-	Source migration.Source `cbor:"2,keyasint"` // what the replica must be
+	Ranges []rowkey.Range              `cbor:"1,keyasint"`
+	Source migration.SourceRequirement `cbor:"2,keyasint"` // migration state that the replica must be in
 }
 
 type settleResponse struct{}
 
-// methodSettle goes from a node that will copy rows to a replica: it finishes the conditional writes that are
-// open there (bootstrap).
+// methodSettle goes from a node that is about to copy rows to the source replica: it resolves the conditional
+// writes that are pending there (bootstrap).
 var methodSettle = rpc.NewMethod[settleRequest, settleResponse]("table.settle", rpc.Bulk)
 
-// errManyOpen means that more conditional writes are open than one request can finish.
-var errManyOpen = errors.New("more conditional writes are open: ask again")
+// errMorePending means that a replica has more pending conditional writes than one request can resolve.
+var errMorePending = errors.New("more conditional writes are open: ask again")
 
 func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleRequest) (*settleResponse, error) {
 	var rows []replica.RowQuery
@@ -121,9 +123,9 @@ func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleReque
 			return err
 		}
 		for _, in := range req.Ranges {
-			if err := t.Registry().EachOpen(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
+			if err := t.Registry().EachPending(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
 				rows = append(rows, row)
-				return len(rows) <= openMax
+				return len(rows) <= pendingMax
 			}); err != nil {
 				return err
 			}
@@ -131,20 +133,22 @@ func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleReque
 		return nil
 	})
 	if err == nil {
-		err = t.settleRows(ctx, rows[:min(len(rows), openMax)], func() {})
+		err = t.resolveRows(ctx, rows[:min(len(rows), pendingMax)], func() {})
 	}
-	if err == nil && len(rows) > openMax {
-		err = errManyOpen
+	if err == nil && len(rows) > pendingMax {
+		err = errMorePending
 	}
 	return &settleResponse{}, err
 }
 
-// TakeOver copies the rows of key ranges from a peer, as repair.Repairer.TakeOver does. First it has the peer
-// finish the conditional writes that are open there. Promises and accepted proposals are not copied: what
-// they stood for is in the rows then, and a write quorum without this node has promised something higher.
+// TakeOver copies the rows of the given key ranges from a peer, like repair.Repairer.TakeOver, after asking
+// the peer to resolve its pending conditional writes. Paxos promises and accepted proposals need not be
+// copied: their outcome is then stored in the rows, and a write quorum that excludes this node has promised a
+// higher ballot.
 //
-// Errors: as Sync; *quorum.Error if something open cannot be decided.
-func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range, source migration.Source,
+// Errors: the same as Sync; *quorum.Error if a pending write cannot be resolved.
+func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
+	source migration.SourceRequirement,
 	pace repair.Pace) (repair.Stats, error) {
 	req := &settleRequest{Ranges: ranges, Source: source}
 	if _, err := methodSettle.Call(ctx, t.endpoint, peer, req); err != nil {

@@ -82,7 +82,7 @@ func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
 // holds is the write that a node has in the cell, 0 if there is no row.
 func (c *testCluster) holds(n *testNode) (id byte) {
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(markPK, func(r *replica.Reader) error {
+		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) error {
 			v, _, err := n.cells.Get(r, []byte("k"))
 			id = v.Write
 			return err
@@ -133,7 +133,7 @@ func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.
 			c.T.Error(err)
 			return
 		}
-		vote = resp.Answers[0].Vote.vote()
+		vote = resp.Answers[0].Vote.toVote()
 	})
 	return vote
 }
@@ -148,7 +148,8 @@ func (c *testCluster) compare(from, with *testNode) {
 }
 
 func (n *testNode) sync(ctx context.Context, with *testNode) error {
-	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)}, migration.Source{},
+	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+		migration.SourceRequirement{},
 		func(context.Context, int) error { return nil })
 	return err
 }
@@ -168,7 +169,7 @@ func (c *testCluster) takeOver(n, from *testNode, spans []rowkey.Range) {
 	rests := 0
 	n.Env.Go("take over", func() {
 		_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(), spans,
-			migration.Source{Fenced: 1, Synced: 1}, func(ctx context.Context, _ int) error {
+			migration.SourceRequirement{Fenced: 1, Synced: 1}, func(ctx context.Context, _ int) error {
 				if rests++; rests > 1 {
 					return nil
 				}
@@ -191,7 +192,7 @@ func (c *testCluster) resync(n *testNode) {
 		}
 		c.do(n, func(ctx context.Context) {
 			_, err := n.tables.TakeOver(ctx, other.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
-				migration.Source{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+				migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 			if err != nil {
 				c.T.Error(err)
 			}
@@ -202,9 +203,9 @@ func (c *testCluster) resync(n *testNode) {
 
 var inSync = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
 
-// TestRoundWithoutItsEnd: a replica is away when the watermarks rise. The node that made the round leaves its
-// own where it is. So its next pass makes another round.
-func TestRoundWithoutItsEnd(t *testing.T) {
+// A replica is offline when the watermarks are raised. The coordinator of the round leaves its own watermark
+// unchanged, so its next pass repeats the round.
+func TestInterruptedGCRoundIsRepeated(t *testing.T) {
 	for _, mutant := range sched.Variants("gc: a round that did not end is forgotten") {
 		if again := endsLater(t, mutant); again != (mutant == "") {
 			t.Errorf("mutant %q: another round: %v", mutant, again)
@@ -218,10 +219,10 @@ func endsLater(t *testing.T, mutant string) bool {
 	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
 	c.write(a, wiped)
 	c.Run(3 * testKeep)
-	at := c.stamp().Add(-testKeep)
+	at := c.stamp().AddVersion(-testKeep)
 	c.do(a, func(ctx context.Context) {
 		gc, g := a.tables.collector, c.group()
-		if err := errors.Join(gc.Close(ctx, g, 7, at), gc.Level(ctx, g)); err != nil {
+		if err := errors.Join(gc.Close(ctx, g, 7, at), gc.Sync(ctx, g)); err != nil {
 			t.Error(err)
 		}
 	})
@@ -244,7 +245,7 @@ func endsLater(t *testing.T, mutant string) bool {
 	return c.gcState(away).Watermark > at
 }
 
-// TestCopiedWatermark: a replica that copied its rows waits for a GC round before it deletes what they had.
+// A replica that copied its rows takes part in a GC round before it deletes any garbage.
 func TestCopiedWatermark(t *testing.T) {
 	for _, mutant := range sched.Variants("gc: a copied watermark counts") {
 		c := newGCCluster(t, mutant)
@@ -253,21 +254,21 @@ func TestCopiedWatermark(t *testing.T) {
 		c.mustCollect(a, c.stamp()-1)
 		c.empty(copied)
 		c.resync(copied)
-		if gc := c.gcState(copied); gc.Purged == 0 || gc.Final() != (mutant != "") {
+		if gc := c.gcState(copied); gc.Purged == 0 || gc.PurgeMarkIsFinal() != (mutant != "") {
 			t.Errorf("mutant %q: after the copy: %+v", mutant, gc)
 		}
 		c.write(a, 1)
 		c.mustCollect(a, c.stamp()-1)
-		if gc := c.gcState(copied); !gc.Final() {
+		if gc := c.gcState(copied); !gc.PurgeMarkIsFinal() {
 			t.Errorf("mutant %q: after a GC round: %+v", mutant, gc)
 		}
 	}
 }
 
-// TestDeletionMarkersGo: a node that looks finds a marker that is old enough, and all replicas drop it; not
-// one that is younger, nor what is there. A read finds nothing, in one round, while only some have dropped
-// it. The next write is one round, and seen.
-func TestDeletionMarkersGo(t *testing.T) {
+// A collection pass makes all replicas purge a sufficiently old tombstone, but neither younger tombstones nor
+// live rows. While only some replicas have purged it, a read reports the row as missing in one round. The
+// next write takes one round and is visible.
+func TestOldTombstonesArePurged(t *testing.T) {
 	c := newGCCluster(t)
 	a := c.nodes[0]
 	pass := func(n *testNode) {
@@ -350,16 +351,15 @@ func TestDeletionMarkersGo(t *testing.T) {
 	}
 }
 
-// TestVotesOnOldRows: a replica votes newest for two kinds of rows that are older than its closed timestamp:
-// collected tombstones, and rows that it has already. It takes others from no reader. So a monotonic read
-// asks it to pull them.
+// A replica votes Newest for two kinds of rows below its closed timestamp: purged tombstones, and rows that
+// it already has. It accepts no other old rows from readers, so a monotonic read asks it to pull them.
 func TestVotesOnOldRows(t *testing.T) {
 	c := newGCCluster(t)
 	a, b := c.nodes[0], c.nodes[1]
 	deleted := cell{c.write(a, wiped), wiped}
 	c.Run(time.Minute)
 	c.mustCollect(a, deleted.Stamp+1)
-	if v := c.comes(b, deleted, writeRequest{Back: true}); v != quorum.Newest || c.holds(b) != 0 {
+	if v := c.comes(b, deleted, writeRequest{WriteBack: true}); v != quorum.Newest || c.holds(b) != 0 {
 		t.Errorf("a collected tombstone: %v, holds %d", v, c.holds(b))
 	}
 	old := cell{c.stamp(), 1}
@@ -371,7 +371,7 @@ func TestVotesOnOldRows(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	for _, how := range []writeRequest{{Back: true}, {Merge: true}, {}} {
+	for _, how := range []writeRequest{{WriteBack: true}, {ReadRepair: true}, {}} {
 		if v := c.comes(b, old, how); v != quorum.TooOld || c.holds(b) != 0 {
 			t.Errorf("a row that is not here, %+v: %v, holds %d", how, v, c.holds(b))
 		}
@@ -386,7 +386,7 @@ func TestVotesOnOldRows(t *testing.T) {
 	}
 }
 
-// TestSurplusForgetsGCState: a row that a node removes because it belongs to others is not deleted.
+// A row that a node drops because it has moved to other nodes is not treated as deleted.
 func TestSurplusForgetsGCState(t *testing.T) {
 	c := newGCCluster(t)
 	n := c.nodes[0]
@@ -402,15 +402,14 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	if f := c.gcState(n); f != (replica.GCState{Prefix: f.Prefix}) {
 		t.Errorf("it still says %+v", f)
 	}
-	how := writeRequest{Merge: true, Plan: migration.Plan{Newest: 2, Anchor: 2}}
+	how := writeRequest{ReadRepair: true, Plan: migration.Plan{Newest: 2, Anchor: 2}}
 	if v := c.comes(n, cell{old, 1}, how); v == quorum.TooOld || c.holds(n) != 1 {
 		t.Errorf("brought again: %v, %v", v, c.all())
 	}
 }
 
-// TestGlobalCopyBringsNoGCState: a node that copies the global tables copies no objects. So it must not take
-// missing ones for deleted.
-func TestGlobalCopyBringsNoGCState(t *testing.T) {
+// Copying the global tables copies no objects, so the node must not treat missing objects as deleted.
+func TestGlobalCopyAdoptsNoGCState(t *testing.T) {
 	c := newTestCluster(t, 2, true)
 	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(replica.GlobalPK())
 	c.do(a, func(ctx context.Context) {
@@ -434,8 +433,8 @@ func TestGlobalCopyBringsNoGCState(t *testing.T) {
 	})
 }
 
-// TestNewRowsReadNoGCState: a row that is newer than all closed timestamps of a node is stored without a look
-// at the GC state. An older one needs one look.
+// A row that is newer than all of a node's closed timestamps is stored without reading the GC state. An older
+// row needs one read.
 func TestNewRowsReadNoGCState(t *testing.T) {
 	c := newGCCluster(t)
 	n := c.nodes[0]
@@ -519,8 +518,8 @@ func BenchmarkApply(b *testing.B) {
 					b.Error(err)
 				}
 				for b.Loop() {
-					err := n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
-						if _, err := rows(markPK).Offer(replica.AntiEntropy, []replica.Row{row}); err != nil {
+					err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+						if _, err := rows(markPK).MergeFrom(replica.AntiEntropy, []replica.Row{row}); err != nil {
 							return err
 						}
 						return errUndo

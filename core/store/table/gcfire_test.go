@@ -60,7 +60,7 @@ func (f *fire) write() {
 		b = f.sound()
 	}
 	slow := time.Duration(max(0, f.r.IntN(80)-60)) * time.Second
-	for stamp := f.stamp().Add(-slow); ; stamp = f.stamp() {
+	for stamp := f.stamp().AddVersion(-slow); ; stamp = f.stamp() {
 		v := cell{stamp, id}
 		x, y := f.comes(a, v, writeRequest{}), f.comes(b, v, writeRequest{})
 		f.say("%v written at %s, %s: %v, %v", v, a.Name, b.Name, x, y)
@@ -90,8 +90,8 @@ func (f *fire) again() {
 		return
 	}
 	n, v := f.nodes[f.r.IntN(3)], f.past[f.r.IntN(len(f.past))]
-	how := []writeRequest{{}, {Back: true}, {Merge: true}}[f.r.IntN(3)]
-	f.say("%v comes to %s, back %v, merge %v: %v", v, n.Name, how.Back, how.Merge, f.comes(n, v, how))
+	how := []writeRequest{{}, {WriteBack: true}, {ReadRepair: true}}[f.r.IntN(3)]
+	f.say("%v comes to %s, back %v, merge %v: %v", v, n.Name, how.WriteBack, how.ReadRepair, f.comes(n, v, how))
 }
 
 // collects makes the next step of a GC round. The watermark need not rise everywhere.
@@ -101,10 +101,10 @@ func (f *fire) collects() {
 	f.do(n, func(ctx context.Context) {
 		switch k := n.tables.collector; f.stage {
 		case 0:
-			f.round, f.at = f.round+1, f.stamp().Add(-time.Duration(1+f.r.IntN(20))*time.Second)
+			f.round, f.at = f.round+1, f.stamp().AddVersion(-time.Duration(1+f.r.IntN(20))*time.Second)
 			err = k.Close(ctx, group, f.round, f.at)
 		case 1:
-			err = k.Level(ctx, group)
+			err = k.Sync(ctx, group)
 		}
 	})
 	for _, m := range f.nodes {
@@ -192,8 +192,8 @@ func (f *fire) step() {
 	}
 }
 
-// TestCollectionUnderFire: whatever happens to its replicas, a cell is what was acknowledged last.
-func TestCollectionUnderFire(t *testing.T) {
+// Under arbitrary replica faults and garbage collection, a cell keeps its last acknowledged value.
+func TestCollectionUnderFaults(t *testing.T) {
 	for seed := range uint64(12) {
 		f := &fire{testCluster: newGCCluster(t), r: rand.New(rand.NewPCG(seed, 0)),
 			images: map[*testNode]map[string][]byte{}}

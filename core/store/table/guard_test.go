@@ -30,7 +30,7 @@ func (c *testCluster) guards(n *testNode, g migration.Guard) {
 
 // changeLayout begins a migration from a to other nodes.
 func (c *testCluster) changeLayout(to string) {
-	set := layout.Set{}
+	set := layout.QuorumSet{}
 	for i, n := range c.nodes {
 		if strings.Contains(to, n.Name[:1]) {
 			set.Nodes = append(set.Nodes, n.Env.Self())
@@ -38,8 +38,8 @@ func (c *testCluster) changeLayout(to string) {
 		c.guards(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
 	}
 	old, newest := layout.Majority(1, c.View.Live[0].Nodes[:1]), layout.Majority(2, set.Nodes)
-	c.View = migration.View{Layout: 2, Live: []layout.Set{old, newest}}
-	c.learn = func() { c.View = migration.View{Layout: 2, Live: []layout.Set{newest}} }
+	c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{old, newest}}
+	c.learn = func() { c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{newest}} }
 }
 
 // retireLayout ends the migration: the new nodes are in sync, and a is read-fenced.
@@ -61,9 +61,9 @@ func newChange(t *testing.T, mutants ...string) *change {
 	c := &change{testCluster: newTestCluster(t, 1, false, mutants...)}
 	ids := c.View.Live[0].Nodes
 	before, after := layout.Majority(1, ids[:2]), layout.Majority(2, ids[1:])
-	c.before = migration.View{Layout: 1, Live: []layout.Set{before}}
-	c.both = migration.View{Layout: 2, Live: []layout.Set{before, after}}
-	c.after = migration.View{Layout: 2, Live: []layout.Set{after}}
+	c.before = migration.View{Layout: 1, Live: []layout.QuorumSet{before}}
+	c.both = migration.View{Layout: 2, Live: []layout.QuorumSet{before, after}}
+	c.after = migration.View{Layout: 2, Live: []layout.QuorumSet{after}}
 	c.View = c.before
 	for _, n := range c.nodes[:2] {
 		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
@@ -93,7 +93,7 @@ func (c *change) take(from int) (err error) {
 	c.do(c.nodes[2], func(ctx context.Context) {
 		peer := c.nodes[from].Env.Self()
 		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.Under(0, 0xffff)},
-			migration.Source{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
+			migration.SourceRequirement{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
 	})
 	return err
 }
@@ -102,7 +102,7 @@ func (c *change) take(from int) (err error) {
 func (c *change) has(name string) (has bool) {
 	n := c.nodes[2]
 	c.do(n, func(context.Context) {
-		err := n.tables.Local(markPK, func(r *replica.Reader) (err error) {
+		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) (err error) {
 			_, has, err = n.marks.Get(r, []byte(name))
 			return err
 		})
@@ -113,16 +113,16 @@ func (c *change) has(name string) (has bool) {
 	return has
 }
 
-// TestFence: a writer that does not know the new layout is refused, or its write is copied to the new
-// replica. Without the fence, or if it goes up after the copy, the write is acknowledged and lost.
-func TestFence(t *testing.T) {
+// A write from a node with an outdated layout is either refused or copied to the new replica. Without the
+// fence, or if the fence is raised after the copy, the write is acknowledged and then lost.
+func TestWriteFence(t *testing.T) {
 	tests := map[string]struct{ early, acked bool }{ // taken over before the fence; acknowledged after it
 		"":                                {false, false},
 		"migration: fence after the copy": {true, false},
 		"migration: no write fence":       {false, true},
 	}
 	for mutant, want := range tests {
-		if !sched.Fits(mutant) {
+		if !sched.InThisBuild(mutant) {
 			continue
 		}
 		c := newChange(t, mutant)
@@ -154,9 +154,9 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// TestWrittenToBoth: during a layout change a write is acknowledged when the new set has it too. That set has
-// copied the older rows. Else the write is lost with the old set.
-func TestWrittenToBoth(t *testing.T) {
+// During a layout migration, a write is acknowledged only once the new replica set has it too. That set has
+// already copied the older rows, so the write would otherwise be lost with the old set.
+func TestMigrationWritesToBothSets(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: written to one live set") {
 		c := newChange(t, mutant)
 		for _, n := range c.nodes[:2] {
@@ -174,8 +174,8 @@ func TestWrittenToBoth(t *testing.T) {
 	}
 }
 
-// TestReadFence: a read from a set that is no longer live is refused. Else it would miss writes that the new
-// set acknowledged.
+// A read from a replica set that is no longer live is refused, because it would miss writes that the new set
+// acknowledged.
 func TestReadFence(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: no read fence") {
 		c := newChange(t, mutant)
@@ -218,17 +218,17 @@ func (s *changing) View(f func(kv.Reader) error) error {
 	return err
 }
 
-// TestPageAdmitsEveryScan: a replica's read fence goes up between two scans of a page. It may have dropped
-// the rows of the second scan, so it refuses the page.
+// A replica's read fence is raised between two transactions of a page. The replica may have dropped the
+// remaining rows, so it refuses the page.
 func TestPageAdmitsEveryScan(t *testing.T) {
 	c := newChange(t)
 	n, rows := c.nodes[0], marks{}
-	for i := range 2 * pageViewMax {
+	for i := range 2 * pageRowsPerTx {
 		rows[fmt.Sprintf("%06d", i)] = mark{Stamp: 1}
 	}
 	c.have(n, n.lists, markPK, rows)
 	req := &pageRequest{Table: 200, PK: markPK, All: true, Plan: c.before.Plan(),
-		Asks: []pageAsk{{Live: pageViewMax + 1, Dead: 1}}}
+		Queries: []pageQuery{{LiveLimit: pageRowsPerTx + 1, DeadLimit: 1}}}
 	for _, tt := range []struct {
 		then migration.Guard
 		want error
@@ -251,8 +251,7 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 	}
 }
 
-// TestUnsyncedHasNoVote: a replica that is not in sync stores a write without a vote. It refuses reads, and
-// no node copies its rows.
+// A replica that is not in sync stores a write without voting, refuses reads, and cannot be copied.
 func TestUnsyncedHasNoVote(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: a syncing store votes") {
 		c := newChange(t, mutant)
@@ -264,7 +263,7 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 			t.Errorf("mutant %q: not stored", mutant)
 		}
 		alone := []rt.NodeID{c.nodes[2].Env.Self()}
-		c.View = migration.View{Layout: 2, Live: []layout.Set{layout.Majority(2, alone)}}
+		c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{layout.Majority(2, alone)}}
 		var err error
 		c.do(c.nodes[0], func(ctx context.Context) {
 			var f *Fetched
@@ -278,10 +277,10 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 	}
 }
 
-// TestFencedIsNoSource: a replica with a read fence for a version refuses to be a source as a member of the
-// older set. A node that still believes that set to be live may have lost its store, and with it what it
-// acknowledged without this replica.
-func TestFencedIsNoSource(t *testing.T) {
+// A replica with a read fence for a layout version refuses to be copied as a member of the older set. A node
+// that still considers that set live may have lost its store, including writes that it acknowledged without
+// this replica.
+func TestFencedReplicaRefusesToBeCopied(t *testing.T) {
 	for _, mutant := range sched.Variants("migration: copied from a read-fenced set") {
 		c := newChange(t, mutant)
 		c.guards(c.nodes[0], migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})

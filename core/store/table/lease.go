@@ -19,60 +19,62 @@ import (
 )
 
 const (
-	// LeaseFor is how long a node acts on its own global rows after it had all rows that a read quorum of the
-	// voters had. So an acknowledged write, such as the revocation of a key, holds everywhere after that
-	// time.
-	LeaseFor = 10 * time.Second
-	// leaseWait is how long after the end of a lease, or after the start, a request waits for the next lease.
+	// LeaseDuration is how long a node may use its local copy of the global tables after confirming that the
+	// copy includes all rows of a read quorum of voters. An acknowledged write, such as the revocation of an
+	// access key, is therefore in effect on every node after this time.
+	LeaseDuration = 10 * time.Second
+	// leaseWait is the period after lease expiry or node startup during which requests wait for a renewal.
 	leaseWait = 5 * time.Second
-	// leaseRetry is how long a request waits for connections to voters, if the lease ended more than
+	// leaseRetry is how long a request waits for connections to the voters if the lease expired more than
 	// leaseWait ago.
 	leaseRetry = 2 * time.Second
-	// catchUpTimeout bounds the sync session with a voter that has other rows.
+	// catchUpTimeout limits the duration of a sync session with a voter whose global rows differ.
 	catchUpTimeout = 4 * time.Second
-	// catchUpTasks is how many such sessions run at once.
-	catchUpTasks = 8
+	// catchUpConcurrency limits the number of voters with which the lease syncs in parallel.
+	catchUpConcurrency = 8
 )
 
-// lease allows this node to act on its own global rows for a time. It needs no messages of its own:
-// heartbeats carry digests of the rows. The node syncs only with voters whose digest differs.
+// lease bounds the staleness of this node's copy of the global tables. It needs no messages of its own,
+// because heartbeats carry a digest of the rows. The node syncs only with voters whose digest differs.
 type lease struct {
 	t       *Tables
 	started time.Duration
-	wake    rt.Waiter // wakes run when a voter differs
+	wake    rt.Waiter // wakes run when a voter's digest differs
 
-	lock    rt.Locker
-	until   time.Duration
-	asked   time.Duration               // when connections were last asked for
-	agreed  map[rt.NodeID]time.Duration // this node has all rows that the voter had at that time
-	differs map[rt.NodeID]bool
-	renewed *rt.Future[struct{}] // set when the lease is renewed; nil if no request waits
-	latest  *heartbeat           // of this node, as of a number of commits of its store
-	commits int64
+	lock        rt.Locker
+	until       time.Duration
+	lastConnect time.Duration // time of the last attempt to connect to the voters
+	// per voter, the latest time as of which this node has all of the voter's rows
+	syncedAt map[rt.NodeID]time.Duration
+	differs  map[rt.NodeID]bool
+	renewed  *rt.Future[struct{}] // completed on renewal; nil if no request is waiting
+	latest   *heartbeat           // cached local heartbeat, valid while the store's commit count equals commits
+	commits  int64
 }
 
 func newLease(t *Tables) *lease {
 	return &lease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
-		agreed: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}}
+		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}}
 }
 
-// heartbeat is the digest of a node's global rows that pings and their answers carry.
+// heartbeat summarizes a node's global rows and layout state. It is piggybacked on pings and their replies.
 type heartbeat struct {
-	Newest uint64 `cbor:"1,keyasint"` // newest layout that the node knows
-	// Since and Synced are the first and the last layout with which the node's store is in sync. Synced is 0
-	// if there is none.
+	Newest uint64 `cbor:"1,keyasint"` // newest layout version known to the node
+	// Since and Synced are the first and last layout versions with which the node's store is in sync. Synced
+	// is 0 if the store is not in sync with any version.
 	Since  uint64        `cbor:"4,keyasint"`
 	Synced uint64        `cbor:"2,keyasint"`
 	Rows   merkle.Digest `cbor:"3,keyasint"`
 }
 
-// holds reports whether the node's store has everything that was acknowledged in a layout.
-func (p heartbeat) holds(version uint64) bool { return p.Since <= version && version <= p.Synced }
+// inSyncWith reports whether the node's store has every write that was acknowledged under a layout version.
+func (p heartbeat) inSyncWith(version uint64) bool { return p.Since <= version && version <= p.Synced }
 
-// heartbeat returns that of this node. It has all rows that were acknowledged before the call.
+// localHeartbeat returns this node's heartbeat, which covers all rows that the node acknowledged before the
+// call.
 //
-// Cost: a few records of the store if anything was committed since the last call.
-func (t *Tables) heartbeat() (p heartbeat, err error) {
+// Cost: a few record reads if there has been a commit since the last call.
+func (t *Tables) localHeartbeat() (p heartbeat, err error) {
 	l, commits := t.lease, t.store.Stats().Commits
 	l.lock.Lock()
 	latest := l.latest
@@ -100,9 +102,10 @@ func (t *Tables) heartbeat() (p heartbeat, err error) {
 	return p, err
 }
 
-// Heartbeat returns the encoded heartbeat for this node's answers to pings: rpc.Hooks.Piggyback.
+// Heartbeat returns this node's encoded heartbeat, a digest of its global rows, for replies to pings. It
+// implements rpc.Hooks.Piggyback.
 func (t *Tables) Heartbeat() []byte {
-	p, err := t.heartbeat()
+	p, err := t.localHeartbeat()
 	if err != nil {
 		return nil
 	}
@@ -113,65 +116,67 @@ func (t *Tables) Heartbeat() []byte {
 	return raw
 }
 
-// OnHeartbeat handles the heartbeat of a peer: rpc.Hooks.OnPiggyback. asked is when this node sent the ping.
-func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, asked time.Duration) {
-	if asked == 0 {
-		return // its age is unknown
+// OnHeartbeat uses a peer's heartbeat to renew the lease on the global tables. sentAt is the time at which
+// this node sent the ping. It implements rpc.Hooks.OnPiggyback.
+func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
+	if sentAt == 0 {
+		return // the heartbeat's age is unknown
 	}
 	var theirs heartbeat
 	view, err := t.topology.GlobalView()
 	if err != nil || !slices.Contains(view.ReadSet().Nodes, from) || codec.Unmarshal(raw, &theirs) != nil {
 		return
 	}
-	mine, err := t.heartbeat()
-	if err != nil || !theirs.holds(view.ReadSet().Version) || theirs.Newest > mine.Newest {
-		return // it may lack rows, or coordinators may no longer ask it
+	mine, err := t.localHeartbeat()
+	if err != nil || !theirs.inSyncWith(view.ReadSet().Version) || theirs.Newest > mine.Newest {
+		return // the voter may lack rows, or coordinators may no longer write to it
 	}
 	if theirs.Rows != mine.Rows {
-		t.lease.differ(from)
+		t.lease.markDiverged(from)
 		return
 	}
-	t.lease.agree(from, asked, view.ReadSet(), mine)
+	t.lease.markSynced(from, sentAt, view.ReadSet(), mine)
 }
 
-// differ records that a voter has other rows.
-func (l *lease) differ(voter rt.NodeID) {
+// markDiverged records that a voter's global rows differ from the local rows, and schedules a sync.
+func (l *lease) markDiverged(voter rt.NodeID) {
 	l.lock.Lock()
 	l.differs[voter] = true
 	l.lock.Unlock()
 	l.wake.Unpark()
 }
 
-// agree records that this node has all rows that a voter of the set had at a time.
-func (l *lease) agree(voter rt.NodeID, at time.Duration, set layout.Set, mine heartbeat) {
+// markSynced records that this node has all global rows that a voter had at the given time, and tries to
+// renew the lease.
+func (l *lease) markSynced(voter rt.NodeID, at time.Duration, set layout.QuorumSet, mine heartbeat) {
 	now := l.t.env.Now()
 	l.lock.Lock()
-	l.agreed[voter] = max(l.agreed[voter], at)
-	renewed := l.renew(set, mine, now)
+	l.syncedAt[voter] = max(l.syncedAt[voter], at)
+	renewed := l.tryRenew(set, mine, now)
 	l.lock.Unlock()
 	if renewed != nil {
 		renewed.Set(struct{}{}, nil)
 	}
 }
 
-// renew extends the lease. It lasts LeaseFor from the newest time at which a read quorum of the voters had no
-// row that is missing here. renew returns the future of the waiting requests if the lease holds; nil if none
-// waits. Call it under the lock.
-func (l *lease) renew(set layout.Set, mine heartbeat, now time.Duration) (renewed *rt.Future[struct{}]) {
+// tryRenew extends the lease to LeaseDuration after the latest time as of which this node has all rows of a
+// read quorum of voters. If the lease is valid and requests are waiting, it returns their future for the
+// caller to complete. The caller must hold l.lock.
+func (l *lease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Duration) (renewed *rt.Future[struct{}]) {
 	at := func(id rt.NodeID) time.Duration {
-		if id == l.t.env.Self() && mine.holds(set.Version) {
+		if id == l.t.env.Self() && mine.inSyncWith(set.Version) {
 			return now
 		}
-		if at, ok := l.agreed[id]; ok {
+		if at, ok := l.syncedAt[id]; ok {
 			return at
 		}
 		return -1
 	}
 	for _, id := range set.Nodes {
 		since := at(id)
-		if since >= 0 && since+LeaseFor > l.until &&
-			set.Reads(func(id rt.NodeID) bool { return at(id) >= since }) {
-			l.until = since + LeaseFor
+		if since >= 0 && since+LeaseDuration > l.until &&
+			set.HasReadQuorum(func(id rt.NodeID) bool { return at(id) >= since }) {
+			l.until = since + LeaseDuration
 		}
 	}
 	if now < l.until {
@@ -180,16 +185,16 @@ func (l *lease) renew(set layout.Set, mine heartbeat, now time.Duration) (renewe
 	return renewed
 }
 
-// Fresh returns when this node's global rows include all that was acknowledged LeaseFor ago. It returns at
-// once while the lease lasts, which heartbeats renew.
+// AwaitLease blocks until this node's copy of the global tables includes every write acknowledged more than
+// LeaseDuration ago. It returns immediately while the lease, which heartbeats renew, is valid.
 //
-// Errors: quorum.ErrUnavailable if no read quorum of the voters can be compared with; those of ctx.
-// Cost: nothing. If the lease has just ended, or the node has just started, up to leaseWait. If it ended
-// earlier, the node connects to the voters and waits for up to leaseRetry.
-func (t *Tables) Fresh(ctx context.Context) error {
+// Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
+// Cost: none while the lease is valid. Up to leaseWait just after expiry or startup. After a longer lapse,
+// the node connects to the voters and waits for up to leaseRetry.
+func (t *Tables) AwaitLease(ctx context.Context) error {
 	l := t.lease
-	for asked := false; ; asked = true {
-		renewed, left, err := l.awaited(t.env.Now(), asked)
+	for retried := false; ; retried = true {
+		renewed, left, err := l.pendingRenewal(t.env.Now(), retried)
 		if renewed == nil {
 			return err
 		}
@@ -203,24 +208,24 @@ func (t *Tables) Fresh(ctx context.Context) error {
 	}
 }
 
-// FreshFor returns nil if Fresh will return at once for d longer. It does not wait, but connects to the
-// voters if the lease ends sooner.
+// CheckLease returns nil if the lease on the global tables stays valid for at least d. It does not block, but
+// starts connecting to the voters if the lease expires sooner.
 //
-// Errors: as Fresh.
-func (t *Tables) FreshFor(d time.Duration) error {
+// Errors: the same as AwaitLease.
+func (t *Tables) CheckLease(d time.Duration) error {
 	view, err := t.topology.GlobalView()
 	if err != nil {
 		return err
 	}
-	mine, err := t.heartbeat()
+	mine, err := t.localHeartbeat()
 	if err != nil {
 		return err
 	}
 	l, now := t.lease, t.env.Now()
 	l.lock.Lock()
-	waiting := l.renew(view.ReadSet(), mine, now)
+	waiting := l.tryRenew(view.ReadSet(), mine, now)
 	if now+d >= l.until {
-		l.connect(view.ReadSet(), now)
+		l.connectVoters(view.ReadSet(), now)
 		err = l.leaseError(view.ReadSet())
 	}
 	l.lock.Unlock()
@@ -230,9 +235,10 @@ func (t *Tables) FreshFor(d time.Duration) error {
 	return err
 }
 
-// awaited returns what a request must wait for, and for how long. It returns nil while the lease lasts. It
-// returns an error if the lease has been over for long and connecting to the voters did not help.
-func (l *lease) awaited(now time.Duration, asked bool) (renewed *rt.Future[struct{}], left time.Duration,
+// pendingRenewal returns the future on which a request must wait for a lease renewal, and the timeout of that
+// wait. The future is nil while the lease is valid. It returns an error if the lease expired long ago and
+// connecting to the voters did not help.
+func (l *lease) pendingRenewal(now time.Duration, retried bool) (renewed *rt.Future[struct{}], left time.Duration,
 	err error) {
 	l.lock.Lock()
 	lasts := now < l.until
@@ -244,25 +250,25 @@ func (l *lease) awaited(now time.Duration, asked bool) (renewed *rt.Future[struc
 	if err != nil {
 		return nil, 0, err
 	}
-	mine, err := l.t.heartbeat()
+	mine, err := l.t.localHeartbeat()
 	if err != nil {
 		return nil, 0, err
 	}
 	l.lock.Lock()
-	others := l.renew(view.ReadSet(), mine, now)
+	others := l.tryRenew(view.ReadSet(), mine, now)
 	if others != nil {
-		defer others.Set(struct{}{}, nil) // after the lock
+		defer others.Set(struct{}{}, nil) // runs after the lock is released
 	}
 	defer l.lock.Unlock()
-	if now < l.until { // this node is a voter, and a read quorum by itself
+	if now < l.until { // this node is a voter and forms a read quorum by itself
 		return nil, 0, nil
 	}
 	if left = max(l.until, l.started) + leaseWait - now; left <= 0 {
-		if asked {
+		if retried {
 			return nil, 0, l.leaseError(view.ReadSet())
 		}
-		l.connect(view.ReadSet(), now)
-		left = l.asked + leaseRetry - now
+		l.connectVoters(view.ReadSet(), now)
+		left = l.lastConnect + leaseRetry - now
 	}
 	if l.renewed == nil {
 		l.renewed = rt.NewFuture[struct{}](l.t.env)
@@ -270,37 +276,38 @@ func (l *lease) awaited(now time.Duration, asked bool) (renewed *rt.Future[struc
 	return l.renewed, left, nil
 }
 
-// connect connects to the voters without a connection, such as those that were away: heartbeats use existing
-// connections only. Call it under the lock.
-func (l *lease) connect(set layout.Set, now time.Duration) {
-	if now < l.asked+leaseRetry {
+// connectVoters dials the voters that have no connection, for example after an outage, because heartbeats use
+// only existing connections. The caller must hold l.lock.
+func (l *lease) connectVoters(set layout.QuorumSet, now time.Duration) {
+	if now < l.lastConnect+leaseRetry {
 		return
 	}
-	l.asked = now
+	l.lastConnect = now
 	for _, id := range set.Nodes {
 		l.t.endpoint.Warm(id)
 	}
 }
 
-// leaseError names the voters that cannot be compared with. Call it under the lock.
-func (l *lease) leaseError(set layout.Set) error {
-	l.t.quorum.Missed("lease")
-	since := l.t.env.Now() - LeaseFor
+// leaseError returns an error that names the voters with which this node could not compare its global rows.
+// The caller must hold l.lock.
+func (l *lease) leaseError(set layout.QuorumSet) error {
+	l.t.quorum.CountFailure("lease")
+	since := l.t.env.Now() - LeaseDuration
 	e := &quorum.Error{Op: "compare", Subject: "buckets and access keys with other nodes"}
 	known := func(id rt.NodeID) bool {
-		at, ok := l.agreed[id]
+		at, ok := l.syncedAt[id]
 		return id == l.t.env.Self() || ok && at >= since
 	}
-	e.Lack(set.Reading(), known)
+	e.SetCounts(set.ForReads(), known)
 	for _, id := range set.Nodes {
 		if !known(id) {
 			e.Causes = append(e.Causes, quorum.Cause{Node: l.t.topology.Describe(id), Err: quorum.ErrSilent})
 		}
 	}
-	return fmt.Errorf("this node's copy may be out of date by more than %v: %w", LeaseFor, e)
+	return fmt.Errorf("this node's copy may be out of date by more than %v: %w", LeaseDuration, e)
 }
 
-// run syncs with voters that have other rows, until the node stops.
+// run syncs with voters whose global rows differ, until the node stops.
 func (l *lease) run(ctx context.Context) error {
 	for {
 		if err := l.wake.Park(ctx); err != nil {
@@ -310,7 +317,7 @@ func (l *lease) run(ctx context.Context) error {
 		voters := slices.SortedFunc(maps.Keys(l.differs), rt.NodeID.Compare)
 		clear(l.differs)
 		l.lock.Unlock()
-		_ = rt.Each(ctx, l.t.env, "catch up with a voter", catchUpTasks, len(voters),
+		_ = rt.Each(ctx, l.t.env, "catch up with a voter", catchUpConcurrency, len(voters),
 			func(ctx context.Context, i int) error {
 				err := l.catchUp(ctx, voters[i])
 				if err != nil && ctx.Err() == nil {
@@ -322,7 +329,7 @@ func (l *lease) run(ctx context.Context) error {
 	}
 }
 
-// catchUp copies the global rows of a voter that this node lacks.
+// catchUp copies missing global rows from a voter, and then counts the voter toward the lease.
 func (l *lease) catchUp(ctx context.Context, voter rt.NodeID) error {
 	ctx, cancel := l.t.env.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -331,7 +338,7 @@ func (l *lease) catchUp(ctx context.Context, voter rt.NodeID) error {
 		return err
 	}
 	start, set := l.t.env.Now(), view.ReadSet()
-	source := migration.Source{Fenced: view.Layout, Synced: set.Version, Step: view.Step}
+	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step}
 	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -340,9 +347,9 @@ func (l *lease) catchUp(ctx context.Context, voter rt.NodeID) error {
 	if err != nil {
 		return err
 	}
-	mine, err := l.t.heartbeat()
+	mine, err := l.t.localHeartbeat()
 	if err == nil {
-		l.agree(voter, start, set, mine)
+		l.markSynced(voter, start, set, mine)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ import (
 // fresh waits for the lease of a node, and returns how many round trips that took.
 func (c *testCluster) fresh(n *testNode) (trips int, err error) {
 	c.T.Helper()
-	trips = c.do(n, func(ctx context.Context) { err = n.tables.Fresh(ctx) })
+	trips = c.do(n, func(ctx context.Context) { err = n.tables.AwaitLease(ctx) })
 	return trips, err
 }
 
@@ -38,8 +38,8 @@ func (c *testCluster) revoke(n *testNode, sort string) {
 	})
 }
 
-// TestLeaseCostsNothing: at rest the lease never ends.
-func TestLeaseCostsNothing(t *testing.T) {
+// The lease never expires in an idle cluster.
+func TestIdleLeaseNeverExpires(t *testing.T) {
 	c := newTestCluster(t, 1, true)
 	c.warm()
 	for range 20 {
@@ -54,7 +54,7 @@ func TestLeaseCostsNothing(t *testing.T) {
 	}
 }
 
-// TestHeartbeatCoversAllRows: a heartbeat has the digest of all global rows, although it reads none of them.
+// A heartbeat carries the digest of all global rows without reading any row.
 func TestHeartbeatCoversAllRows(t *testing.T) {
 	c := newTestCluster(t, 4, true)
 	n, rows := c.nodes[0], marks{}
@@ -65,7 +65,7 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	err := n.store.View(func(r kv.Reader) error {
 		scope, want := n.tables.Digests(r), merkle.Digest{}
 		for _, at := range n.tables.GlobalRanges() {
-			want = want.Add(scope.Digest(at))
+			want = want.AddVersion(scope.Digest(at))
 		}
 		if got := n.tables.GlobalDigest(r); got != want || got.Rows != int64(len(rows)) {
 			t.Errorf("%v, want %v", got, want)
@@ -77,9 +77,9 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	}
 }
 
-// TestRevocationIsBounded: a node is cut off while the others revoke a key. It accepts the key for LeaseFor
-// and no longer. When it is back it learns of the revocation before it accepts anything. With an endless
-// lease it would still accept the key.
+// A node is partitioned away while the others revoke a key. It accepts the key for at most LeaseDuration, and
+// after reconnecting it learns of the revocation before it accepts any request. With an unlimited lease it
+// would still accept the key.
 func TestRevocationIsBounded(t *testing.T) {
 	for _, mutant := range sched.Variants("global lease: endless") {
 		c := newTestCluster(t, 2, true, mutant)
@@ -102,7 +102,7 @@ func TestRevocationIsBounded(t *testing.T) {
 		if !acts() {
 			t.Error("it refuses at once")
 		}
-		if err := c.Sched.Run(LeaseFor); err != nil {
+		if err := c.Sched.Run(LeaseDuration); err != nil {
 			t.Fatal(err)
 		}
 		if got := acts(); got != (mutant != "") {
@@ -132,9 +132,9 @@ func TestRevocationIsBounded(t *testing.T) {
 	}
 }
 
-// TestLeaseIsOver: a request waits a while for a lease that has just ended. Later ones wait for a shorter
-// time, while the node connects to the voters.
-func TestLeaseIsOver(t *testing.T) {
+// A request waits for the renewal of a lease that has just expired. Later requests wait for a shorter time,
+// while the node connects to the voters.
+func TestRequestsWaitForExpiredLease(t *testing.T) {
 	c := newTestCluster(t, 3, true)
 	c.warm()
 	if err := c.Sched.Run(2 * time.Second); err != nil {
@@ -144,7 +144,7 @@ func TestLeaseIsOver(t *testing.T) {
 	if err := c.Model.Isolate("a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Sched.Run(LeaseFor); err != nil {
+	if err := c.Sched.Run(LeaseDuration); err != nil {
 		t.Fatal(err)
 	}
 	start := c.Sched.Now()
@@ -170,9 +170,8 @@ func TestLeaseIsOver(t *testing.T) {
 	}
 }
 
-// TestVotersThatDoNotCount: a voter does not count for the lease if its store is not in sync, or if it knows
-// a newer layout.
-func TestVotersThatDoNotCount(t *testing.T) {
+// A voter does not count toward the lease if its store is not in sync or if it has a newer layout.
+func TestLeaseIgnoresIneligibleVoters(t *testing.T) {
 	for _, guard := range []migration.Guard{{Newest: 1, Replacement: true}, {Newest: 2, Synced: 2}} {
 		c := newTestCluster(t, 4, true)
 		n := c.nodes[0]
@@ -191,7 +190,7 @@ func TestVotersThatDoNotCount(t *testing.T) {
 		for _, other := range c.nodes[1:] {
 			c.do(n, func(context.Context) { n.tables.endpoint.Warm(other.Env.Self()) })
 		}
-		if err := c.Sched.Run(2 * LeaseFor); err != nil {
+		if err := c.Sched.Run(2 * LeaseDuration); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {

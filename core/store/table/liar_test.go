@@ -21,16 +21,16 @@ var ways = []struct {
 	send func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error
 }{
 	{"write", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Over: at})
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, StampFloor: at})
 	}},
 	{"write of two items", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, Over: at})
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, StampFloor: at})
 	}},
 	{"read repair", func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Merge: true})
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, ReadRepair: true})
 	}},
 	{"write-back", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, Back: true, Over: at})
+		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, WriteBack: true, StampFloor: at})
 	}},
 	{"anti-entropy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		return to.sync(ctx, liar)
@@ -40,18 +40,19 @@ var ways = []struct {
 	}},
 	{"copy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
-			migration.Source{}, func(context.Context, int) error { return nil })
+			migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 		return err
 	}},
 	{"prepare", func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
+		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
 	}},
 	{"accept", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1}, Finish: true,
-			Over: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
+		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1},
+			Recovery:   true,
+			StampFloor: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
 	}},
 	{"learn", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.Ask{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
+		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
 			Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
 	}},
 }
@@ -62,16 +63,16 @@ func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest)
 	return err
 }
 
-func (n *testNode) asks(ctx context.Context, to *testNode, req replica.Ask) error {
+func (n *testNode) asks(ctx context.Context, to *testNode, req replica.PaxosRequest) error {
 	req.Row, req.Plan = lockRow, migration.Plan{Newest: 1, Anchor: 1}
 	_, err := methodDecide.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
 	return err
 }
 
-// TestLiarBlocksNoKey: a member has rows with the greatest timestamps, and brings them to the others in each
-// way that there is. They go on to write the same keys, plainly and under conditions, while the member
-// answers them, and after it was shut out.
-func TestLiarBlocksNoKey(t *testing.T) {
+// A malicious member sends rows with maximal timestamps through every replication path. The other nodes can
+// still write the same keys, plainly and conditionally, both while the member answers and after it is
+// removed.
+func TestFutureTimestampsCannotBlockWrites(t *testing.T) {
 	for _, way := range ways {
 		for name, at := range map[string]func(*hlc.Clock) hlc.Stamp{
 			"greatest":           func(*hlc.Clock) hlc.Stamp { return math.MaxUint64 },
@@ -111,7 +112,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 		c.compare(b, liar)
 	}
 	for _, link := range [][2]string{{"a", "b"}, {"b", "a"}} { // the member answers first
-		if err := c.Model.Degrade(link[0], link[1], netsim.Extra{Delay: roundTrip / 2}); err != nil {
+		if err := c.Model.Degrade(link[0], link[1], netsim.Degradation{Delay: roundTrip / 2}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -141,7 +142,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	}
 	for _, n := range []*testNode{a, b} { // a fast clock made it: the next write has to be sent again
 		if !taken {
-			c.put(n, cell{c.stamp().Add(hlc.SkewMax / 2), 77})
+			c.put(n, cell{c.stamp().AddVersion(hlc.SkewMax / 2), 77})
 		}
 	}
 	write()
@@ -165,12 +166,12 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	write()
 }
 
-// TestRowFromTheFutureWaits: a replica refuses a row that is too far ahead, and takes the others of the
-// member. It takes that row once the clocks are near it.
+// A replica refuses a row whose timestamp is too far ahead, but accepts the member's other rows. It accepts
+// the row once the clocks have come close enough.
 func TestRowFromTheFutureWaits(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	a, ahead := c.nodes[0], c.nodes[2]
-	early := cell{a.tables.clock.Horizon().Add(time.Minute), 7}
+	early := cell{a.tables.clock.Horizon().AddVersion(time.Minute), 7}
 	c.transact(ahead, func(tx *replica.Tx) error {
 		return errors.Join(ahead.cells.Merge(tx, []byte("a"), early),
 			ahead.cells.Merge(tx, []byte("b"), cell{c.stamp(), 8}))
@@ -196,14 +197,14 @@ func TestRowFromTheFutureWaits(t *testing.T) {
 	}
 }
 
-// TestLiarClosesNoTimestamp: a member says that rows were collected up to the end of time. No replica
-// believes it, and writes go on.
-func TestLiarClosesNoTimestamp(t *testing.T) {
+// A malicious member claims that garbage was collected up to the maximal timestamp. No replica adopts the
+// claim, and writes continue.
+func TestFutureGCMarksAreRejected(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	a := c.nodes[0]
 	prefix := layout.PrefixOf(markPK)
 	c.do(a, func(ctx context.Context) {
-		near := a.tables.clock.Limit().Add(time.Second)
+		near := a.tables.clock.Limit().AddVersion(time.Second)
 		for _, at := range []hlc.Stamp{near, hlc.StampMax, math.MaxUint64} {
 			if err := a.tables.AdoptPurge(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("purge mark %v: %v", at, err)

@@ -17,56 +17,59 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ListMax is the most items of one page.
+// ListMax is the maximum number of items in a page of a listing.
 const ListMax = 1000
 
-// ErrBadResume is the kind of error for a malformed continuation of a listing.
+// ErrBadResume means that the continuation token of a listing is malformed.
 var ErrBadResume = errors.New("malformed resume point")
 
-// ListRequest asks for a page of the rows of one partition key.
+// ListRequest describes one page of a listing of the rows of a partition key.
 type ListRequest struct {
-	Subject string // names the listing in errors
+	Subject string // describes the listing in error messages
 	PK      []byte
-	// Prefix is the common prefix of the sort keys; empty: any.
+	// Prefix restricts the listing to sort keys that start with it. An empty prefix matches all keys.
 	Prefix []byte
-	// Delimiter folds rows into one item: those whose sort keys are equal up to the first delimiter after
-	// Prefix. The item is that common prefix, with the delimiter. Def.Foldable limits where delimiters count.
-	// Empty folds nothing.
+	// Delimiter groups rows as in S3: sort keys that are equal up to the first delimiter after Prefix are
+	// folded into one item, their common prefix including the delimiter. The table's Foldable hook limits
+	// where delimiters are recognized. An empty delimiter disables folding.
 	Delimiter []byte
-	// End bounds the sort keys from above, exclusively; nil: no bound.
+	// End is the exclusive upper bound of the sort keys. Nil means no bound.
 	End []byte
-	// From is where the page begins: Next of the page before, AfterKey, AfterPrefix, or zero for the
-	// beginning. After an AfterKey inside a group, the rest of the group still gives its prefix.
+	// From is the position at which the page starts: the previous page's Next, an AfterKey or AfterPrefix
+	// value, or zero for the beginning. If an AfterKey position lies inside a group, the rest of the group
+	// still yields the common prefix.
 	From Resume
-	// Max bounds the number of items, rows and prefixes together. 0 and larger values mean ListMax.
+	// Max limits the number of items, counting both rows and common prefixes. Zero and values above ListMax
+	// mean ListMax.
 	Max int
-	// Observe, if not nil, is called for each joined row that the listing examines, shown or not. The row is
-	// projected and encoded.
+	// Observe, if not nil, is called with the encoded projection of every joined row that the listing
+	// examines, live or not.
 	Observe func(sort, row []byte)
 }
 
-// ListItem is a row, or the prefix of a group of rows.
+// ListItem is an entry of a listing: a row, or the common prefix of a group of rows.
 type ListItem[T any] struct {
-	Sort   []byte // the row's sort key, or the prefix
+	Sort   []byte // the row's sort key, or the common prefix
 	Prefix bool
-	Value  T // the row as Def.Project left it; zero for a prefix
+	Value  T // the projected row; zero for a common prefix
 }
 
-// ListResult is a page. Items are in ascending order of Sort, rows and prefixes mixed.
+// ListResult is one page of a listing. Items holds rows and common prefixes, interleaved in ascending order
+// of Sort.
 type ListResult[T any] struct {
 	Items []ListItem[T]
-	// More says that there may be further items. Next is then where they begin.
+	// More is set if further items may follow. Next is then the position at which to continue.
 	More bool
 	Next Resume
-	// Rounds is how many quorum rounds the page took.
+	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
-	// Diverged has the sort keys of rows in the page's range, shown or not, that differ between the replicas
-	// that answered; at most a few hundred. A Fetch of a row repairs it.
+	// Diverged lists up to a few hundred sort keys in the page's range, live or not, for which the replicas
+	// returned different rows. Fetching such a row repairs it.
 	Diverged [][]byte
 }
 
-// CutDiverged ends the page before the first item that differs between replicas, or contains such a row. It
-// reports whether any item is left.
+// CutDiverged truncates the page before the first item that is, or contains, a diverged row. If no item would
+// remain, it leaves the page unchanged and returns false. r.Diverged must not be empty.
 func (r *ListResult[T]) CutDiverged() bool {
 	k := slices.MinFunc(r.Diverged, bytes.Compare)
 	n := slices.IndexFunc(r.Items, func(it ListItem[T]) bool {
@@ -87,27 +90,27 @@ func (r *ListResult[T]) CutDiverged() bool {
 	return true
 }
 
-// ListRows returns a page of the live rows of a partition key, in order, from the join of a read quorum. A
-// page with More has at least one item, but may have fewer than Max.
+// ListRows returns a page of the live rows of a partition key in ascending order, joined over a read quorum.
+// A page with More set has at least one item, but may have fewer than q.Max.
 //
-// The page has every row that was acknowledged before the call and not replaced since. It is not a snapshot.
-// Sort keys and values keep the memory of the whole page alive.
+// The page includes every row in its range that was acknowledged before the call and has not been replaced
+// since, but it is not a snapshot. The returned sort keys and values keep the memory of the whole page alive.
 //
-// Errors: *quorum.Error, ErrMalformedRow.
-// Cost: one round if the replicas agree. Another one if a replica missed the deletion of a group's first live
-// row, or if thousands of tombstones come before a live row.
+// Errors: *quorum.Error, replica.ErrMalformedRow.
+// Cost: one round trip if the replicas agree. More are needed if a replica missed the deletion of a group's
+// first live row, or if thousands of tombstones precede a live row.
 func ListRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
 	return listRows(ctx, t, tab, q, false, tab.Decode)
 }
 
-// ListAs is ListRows for a caller that reads the encoded rows itself, since it needs only some fields.
+// ListAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
 func ListAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest,
 	decode func(row []byte) (V, error)) (ListResult[V], error) {
 	return listRows(ctx, t, tab, q, false, decode)
 }
 
-// ScanRows is ListRows for every row of the range, without folding. It ignores Def.Live and Def.Skip. Rows
-// are projected as for a listing.
+// ScanRows is like ListRows, but returns every row in the range, including tombstones. It ignores the
+// delimiter and the table's Live and Skip hooks. Rows are projected as in a listing.
 func ScanRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
 	q.Delimiter = nil
 	return listRows(ctx, t, tab, q, true, tab.Decode)
@@ -120,35 +123,35 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	req := pageRequest{Table: id, PK: q.PK, All: all}
-	for req.Asks = l.asks(); req.Asks != nil; req.Asks = l.asks() {
+	for req.Queries = l.nextQueries(); req.Queries != nil; req.Queries = l.nextQueries() {
 		asked := req
-		answers, err := t.askPages(ctx, &asked, q.Subject)
+		answers, err := t.fetchPages(ctx, &asked, q.Subject)
 		if err != nil {
 			return ListResult[T]{}, err
 		}
-		if err := l.merge(answers); err != nil {
+		if err := l.mergeAnswers(answers); err != nil {
 			return ListResult[T]{}, err
 		}
 	}
 	t.env.Sometimes("listing took a second round", l.rounds > 1)
-	return pageOf(l, decode)
+	return decodePage(l, decode)
 }
 
 func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
-	l := &listing{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), base: len(q.Prefix),
-		delim: q.Delimiter, all: all, max: q.Max, dead: pageDeadMax, observe: q.Observe}
+	l := &listing{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
+		delim: q.Delimiter, all: all, max: q.Max, deadLimit: pageDeadInitial, observe: q.Observe}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}
 	if l.max <= 0 || l.max > ListMax {
 		l.max = ListMax
 	}
-	l.begin(q.From)
+	l.startAfter(q.From)
 	return l
 }
 
-// pageOf decodes the rows of a finished listing.
-func pageOf[T any](l *listing, decode func([]byte) (T, error)) (page ListResult[T], err error) {
+// decodePage converts a finished listing into a ListResult, decoding its rows.
+func decodePage[T any](l *listing, decode func([]byte) (T, error)) (page ListResult[T], err error) {
 	page = ListResult[T]{More: l.more, Rounds: l.rounds, Diverged: l.diverged}
 	page.Items = make([]ListItem[T], len(l.items))
 	for i, it := range l.items {
@@ -166,24 +169,24 @@ func pageOf[T any](l *listing, decode func([]byte) (T, error)) (page ListResult[
 	return page, nil
 }
 
-// askPages sends req to the replicas of the read set, and returns the first R answers, unpacked. A monotonic
-// listing takes W, so that rows on which they agree are at a write quorum. An eventual one takes the answer
-// of the nearest replica.
-func (t *Tables) askPages(ctx context.Context, req *pageRequest, subject string) (answers [][]answer,
+// fetchPages sends req to the read set and returns the unpacked answers of a read quorum. A monotonic listing
+// waits for a write quorum instead, so that rows on which the answers agree are known to be on a write
+// quorum. An eventual listing uses only the nearest replica.
+func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string) (answers [][]replicaPage,
 	err error) {
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
-	err = t.planned(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
+	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
-		answers, open, fails, err = t.askPagesOf(ctx, v, *req, subject)
+		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
 		if err == nil && len(open) > 0 && ConsistencyOf(ctx) != Eventual {
 			t.env.Sometimes("a listing had conditional writes finished", true)
 			rows := make([]replica.RowQuery, 0, len(open))
 			for _, key := range slices.Sorted(maps.Keys(open)) {
 				rows = append(rows, open[key])
 			}
-			if err = t.settleRows(ctx, rows, func() {}); err == nil { // their rows are at a write quorum now
-				answers, _, fails, err = t.askPagesOf(ctx, v, *req, subject)
+			if err = t.resolveRows(ctx, rows, func() {}); err == nil { // the decided rows are now on a write quorum
+				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
 			}
 		}
 		return fails, err
@@ -191,8 +194,8 @@ func (t *Tables) askPages(ctx context.Context, req *pageRequest, subject string)
 	return answers, err
 }
 
-func (t *Tables) askPagesOf(ctx context.Context, view migration.View, req pageRequest, subject string) (
-	answers [][]answer, open map[string]replica.RowQuery, fails []quorum.Failure, err error) {
+func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string) (
+	answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.Failure, err error) {
 	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
 	nodes := t.topology.Nearest(set.Nodes)
@@ -210,13 +213,13 @@ func (t *Tables) askPagesOf(ctx context.Context, view migration.View, req pageRe
 		})
 	tally, size := quorum.NewReadTally(set), 0
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
-		var got []answer
+		var got []replicaPage
 		if reply.Err == nil {
-			got, reply.Err = reply.Value.open(req.Asks)
+			got, reply.Err = reply.Value.unpackAnswers(req.Queries)
 		}
 		if reply.Err == nil {
 			answers, size = append(answers, got), max(size, reply.Value.size())
-			for _, row := range reply.Value.Open {
+			for _, row := range reply.Value.Pending {
 				open[string(row.Sort)] = row
 			}
 		}
@@ -224,13 +227,13 @@ func (t *Tables) askPagesOf(ctx context.Context, view migration.View, req pageRe
 	}
 	if tally.Verdict(false) != quorum.Acked {
 		round.Close()
-		return nil, nil, tally.Failures(), t.missed("list", subject, tally, round.Err())
+		return nil, nil, tally.Failures(), t.readQuorumError("list", subject, tally, round.Err())
 	}
-	round.Detach(int64(size)) // a cancellation would send a packet before the next request
+	round.Detach(int64(size)) // cancelling instead would send a packet ahead of the next request
 	return answers, open, nil, nil
 }
 
-// size is the approximate size of the answers in bytes.
+// size returns the approximate size of the response in bytes.
 func (r *pageResponse) size() (n int) {
 	for i := range r.Answers {
 		n += len(r.Answers[i].Rows)
@@ -238,17 +241,18 @@ func (r *pageResponse) size() (n int) {
 	return n
 }
 
-// open unpacks the answers to asks. The first answer must have examined at least one row.
-func (r *pageResponse) open(asks []pageAsk) ([]answer, error) {
+// unpackAnswers unpacks and validates a replica's answer for each requested range. The first answer must have
+// examined at least one row.
+func (r *pageResponse) unpackAnswers(asks []pageQuery) ([]replicaPage, error) {
 	if len(r.Answers) != len(asks) {
 		return nil, fmt.Errorf("%d answers to %d ranges: %w", len(r.Answers), len(asks), replica.ErrMalformedRow)
 	}
 	if a := &r.Answers[0]; !a.Whole && a.End == nil && a.Count == 0 {
 		return nil, fmt.Errorf("nothing examined: %w", replica.ErrMalformedRow)
 	}
-	answers := make([]answer, len(asks))
+	answers := make([]replicaPage, len(asks))
 	for i := range asks {
-		a, err := r.Answers[i].open(asks[i])
+		a, err := r.Answers[i].unpackAndCheck(asks[i])
 		if err != nil {
 			return nil, err
 		}

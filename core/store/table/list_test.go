@@ -120,35 +120,35 @@ func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
 func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
-	for asks := l.asks(); asks != nil; asks = l.asks() {
+	for asks := l.nextQueries(); asks != nil; asks = l.nextQueries() {
 		if l.rounds > 10_000 {
 			t.Fatal("no end of rounds")
 		}
-		var answers [][]answer
+		var answers [][]replicaPage
 		for _, i := range pick() {
-			req := &pageRequest{Table: tab.ID(), PK: markPK, All: l.all, Asks: slices.Clone(asks)}
+			req := &pageRequest{Table: tab.ID(), PK: markPK, All: l.all, Queries: slices.Clone(asks)}
 			if hasty != nil {
 				max.bytes = choose(hasty, 1, 40, 1<<20)
-				for j := range req.Asks {
-					req.Asks[j].Live = choose(hasty, 1, 2, req.Asks[j].Live)
-					req.Asks[j].Dead = choose(hasty, 1, 2, req.Asks[j].Dead)
+				for j := range req.Queries {
+					req.Queries[j].LiveLimit = choose(hasty, 1, 2, req.Queries[j].LiveLimit)
+					req.Queries[j].DeadLimit = choose(hasty, 1, 2, req.Queries[j].DeadLimit)
 				}
 			}
 			resp, err := answerPage(context.Background(), stores[i].View, tab, req, max)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := resp.open(asks)
+			got, err := resp.unpackAnswers(asks)
 			if err != nil {
 				t.Fatal(err)
 			}
 			answers = append(answers, got)
 		}
-		if err := l.merge(answers); err != nil {
+		if err := l.mergeAnswers(answers); err != nil {
 			t.Fatal(err)
 		}
 	}
-	page, err := pageOf(l, tab.Decode)
+	page, err := decodePage(l, tab.Decode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max
 // twin lists everything at once from the join of all replicas.
 func twin(m marks, q ListRequest, def replica.Def[mark]) (items []string) {
 	for _, k := range m.keys() {
-		start, ok := q.From.start()
+		start, ok := q.From.startKey()
 		above := q.End != nil && k >= string(q.End)
 		if !ok || k < string(start) || above || !strings.HasPrefix(k, string(q.Prefix)) {
 			continue
@@ -234,7 +234,7 @@ func randomWorld(r *rand.Rand, replicas int) *world {
 		}
 	}
 	w := &world{def: def, tab: replica.Register(&replica.Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
-	w.max = pageLimits{bytes: choose(r, 1, 30, 100, 1<<20), view: choose(r, 1, 2, 5, 1000)}
+	w.max = pageLimits{bytes: choose(r, 1, 30, 100, 1<<20), rowsPerTx: choose(r, 1, 2, 5, 1000)}
 	w.q = ListRequest{PK: markPK, Max: choose(r, 1, 2, 3, 5, 1000),
 		Prefix:    []byte(choose(r, "", "", "a", "a/", "/", "b\xff")),
 		Delimiter: []byte(choose(r, "", "/", "/", "/", "b", "//", "a/"))}
@@ -267,7 +267,7 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 	q := w.q
 	for {
 		l := newListing(w.tab, q, false)
-		l.dead = w.dead
+		l.deadLimit = w.dead
 		page := run(t, w.tab, stores, l, w.max, pick, w.hasty)
 		got := show(page)
 		if len(got) > w.q.Max || page.More && len(got) == 0 {
@@ -312,7 +312,7 @@ func all(n int) func() []int {
 	return func() []int { return ids }
 }
 
-// Replicas that differ in any way: the pages together are the fold of the join.
+// For arbitrarily diverged replicas, the concatenated pages equal the folded listing of the joined rows.
 func TestListingIsTheFoldOfTheJoin(t *testing.T) {
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -333,8 +333,8 @@ func TestListingIsTheFoldOfTheJoin(t *testing.T) {
 	}
 }
 
-// Few rows of the groups are live in the join, but many are live at one replica or another.
-func TestListingOfContradictions(t *testing.T) {
+// Few rows of each group are live in the join, but many are live on individual replicas.
+func TestListingOfDivergentReplicas(t *testing.T) {
 	for seed := range uint64(1_500) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		w := randomWorld(r, 2+r.IntN(2))
@@ -359,8 +359,9 @@ func TestListingOfContradictions(t *testing.T) {
 	}
 }
 
-// Each row's newest state is at two of three replicas; whichever two answer a round, nothing is missed.
-func TestAnyReadQuorumListsWhatWasAcknowledged(t *testing.T) {
+// Each row's newest state is on two of three replicas. No row is missed, whichever two replicas answer a
+// round.
+func TestAnyReadQuorumListsAcknowledgedRows(t *testing.T) {
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		w := randomWorld(r, 3)
@@ -405,7 +406,7 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 }
 
 // Each replica has a live row in a/ that is deleted at the other. One more round resolves the group.
-func TestWitnessesThatContradictEachOther(t *testing.T) {
+func TestGroupWithConflictingLiveRows(t *testing.T) {
 	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 10}}
@@ -428,9 +429,9 @@ func TestWitnessesThatContradictEachOther(t *testing.T) {
 	}
 }
 
-// More unresolved groups than one batch asks about.
+// A page has more unresolved groups than fit into one request.
 func TestManyUnresolvedGroups(t *testing.T) {
-	const groups = 2*pageAsksMax + 50
+	const groups = 2*pageQueriesMax + 50
 	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 1000}, replicas: []marks{{}, {}}}
@@ -448,10 +449,10 @@ func TestManyUnresolvedGroups(t *testing.T) {
 	}
 }
 
-// Thousands of dead rows cost rounds that cover more and more, and the page still has an item.
-func TestDeadFlood(t *testing.T) {
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: pageDeadMax,
-		max: pageLimits{pageBytesMax, pageViewMax},
+// Thousands of dead rows are covered in rounds of increasing size, and the page still has an item.
+func TestListingPastManyTombstones(t *testing.T) {
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: pageDeadInitial,
+		max: pageLimits{pageBytesMax, pageRowsPerTx},
 		q:   ListRequest{Max: 10}, replicas: []marks{{}, {}}}
 	for i := range 25_000 {
 		w.replicas[0][fmt.Sprintf("%05d", i)] = mark{Stamp: 1, Dead: true}
@@ -464,7 +465,7 @@ func TestDeadFlood(t *testing.T) {
 	}
 }
 
-// A scan returns every row, dead ones too, and names those that differ.
+// A scan returns every row, including dead rows, and reports the diverged keys.
 func TestScanShowsAll(t *testing.T) {
 	tab := replica.Register(&replica.Registry{}, markDef())
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}

@@ -89,9 +89,9 @@ func BenchmarkPage(b *testing.B) {
 		}
 		tab := replica.Register(&replica.Registry{}, def)
 		l := newListing(tab, ListRequest{Delimiter: []byte("\x00")}, false)
-		asks := l.asks()
-		req := &pageRequest{Table: 201, PK: markPK, Asks: asks}
-		limits := pageLimits{pageBytesMax, pageViewMax}
+		asks := l.nextQueries()
+		req := &pageRequest{Table: 201, PK: markPK, Queries: asks}
+		limits := pageLimits{pageBytesMax, pageRowsPerTx}
 		resp, err := answerPage(ctx, h.View, tab, req, limits)
 		if err != nil {
 			b.Fatal(err)
@@ -112,19 +112,19 @@ func BenchmarkPage(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				l := newListing(tab, ListRequest{Delimiter: []byte("\x00")}, false)
-				l.asks()
-				var answers [][]answer
+				l.nextQueries()
+				var answers [][]replicaPage
 				for range 2 {
-					got, err := resp.open(asks)
+					got, err := resp.unpackAnswers(asks)
 					if err != nil {
 						b.Fatal(err)
 					}
 					answers = append(answers, got)
 				}
-				if err := l.merge(answers); err != nil {
+				if err := l.mergeAnswers(answers); err != nil {
 					b.Fatal(err)
 				}
-				page, err := pageOf(l, tab.Decode)
+				page, err := decodePage(l, tab.Decode)
 				if err != nil || len(page.Items) != ListMax {
 					b.Fatal(len(page.Items), err)
 				}
@@ -145,16 +145,16 @@ func BenchmarkFoldedPage(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		l := newListing(tab, ListRequest{Delimiter: []byte("/")}, false)
-		req.Asks = l.asks()
-		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageViewMax})
+		req.Queries = l.nextQueries()
+		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageRowsPerTx})
 		if err != nil {
 			b.Fatal(err)
 		}
-		one, err := resp.open(req.Asks)
+		one, err := resp.unpackAnswers(req.Queries)
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := l.merge([][]answer{one, one}); err != nil || len(l.items) != ListMax {
+		if err := l.mergeAnswers([][]replicaPage{one, one}); err != nil || len(l.items) != ListMax {
 			b.Fatal(len(l.items), err)
 		}
 	}

@@ -9,68 +9,70 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Limits of a listing's coordinator.
+// Limits applied by the coordinator of a listing.
 const (
-	// listRoundsMax is the most rounds of a page that has an item before its first unresolved group. After
-	// them it ends there.
+	// listRoundsMax is the number of rounds after which a page ends at its first unresolved group, provided
+	// that an item precedes the group.
 	listRoundsMax = 6
-	// askLiveFirst is how many live rows of an unresolved group a replica is asked for the second time; the
-	// page itself had one. Each further time it is askLiveGrowth times more, up to askLiveMax.
-	askLiveFirst  = 8
-	askLiveGrowth = 8
-	askLiveMax    = 512
-	// divergedMax bounds the rows that a page names as different at different replicas.
+	// groupLiveInitial is the number of live rows that the first follow-up query requests for an unresolved
+	// group; the original page had one. Each further query requests groupLiveGrowth times as many, up to
+	// groupLiveMax.
+	groupLiveInitial = 8
+	groupLiveGrowth  = 8
+	groupLiveMax     = 512
+	// divergedMax limits the length of ListResult.Diverged.
 	divergedMax = 256
 )
 
-// listing merges the pages of replicas into one page. It is a state machine without a network. asks returns
-// what to ask every replica; take gets the answers of R of them; the page is finished when asks returns nil.
+// listing merges the pages of several replicas into one page. It is a state machine without I/O: nextQueries
+// returns the queries to send to every replica, mergeAnswers consumes the answers of a read quorum, and the
+// page is finished when nextQueries returns nil.
 //
-// A group is the rows that share a prefix up to the delimiter. Invariants:
+// A group is the set of rows that share a prefix up to the delimiter. Invariants:
 //
-//  1. Answers are complete up to the least of their ends. In a group they are complete up to m: the least of
-//     the replicas' first live rows in it, or of their ends if they stopped inside it. No row after that is
-//     used.
-//  2. A prefix is shown if a row of its group up to m is live in the join. It is dropped only when every
-//     answer covers the whole group. Else the group is unresolved, and is asked about again, from m on.
-//  3. Items come in order, and none comes before an unresolved group in front of it is resolved.
-//  4. A page that is not the last has an item.
+//  1. The answers are complete up to the lowest of their end keys. Within a group they are complete up to m:
+//     the lowest of each replica's first live row in the group, or of its end key if it stopped inside the
+//     group. Rows beyond these bounds are never used.
+//  2. A common prefix is listed if a row of its group up to m is live in the join. It is dropped only if
+//     every answer covers the whole group. Otherwise the group is unresolved, and is queried again from m.
+//  3. Items are emitted in order, and never ahead of a preceding unresolved group.
+//  4. Every page except the last has at least one item.
 type listing struct {
-	schema replica.ListSchema
-	lo, hi []byte // range of sort keys [lo, hi), hi nil for no bound
-	base   int    // length of the prefix
-	delim  []byte
-	all    bool
-	max    int
-	// observe is as in ListRequest.
-	observe func(sort, row []byte)
+	schema    replica.ListSchema
+	lo, hi    []byte // sort key range [lo, hi); a nil hi means no bound
+	prefixLen int    // length of ListRequest.Prefix
+	delim     []byte
+	all       bool
+	max       int
+	// observe is ListRequest.Observe.
+	observe func(sort, mergeRow []byte)
 
-	dead   int // limit of the next ask
-	rounds int
-	items  []listed
-	asked  []int  // the items that the last asks were about; empty: they were about the range
-	next   Resume // after items
-	more   bool   // there may be rows after items
-	done   bool
-	// diverged has the sort keys of rows that differ between answers.
+	deadLimit int // number of dead rows that the next query may cover
+	rounds    int
+	items     []listEntry
+	queried   []int  // indexes of the groups in the last queries; empty if the whole range was queried
+	next      Resume // position after the last item
+	more      bool   // rows may follow the last item
+	done      bool
+	// diverged lists the sort keys of rows that differ between the replicas' answers.
 	diverged [][]byte
 }
 
-// listed is an item of a page: a row, a group that is shown, or an unresolved group.
-type listed struct {
-	sort   []byte // of the row, or the prefix of the group
-	row    []byte // joined; nil for a group
-	group  bool
-	open   bool   // unresolved after m
-	m      []byte // every row of the group up to m is dead; only if open
-	live   int    // how many live rows to ask for next
-	absent bool   // resolved: the group is empty
+// listEntry is a candidate item of a page: a row, a group with a live row, or an unresolved group.
+type listEntry struct {
+	sort       []byte // the row's sort key, or the group's common prefix
+	row        []byte // joined row; nil for a group
+	group      bool
+	unresolved bool   // the group may have live rows after deadUpTo
+	deadUpTo   []byte // every row of the group up to this key is dead; set only if unresolved
+	liveLimit  int    // number of live rows to request in the next query
+	absent     bool   // the row is dead, or the group has no live row
 }
 
-// begin prepares the listing of the rows after from.
-func (l *listing) begin(from Resume) {
-	l.dead = clamp(l.dead, pageDeadLimit)
-	start, ok := from.start()
+// startAfter positions the listing after from.
+func (l *listing) startAfter(from Resume) {
+	l.deadLimit = clamp(l.deadLimit, pageDeadLimit)
+	start, ok := from.startKey()
 	if bytes.Compare(start, l.lo) > 0 {
 		l.lo = start
 	}
@@ -79,32 +81,32 @@ func (l *listing) begin(from Resume) {
 	}
 }
 
-// asks returns what to ask every replica next, nil if the page is finished.
-func (l *listing) asks() []pageAsk {
+// nextQueries returns the queries to send to every replica in the next round, or nil if the page is finished.
+func (l *listing) nextQueries() []pageQuery {
 	if l.done {
 		return nil
 	}
-	l.asked = l.asked[:0]
+	l.queried = l.queried[:0]
 	for i := range l.items {
-		if l.items[i].open && len(l.asked) < pageAsksMax {
-			l.asked = append(l.asked, i)
+		if l.items[i].unresolved && len(l.queried) < pageQueriesMax {
+			l.queried = append(l.queried, i)
 		}
 	}
-	if len(l.asked) == 0 {
-		return []pageAsk{{Start: l.lo, End: l.hi, Base: l.base, Delimiter: l.delim,
-			Live: l.max + 1, Dead: l.dead}}
+	if len(l.queried) == 0 {
+		return []pageQuery{{Start: l.lo, End: l.hi, PrefixLen: l.prefixLen, Delimiter: l.delim,
+			LiveLimit: l.max + 1, DeadLimit: l.deadLimit}}
 	}
-	asks := make([]pageAsk, len(l.asked))
-	for n, i := range l.asked {
+	asks := make([]pageQuery, len(l.queried))
+	for n, i := range l.queried {
 		it := &l.items[i]
-		start, _ := AfterKey(it.m).start()
-		asks[n] = pageAsk{Start: start, End: l.endOf(it.sort), Live: it.live, Dead: l.dead}
+		start, _ := AfterKey(it.deadUpTo).startKey()
+		asks[n] = pageQuery{Start: start, End: l.groupEnd(it.sort), LiveLimit: it.liveLimit, DeadLimit: l.deadLimit}
 	}
 	return asks
 }
 
-// endOf returns the end of a group, inside the range of the listing.
-func (l *listing) endOf(group []byte) []byte {
+// groupEnd returns the exclusive end key of a group, clamped to the range of the listing.
+func (l *listing) groupEnd(group []byte) []byte {
 	end := kv.PrefixEnd(group)
 	if end == nil || l.hi != nil && bytes.Compare(l.hi, end) < 0 {
 		return l.hi
@@ -112,46 +114,47 @@ func (l *listing) endOf(group []byte) []byte {
 	return end
 }
 
-// merge merges the answers to asks: answers[i][j] is that of replica i to the j-th ask.
-func (l *listing) merge(answers [][]answer) error {
+// mergeAnswers merges one round of answers. answers[i][j] is the answer of replica i to query j of
+// nextQueries.
+func (l *listing) mergeAnswers(answers [][]replicaPage) error {
 	l.rounds++
 	heads := make([]cursor, len(answers))
 	cursors := func(j int) []cursor {
 		for i := range answers {
-			heads[i] = cursor{answer: answers[i][j]}
+			heads[i] = cursor{replicaPage: answers[i][j]}
 		}
 		return heads
 	}
-	if len(l.asked) == 0 {
+	if len(l.queried) == 0 {
 		if err := l.mergeRange(cursors(0)); err != nil {
 			return err
 		}
 	}
-	for j, i := range l.asked {
-		if err := l.resolve(&l.items[i], cursors(j)); err != nil {
+	for j, i := range l.queried {
+		if err := l.resolveGroup(&l.items[i], cursors(j)); err != nil {
 			return err
 		}
 	}
-	l.finish()
+	l.finishRound()
 	return nil
 }
 
-// mergeRange turns the answers about the range into items.
+// mergeRange converts the replicas' answers for the whole range into list entries.
 func (l *listing) mergeRange(heads []cursor) error {
 	e := leastEnd(heads)
 	l.items = slices.Grow(l.items, len(heads[0].rows))
 	certain := 0
 	for certain <= l.max {
-		k := least(heads, e)
+		k := leastKey(heads, e)
 		if k == nil {
 			break
 		}
-		var it listed
+		var it listEntry
 		var err error
-		if n := groupLen(l.schema, l.base, l.delim, k); n > 0 {
-			it, err = l.group(k[:n], heads)
+		if n := groupLen(l.schema, l.prefixLen, l.delim, k); n > 0 {
+			it, err = l.mergeGroup(k[:n], heads)
 		} else {
-			it, err = l.row(k, heads)
+			it, err = l.mergeRow(k, heads)
 		}
 		if err != nil {
 			return err
@@ -160,7 +163,7 @@ func (l *listing) mergeRange(heads []cursor) error {
 			continue
 		}
 		l.items = append(l.items, it)
-		if !it.open {
+		if !it.unresolved {
 			certain++
 		}
 	}
@@ -171,30 +174,31 @@ func (l *listing) mergeRange(heads []cursor) error {
 	return nil
 }
 
-// stopAt sets where the page continues: after e, at which the answers about the range ended. If e is inside
-// the last group, the page continues after that group if it is shown, else inside it.
+// stopAt sets the continuation point to e, the key up to which all answers are complete. If e lies inside the
+// last group, the next page starts after that group if the group is listed, and inside it otherwise.
 func (l *listing) stopAt(e []byte) {
 	l.next = AfterKey(e)
 	n := len(l.items)
 	if n == 0 || !l.items[n-1].group || !bytes.HasPrefix(e, l.items[n-1].sort) {
 		return
 	}
-	if last := l.items[n-1]; last.open {
-		l.next = AfterKey(last.m)
+	if last := l.items[n-1]; last.unresolved {
+		l.next = AfterKey(last.deadUpTo)
 		l.items = l.items[:n-1]
 	} else {
 		l.next = AfterPrefix(last.sort)
 	}
 }
 
-// row joins the row at k. Every answer covers k.
-func (l *listing) row(k []byte, heads []cursor) (listed, error) {
+// mergeRow returns the list entry for the joined row at k. Every answer must cover k.
+func (l *listing) mergeRow(k []byte, heads []cursor) (listEntry, error) {
 	row, live, err := l.joinAt(k, heads)
-	return listed{sort: k, row: row, absent: !live}, err
+	return listEntry{sort: k, row: row, absent: !live}, err
 }
 
-// group joins the rows of a group. The heads are at its first row.
-func (l *listing) group(g []byte, heads []cursor) (listed, error) {
+// mergeGroup returns the list entry for the group with prefix g. The cursors must be at the group's first
+// row.
+func (l *listing) mergeGroup(g []byte, heads []cursor) (listEntry, error) {
 	m := bound{none: true}
 	for i := range heads {
 		h := &heads[i]
@@ -204,9 +208,9 @@ func (l *listing) group(g []byte, heads []cursor) (listed, error) {
 		}
 		switch {
 		case h.stop > h.at && h.rows[h.stop-1].live:
-			m.lower(h.rows[h.stop-1].sort)
+			m.lowerTo(h.rows[h.stop-1].sort)
 		case !h.whole && bytes.HasPrefix(h.end, g):
-			m.lower(h.end)
+			m.lowerTo(h.end)
 		}
 	}
 	live, err := l.anyLive(heads, m)
@@ -214,11 +218,12 @@ func (l *listing) group(g []byte, heads []cursor) (listed, error) {
 		heads[i].at = max(heads[i].at, heads[i].stop)
 	}
 	open, absent := !live && !m.none, !live && m.none
-	return listed{sort: g, group: true, open: open, m: m.key, live: askLiveFirst, absent: absent}, err
+	return listEntry{sort: g, group: true, unresolved: open, deadUpTo: m.key, liveLimit: groupLiveInitial,
+		absent: absent}, err
 }
 
-// resolve joins more rows of an unresolved group.
-func (l *listing) resolve(it *listed, heads []cursor) error {
+// resolveGroup updates an unresolved group with the rows from a follow-up query.
+func (l *listing) resolveGroup(it *listEntry, heads []cursor) error {
 	m := bound{none: true}
 	for i := range heads {
 		h := &heads[i]
@@ -226,22 +231,22 @@ func (l *listing) resolve(it *listed, heads []cursor) error {
 		switch {
 		case h.whole:
 		case h.end == nil:
-			m.lower(it.m)
+			m.lowerTo(it.deadUpTo)
 		default:
-			m.lower(h.end)
+			m.lowerTo(h.end)
 		}
 	}
 	live, err := l.anyLive(heads, m)
-	it.open, it.absent = !live && !m.none, !live && m.none
-	it.m, it.live = m.key, min(it.live*askLiveGrowth, askLiveMax)
+	it.unresolved, it.absent = !live && !m.none, !live && m.none
+	it.deadUpTo, it.liveLimit = m.key, min(it.liveLimit*groupLiveGrowth, groupLiveMax)
 	return err
 }
 
-// anyLive reports whether a row up to m is live in the join.
+// anyLive reports whether the current group has a row up to m that is live in the join.
 func (l *listing) anyLive(heads []cursor, m bound) (live bool, err error) {
 	for !live && err == nil {
-		k := least(heads, m)
-		if k == nil || !within(heads) {
+		k := leastKey(heads, m)
+		if k == nil || !anyInGroup(heads) {
 			return false, nil
 		}
 		_, live, err = l.joinAt(k, heads)
@@ -249,7 +254,7 @@ func (l *listing) anyLive(heads []cursor, m bound) (live bool, err error) {
 	return live, err
 }
 
-// joinAt joins the rows at k and moves the heads past it.
+// joinAt joins the replicas' rows at sort key k and advances the cursors past k.
 func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err error) {
 	have, differ, purged := 0, false, hlc.Stamp(0)
 	for i := range heads {
@@ -271,10 +276,10 @@ func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err e
 		}
 	}
 	if differ && !l.all {
-		live, err = l.schema.Shown(row)
+		live, err = l.schema.Visible(row)
 	}
-	if (differ || have < len(heads)) && len(l.diverged) < divergedMax && !l.schema.Settled(row, purged) &&
-		!l.schema.Blank(row) {
+	if (differ || have < len(heads)) && len(l.diverged) < divergedMax && !l.schema.BelowPurgeMark(row, purged) &&
+		!l.schema.HasZeroHead(row) {
 		l.diverged = append(l.diverged, k)
 	}
 	if l.observe != nil {
@@ -283,19 +288,20 @@ func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err e
 	return row, live, err
 }
 
-// finish decides whether the page is finished, and cuts it at its end.
-func (l *listing) finish() {
-	l.asked = l.asked[:0]
+// finishRound drops absent entries, decides whether the page is complete, and if so truncates it and sets its
+// continuation point.
+func (l *listing) finishRound() {
+	l.queried = l.queried[:0]
 	kept, certain, open := l.items[:0], 0, -1
 	for _, it := range l.items {
 		if it.absent {
 			continue
 		}
 		kept = append(kept, it)
-		if it.open && open < 0 {
+		if it.unresolved && open < 0 {
 			open = len(kept) - 1
 		}
-		if !it.open {
+		if !it.unresolved {
 			certain++
 		}
 		if certain > l.max {
@@ -305,66 +311,66 @@ func (l *listing) finish() {
 	l.items = kept
 	switch {
 	case open > 0 && (open >= l.max || l.rounds >= listRoundsMax):
-		l.next, l.more, l.items, open = AfterKey(l.items[open].m), true, l.items[:open], -1
+		l.next, l.more, l.items, open = AfterKey(l.items[open].deadUpTo), true, l.items[:open], -1
 	case open >= 0:
-		l.grow()
+		l.raiseDeadLimit()
 		return
 	}
 	if len(l.items) > l.max {
 		l.items, l.more = l.items[:l.max], true
-		l.next = l.items[l.max-1].resume()
+		l.next = l.items[l.max-1].resumeAfter()
 	}
 	if len(l.items) > 0 || !l.more {
 		l.done = true
 		return
 	}
-	l.grow()
-	l.begin(l.next)
+	l.raiseDeadLimit()
+	l.startAfter(l.next)
 }
 
-// grow lets the next answers cover more dead rows, since the last ones gave no item.
-func (l *listing) grow() { l.dead = min(4*l.dead, pageDeadLimit) }
+// raiseDeadLimit lets the next queries cover more dead rows, after a round that did not complete the page.
+func (l *listing) raiseDeadLimit() { l.deadLimit = min(4*l.deadLimit, pageDeadLimit) }
 
-// resume returns the place after an item.
-func (it *listed) resume() Resume {
+// resumeAfter returns the listing position that follows the entry.
+func (it *listEntry) resumeAfter() Resume {
 	if it.group {
 		return AfterPrefix(it.sort)
 	}
 	return AfterKey(it.sort)
 }
 
-// cursor is a position in an answer.
+// cursor is a read position in one replica's page.
 type cursor struct {
-	answer
+	replicaPage
 	at   int
-	stop int // end of the current group
+	stop int // index of the first row after the current group
 }
 
-// bound is an inclusive upper bound of sort keys, or none.
+// bound is an optional inclusive upper bound on sort keys.
 type bound struct {
 	key  []byte
 	none bool
 }
 
-func (b *bound) lower(k []byte) {
+func (b *bound) lowerTo(k []byte) {
 	if b.none || bytes.Compare(k, b.key) < 0 {
 		b.key, b.none = k, false
 	}
 }
 
-// leastEnd returns the end up to which every answer is complete.
+// leastEnd returns the sort key up to which every replica's answer is complete.
 func leastEnd(heads []cursor) bound {
 	e := bound{none: true}
 	for i := range heads {
 		if !heads[i].whole {
-			e.lower(heads[i].end)
+			e.lowerTo(heads[i].end)
 		}
 	}
 	return e
 }
 
-// least returns the least sort key at a head, nil if there is none up to b.
-func least(heads []cursor, b bound) (k []byte) {
+// leastKey returns the lowest sort key at any cursor, or nil if there is no key up to b.
+func leastKey(heads []cursor, b bound) (k []byte) {
 	for i := range heads {
 		h := &heads[i]
 		if h.at < len(h.rows) && (k == nil || bytes.Compare(h.rows[h.at].sort, k) < 0) {
@@ -377,8 +383,8 @@ func least(heads []cursor, b bound) (k []byte) {
 	return k
 }
 
-// within reports whether a head is still inside the current group.
-func within(heads []cursor) bool {
+// anyInGroup reports whether any cursor is still inside the current group.
+func anyInGroup(heads []cursor) bool {
 	for i := range heads {
 		if heads[i].at < heads[i].stop {
 			return true

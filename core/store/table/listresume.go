@@ -7,7 +7,7 @@ import (
 	"granary/core/lib/kv"
 )
 
-// Resume is a place between two rows of a listing. The zero Resume is the beginning.
+// Resume is a position between two rows of a listing. The zero value is the beginning.
 type Resume struct {
 	kind resumeKind
 	key  []byte
@@ -21,20 +21,21 @@ const (
 	afterPrefix resumeKind = 2
 )
 
-// AfterKey is the place after the row at sort.
+// AfterKey returns the listing position after the row at sort.
 func AfterKey(sort []byte) Resume { return Resume{afterKey, sort} }
 
-// AfterPrefix is the place after every row whose sort key begins with prefix, which must not be empty.
+// AfterPrefix returns the listing position after all rows whose sort keys start with prefix. prefix must not
+// be empty.
 func AfterPrefix(prefix []byte) Resume { return Resume{afterPrefix, prefix} }
 
-// IsZero reports whether r is the beginning.
+// IsZero reports whether r is the beginning of a listing.
 func (r Resume) IsZero() bool { return r.kind == fromStart }
 
-// After returns the key, or the prefix, that r is behind.
+// After returns the key that r follows, and whether that key is a prefix.
 func (r Resume) After() (key []byte, prefix bool) { return r.key, r.kind == afterPrefix }
 
-// start returns the lowest sort key after r; ok is false if there is none.
-func (r Resume) start() (start []byte, ok bool) {
+// startKey returns the lowest sort key after r. ok is false if there is no such key.
+func (r Resume) startKey() (start []byte, ok bool) {
 	switch r.kind {
 	case afterKey:
 		return append(append(make([]byte, 0, len(r.key)+1), r.key...), 0), true
@@ -48,7 +49,7 @@ func (r Resume) start() (start []byte, ok bool) {
 // resumeVersion is the first byte of an encoded Resume.
 const resumeVersion = 1
 
-// Encode returns r as bytes, for a continuation token; nil for the beginning.
+// Encode serializes r for a continuation token. The zero Resume encodes as nil.
 //
 //	version 1 | kind: 1 after key, 2 after prefix | key or prefix
 func (r Resume) Encode() []byte {
@@ -58,7 +59,7 @@ func (r Resume) Encode() []byte {
 	return append([]byte{resumeVersion, byte(r.kind)}, r.key...)
 }
 
-// ParseResume reads the output of Encode, and refuses everything else.
+// ParseResume parses the output of Resume.Encode and rejects any other input.
 //
 // Errors: ErrBadResume.
 func ParseResume(b []byte) (Resume, error) {

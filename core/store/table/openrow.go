@@ -10,8 +10,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// state returns what the joined row says about conditional writes.
-func (f *Fetched) state(row replica.RowQuery) (replica.State, error) {
+// paxosState returns the conditional write state of the joined row.
+func (f *Fetched) paxosState(row replica.RowQuery) (replica.State, error) {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
 		return replica.State{}, err
@@ -19,7 +19,7 @@ func (f *Fetched) state(row replica.RowQuery) (replica.State, error) {
 	return schema.State(f.rows[rowKey{row.Table, string(row.Sort)}].Value)
 }
 
-// joinDecided joins a proposal that was decided at a ballot.
+// joinDecided joins the rows of a proposal that was decided at ballot b into the result.
 func (f *Fetched) joinDecided(row replica.RowQuery, p *replica.Proposal, b replica.Ballot) error {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
@@ -36,10 +36,12 @@ func (f *Fetched) joinDecided(row replica.RowQuery, p *replica.Proposal, b repli
 	return f.joinAll(rows)
 }
 
-// open judges the proposals that the replies show, but for one that is dead. decided is the one that was
-// decided, if the replies prove it. sure is false if one may have been decided without a proof.
-func (f *Fetched) open(row replica.RowQuery, dead replica.Head) (decided *replica.Proposal, sure bool, err error) {
-	now, err := f.state(row)
+// inspectProposals examines the pending proposals in the replies, ignoring the proposal with head abandoned.
+// It returns a proposal if the replies prove that it was decided. sure is false if a proposal may have been
+// decided but the replies do not prove it.
+func (f *Fetched) inspectProposals(row replica.RowQuery, abandoned replica.Head) (decided *replica.Proposal,
+	sure bool, err error) {
+	state, err := f.paxosState(row)
 	if err != nil {
 		return nil, false, err
 	}
@@ -47,10 +49,11 @@ func (f *Fetched) open(row replica.RowQuery, dead replica.Head) (decided *replic
 	sure = true
 	for _, reply := range f.replies {
 		p := reply.Value.Accepted
-		if p != nil && p.Head != dead && now.Overtook(p) { // its other rows may be in no table yet
+		// the lasting proposal's unvoted rows may not be in any table yet
+		if p != nil && p.Head != abandoned && state.PlainWriteOvertook(p) {
 			return nil, false, nil
 		}
-		if p == nil || p.Head == dead || now.Over(p) {
+		if p == nil || p.Head == abandoned || state.Resolved(p) {
 			continue
 		}
 		same, lack := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
@@ -59,28 +62,28 @@ func (f *Fetched) open(row replica.RowQuery, dead replica.Head) (decided *replic
 			lack[other.Node] = q == nil || q.Head != p.Head
 			same[other.Node] = !lack[other.Node] && q.Ballot == p.Ballot && q.Fast == p.Fast
 		}
-		all := layout.Count(set.Nodes, func(n rt.NodeID) bool { return same[n] }) == len(set.Nodes)
-		quorate := set.Writes(func(n rt.NodeID) bool { return same[n] })
-		possible := set.Writes(func(n rt.NodeID) bool { return !lack[n] })
+		all := layout.CountNodes(set.Nodes, func(n rt.NodeID) bool { return same[n] }) == len(set.Nodes)
+		quorate := set.HasWriteQuorum(func(n rt.NodeID) bool { return same[n] })
+		possible := set.HasWriteQuorum(func(n rt.NodeID) bool { return !lack[n] })
 		if p.Fast {
-			possible = layout.Count(set.Nodes, func(n rt.NodeID) bool { return lack[n] }) == 0
+			possible = layout.CountNodes(set.Nodes, func(n rt.NodeID) bool { return lack[n] }) == 0
 		}
 		switch {
 		case len(f.view.Live) == 1 && (all || quorate && !p.Fast):
 			return p, true, nil
-		case !now.Admits(p.Head), possible:
+		case !state.Admits(p.Head), possible:
 			sure = false
 		}
 	}
 	return nil, sure, nil
 }
 
-// resolve makes sure that a read returns what was decided. If the replies do not tell, it asks for another
-// one, and at last has the row decided.
-func (t *Tables) resolve(ctx context.Context, f *Fetched, d *decider) (*Fetched, error) {
+// resolveRead ensures that a read reflects every decided conditional write. If the replies are inconclusive,
+// it waits for more replies, and as a last resort runs Paxos on the row.
+func (t *Tables) resolveRead(ctx context.Context, f *Fetched, d *paxosClient) (*Fetched, error) {
 	row := d.row
 	for {
-		p, sure, err := f.open(row, replica.Head{})
+		p, sure, err := f.inspectProposals(row, replica.Head{})
 		switch {
 		case err != nil:
 			f.round.Close()
@@ -90,12 +93,12 @@ func (t *Tables) resolve(ctx context.Context, f *Fetched, d *decider) (*Fetched,
 			f.decided = true
 			return f, f.joinDecided(row, p, p.Ballot)
 		case sure:
-			now, err := f.state(row)
+			now, err := f.paxosState(row)
 			f.decided = now.Head.Conditional()
 			return f, err
 		}
 		wait, cancel := t.env.WithTimeout(ctx, t.expectedDelay(f.view.ReadSet().Nodes, f.hasReplyOf))
-		more := f.More(wait)
+		more := f.AwaitReply(wait)
 		cancel()
 		if !more {
 			break
@@ -103,7 +106,7 @@ func (t *Tables) resolve(ctx context.Context, f *Fetched, d *decider) (*Fetched,
 	}
 	f.round.Close()
 	t.env.Sometimes("a read had a conditional write finished", true)
-	return d.settle(ctx)
+	return d.resolvePending(ctx)
 }
 
 // hasReplyOf reports whether the reply of a node has been joined.
@@ -111,13 +114,13 @@ func (f *Fetched) hasReplyOf(node rt.NodeID) bool {
 	return slices.ContainsFunc(f.replies, func(r quorum.Reply[*fetchResponse]) bool { return r.Node == node })
 }
 
-// conclusive reports whether the replies are as good as those of a monotonic read: nothing is open, and a
-// write quorum holds the state.
-func (f *Fetched) conclusive(row replica.RowQuery, dead replica.Head) bool {
-	p, sure, err := f.open(row, dead)
+// isConclusive reports whether the replies give the same guarantee as a monotonic read: no proposal is
+// pending, and a write quorum holds the state.
+func (f *Fetched) isConclusive(row replica.RowQuery, abandoned replica.Head) bool {
+	p, sure, err := f.inspectProposals(row, abandoned)
 	if p != nil || !sure || err != nil {
 		return false
 	}
-	tally, _, err := f.holders(true)
+	tally, _, err := f.tallyHolders(true)
 	return err == nil && tally.Verdict(false) == quorum.Acked
 }

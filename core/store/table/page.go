@@ -15,56 +15,57 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Limits of what a replica answers to one listing request.
+// Limits on a replica's response to one listing request.
 const (
-	// pageBytesMax bounds the bytes of the rows in an answer, well below rpc.MessageMax. A single longer row
-	// is still sent.
+	// pageBytesMax limits the total size of the rows in a response, well below rpc.MessageMax. A single
+	// larger row is still sent.
 	pageBytesMax = 2 << 20
-	// pageDeadMax is how many dead rows, which a listing does not show, the first answer covers. Later ones
-	// cover up to pageDeadLimit.
-	pageDeadMax   = 2_000
-	pageDeadLimit = 32_000
-	// pageAsksMax is the most ranges of one request.
-	pageAsksMax = 256
-	// pageViewMax is how many rows one read transaction reads.
-	pageViewMax = 1_000
-	// pageSample is after how many rows an answer is expected to become full.
-	pageSample = 64
+	// pageDeadInitial is the number of dead rows (rows hidden from listings, such as tombstones) that the
+	// first query of a page may cover. Later queries cover up to pageDeadLimit.
+	pageDeadInitial = 2_000
+	pageDeadLimit   = 32_000
+	// pageQueriesMax is the maximum number of ranges in one request.
+	pageQueriesMax = 256
+	// pageRowsPerTx is the maximum number of rows that a listing reads in one transaction.
+	pageRowsPerTx = 1_000
+	// pageSampleRows is the number of rows after which the scan estimates the size of a full page and
+	// preallocates its buffer.
+	pageSampleRows = 64
 )
 
-// pageRequest asks a replica for rows of one partition key, in several ranges.
+// pageRequest asks a replica to list the rows of one partition key in one or more ranges.
 type pageRequest struct {
-	Table replica.ID     `cbor:"1,keyasint"`
-	PK    []byte         `cbor:"2,keyasint"`
-	All   bool           `cbor:"3,keyasint,omitempty"` // every row counts as live, and none is skipped
-	Asks  []pageAsk      `cbor:"4,keyasint"`
-	Plan  migration.Plan `cbor:"5,keyasint,omitzero"`
+	Table   replica.ID     `cbor:"1,keyasint"`
+	PK      []byte         `cbor:"2,keyasint"`
+	All     bool           `cbor:"3,keyasint,omitempty"` // treat every row as live, and ignore the Skip hook
+	Queries []pageQuery    `cbor:"4,keyasint"`
+	Plan    migration.Plan `cbor:"5,keyasint,omitzero"`
 }
 
-// pageAsk is one range of sort keys, [Start, End); a nil End means no bound. With a Delimiter, rows form
-// groups: those whose sort keys are equal up to the first delimiter after Base bytes. Of a group only the
-// rows up to the first live one are returned.
-type pageAsk struct {
+// pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
+// set, rows whose sort keys are equal up to the first delimiter after PrefixLen bytes form a group, and the
+// replica returns each group's rows only up to its first live row.
+type pageQuery struct {
 	Start     []byte `cbor:"1,keyasint,omitempty"`
 	End       []byte `cbor:"2,keyasint,omitempty"`
-	Base      int    `cbor:"3,keyasint,omitempty"`
+	PrefixLen int    `cbor:"3,keyasint,omitempty"`
 	Delimiter []byte `cbor:"4,keyasint,omitempty"`
-	Live      int    `cbor:"5,keyasint"` // stop after so many live rows
-	Dead      int    `cbor:"6,keyasint"` // stop after so many rows that are not live
+	LiveLimit int    `cbor:"5,keyasint"` // stop after this many live rows
+	DeadLimit int    `cbor:"6,keyasint"` // stop after this many rows that are not live
 }
 
 type pageResponse struct {
 	Answers []pageAnswer `cbor:"1,keyasint"`
-	// Purged is the purge mark: tombstones up to it may be gone.
+	// Purged is the replica's purge mark, up to which tombstones may have been removed.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Open are the rows of the ranges about which something is being decided, up to openMax.
-	Open []replica.RowQuery `cbor:"3,keyasint,omitempty"`
+	// Pending lists up to pendingMax rows in the requested ranges that have a pending conditional write.
+	Pending []replica.RowQuery `cbor:"3,keyasint,omitempty"`
 }
 
-// pageAnswer has the rows of one range, in order. Whole says that the range was examined to its end. Else End
-// is the last sort key that was examined, nil if none was.
+// pageAnswer holds a replica's rows for one pageQuery, in order. Whole is set if the range was examined to
+// its end. Otherwise End is the last examined sort key, or nil if no row was examined.
 type pageAnswer struct {
-	Rows  []byte `cbor:"1,keyasint,omitempty"` // packed, see pack
+	Rows  []byte `cbor:"1,keyasint,omitempty"` // encoded by packRow
 	Count int    `cbor:"2,keyasint,omitempty"`
 	End   []byte `cbor:"3,keyasint,omitempty"`
 	Whole bool   `cbor:"4,keyasint,omitempty"`
@@ -74,10 +75,10 @@ type pageAnswer struct {
 // folded.
 var methodPage = rpc.NewMethod[pageRequest, pageResponse]("table.page", rpc.Meta)
 
-// pageLimits bound the work of one answer.
+// pageLimits bounds the work that a replica does for one listing response.
 type pageLimits struct {
-	bytes int // of rows
-	view  int // rows that one read transaction looks at
+	bytes     int // total size of the returned rows
+	rowsPerTx int // rows examined per read transaction
 }
 
 func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) (*pageResponse, error) {
@@ -85,7 +86,7 @@ func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) 
 	if err != nil {
 		return nil, err
 	}
-	open, err := t.openOf(s, req) // before the rows, so that nothing falls between
+	open, err := t.pendingRows(s, req) // before the scan, so that a write decided in between is not missed
 	if err != nil {
 		return nil, err
 	}
@@ -101,28 +102,28 @@ func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) 
 			return scan(r)
 		})
 	}
-	resp, err := answerPage(ctx, view, s, req, pageLimits{bytes: pageBytesMax, view: pageViewMax})
+	resp, err := answerPage(ctx, view, s, req, pageLimits{bytes: pageBytesMax, rowsPerTx: pageRowsPerTx})
 	if err != nil {
 		return nil, err
 	}
-	resp.Purged, resp.Open = purged, open
+	resp.Purged, resp.Pending = purged, open
 	return resp, nil
 }
 
-// openOf returns the open rows in the ranges of a request.
-func (t *Tables) openOf(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
+// pendingRows returns the rows in the request's ranges that have an accepted but unresolved proposal.
+func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
 	if !s.Conditional() {
 		return nil, nil
 	}
 	err = t.store.View(func(r kv.Reader) error {
-		for _, ask := range req.Asks {
+		for _, ask := range req.Queries {
 			lo, hi := replica.NewReader(r, req.PK).Bounds(req.Table, ask.Start, ask.End)
-			err := t.Registry().EachOpen(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
+			err := t.Registry().EachPending(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
 				a replica.Acceptor) bool {
 				if a.Accepted != nil {
 					all = append(all, row)
 				}
-				return len(all) < openMax
+				return len(all) < pendingMax
 			})
 			if err != nil {
 				return err
@@ -133,29 +134,29 @@ func (t *Tables) openOf(s replica.Schema, req *pageRequest) (all []replica.RowQu
 	return all, err
 }
 
-// viewer runs a read transaction, as kv.Store.View does.
+// viewer runs a function in a read transaction, like kv.Store.View.
 type viewer func(func(kv.Reader) error) error
 
-// answerPage answers the ranges one after another. Each gets an equal share of the bytes that are left. It
-// returns dead rows too, since another replica may have a row in an older state that is live.
+// answerPage scans the requested ranges in turn, giving each an equal share of the remaining byte budget. It
+// returns dead rows too, because another replica may still hold an older, live version of the same row.
 func answerPage(ctx context.Context, view viewer, s replica.Schema, req *pageRequest, max pageLimits) (
 	*pageResponse, error) {
-	if _, name, n := s.Describe(); len(req.PK) != n || len(req.Asks) > pageAsksMax {
+	if _, name, n := s.Describe(); len(req.PK) != n || len(req.Queries) > pageQueriesMax {
 		return nil, fmt.Errorf("table %s: page of partition key %x, %d ranges: %w",
-			name, req.PK, len(req.Asks), replica.ErrMalformedRow)
+			name, req.PK, len(req.Queries), replica.ErrMalformedRow)
 	}
-	resp := &pageResponse{Answers: make([]pageAnswer, len(req.Asks))}
+	resp := &pageResponse{Answers: make([]pageAnswer, len(req.Queries))}
 	left := max.bytes
-	for i, ask := range req.Asks {
+	for i, ask := range req.Queries {
 		if left <= 0 {
 			break
 		}
-		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Asks) - i), max.view})
+		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Queries) - i), max.rowsPerTx})
 		for !scan.done {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			if err := view(scan.view); err != nil {
+			if err := view(scan.scanNext); err != nil {
 				return nil, err
 			}
 		}
@@ -165,18 +166,18 @@ func answerPage(ctx context.Context, view viewer, s replica.Schema, req *pageReq
 	return resp, nil
 }
 
-// pageScan reads one range in several short transactions.
+// pageScan scans the range of one pageQuery in a series of short transactions.
 type pageScan struct {
-	schema replica.Schema
-	ask    pageAsk
-	all    bool
-	max    pageLimits
-	head   int // length of what precedes the sort key in a local key
+	schema     replica.Schema
+	query      pageQuery
+	all        bool
+	limits     pageLimits
+	sortOffset int // offset of the sort key within a local key
 
-	from, to []byte // the range that is left, as local keys
-	next     []byte // where to continue, if the scan was interrupted
+	from, to []byte // remaining range, as local keys
+	next     []byte // local key at which an interrupted iteration resumes
 	row      []byte
-	seen     int // rows of this transaction
+	seen     int // rows visited in the current transaction
 	live     int
 	dead     int
 	done     bool
@@ -184,21 +185,21 @@ type pageScan struct {
 	answer   pageAnswer
 }
 
-func newPageScan(s replica.Schema, pk []byte, ask pageAsk, all bool, max pageLimits) *pageScan {
+func newPageScan(s replica.Schema, pk []byte, ask pageQuery, all bool, max pageLimits) *pageScan {
 	id, _, pkLen := s.Describe()
-	ask.Live = clamp(ask.Live, ListMax+1)
-	ask.Dead = clamp(ask.Dead, pageDeadLimit)
-	p := &pageScan{schema: s, ask: ask, all: all, max: max, head: rowkey.GroupLen + pkLen}
+	ask.LiveLimit = clamp(ask.LiveLimit, ListMax+1)
+	ask.DeadLimit = clamp(ask.DeadLimit, pageDeadLimit)
+	p := &pageScan{schema: s, query: ask, all: all, limits: max, sortOffset: rowkey.GroupLen + pkLen}
 	p.from, p.to = replica.NewReader(nil, pk).Bounds(id, ask.Start, ask.End)
 	return p
 }
 
 func clamp(n, most int) int { return min(max(n, 1), most) }
 
-// view reads the next rows in one transaction.
-func (p *pageScan) view(r kv.Reader) error {
-	visit := p.visit
-	for p.seen = 0; !p.done && p.seen < p.max.view; {
+// scanNext continues the scan for the duration of one read transaction.
+func (p *pageScan) scanNext(r kv.Reader) error {
+	visit := p.visitRow
+	for p.seen = 0; !p.done && p.seen < p.limits.rowsPerTx; {
 		p.next = p.next[:0]
 		r.Ascend(p.from, p.to, visit)
 		if p.err != nil {
@@ -212,84 +213,87 @@ func (p *pageScan) view(r kv.Reader) error {
 	return nil
 }
 
-// visit adds one row and reports whether the scan continues with the next one.
-func (p *pageScan) visit(k, stored []byte) bool {
+// visitRow adds a row to the answer, and reports whether the iteration should continue with the following
+// row.
+func (p *pageScan) visitRow(k, stored []byte) bool {
 	p.seen++
-	sort := k[p.head:]
+	sort := k[p.sortOffset:]
 	if !p.all {
 		if to := p.schema.Skip(sort); to != nil {
-			return p.skip(k, to)
+			return p.skipTo(k, to)
 		}
 	}
 	var live bool
 	if p.row, live, p.err = p.schema.Page(p.row[:0], stored); p.err != nil {
-		p.err = replica.AtKey(k, p.err)
+		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
 	live = live || p.all
-	if n := len(p.answer.Rows); n > 0 && n+len(sort)+len(p.row)+packMax > p.max.bytes {
+	if n := len(p.answer.Rows); n > 0 && n+len(sort)+len(p.row)+packOverheadMax > p.limits.bytes {
 		p.done = true
 		return false
 	}
-	p.answer.Rows = pack(p.answer.Rows, sort, p.row, live)
-	if p.answer.Count++; p.answer.Count == pageSample {
-		p.reserve()
+	p.answer.Rows = packRow(p.answer.Rows, sort, p.row, live)
+	if p.answer.Count++; p.answer.Count == pageSampleRows {
+		p.preallocate()
 	}
 	if live {
 		p.live++
 	}
-	if !p.examined(sort, live) {
+	if !p.markExamined(sort, live) {
 		return false
 	}
-	if group := groupLen(p.schema, p.ask.Base, p.ask.Delimiter, sort); live && group > 0 {
-		p.next = append(p.next, kv.PrefixEnd(k[:p.head+group])...)
+	if group := groupLen(p.schema, p.query.PrefixLen, p.query.Delimiter, sort); live && group > 0 {
+		p.next = append(p.next, kv.PrefixEnd(k[:p.sortOffset+group])...)
 		return false
 	}
 	return p.continueAfter(k)
 }
 
-// reserve makes room for a full answer of rows like the first ones. Growth in steps would allocate five times
-// as much.
-func (p *pageScan) reserve() {
-	size := min(len(p.answer.Rows)*p.ask.Live/pageSample, p.max.bytes)
+// preallocate grows the answer's buffer to the size of a full page, estimated from the first rows. Growing it
+// incrementally would allocate five times as much.
+func (p *pageScan) preallocate() {
+	size := min(len(p.answer.Rows)*p.query.LiveLimit/pageSampleRows, p.limits.bytes)
 	p.answer.Rows = slices.Grow(p.answer.Rows, size)
 }
 
-// skip skips the rows before the sort key to, which no listing shows.
-func (p *pageScan) skip(k, to []byte) bool {
-	sort := k[p.head:]
+// skipTo moves the scan from local key k to the sort key to, as requested by the table's Skip hook.
+func (p *pageScan) skipTo(k, to []byte) bool {
+	sort := k[p.sortOffset:]
 	if bytes.Compare(to, sort) <= 0 {
 		_, name, _ := p.schema.Describe()
 		p.err = fmt.Errorf("table %s: skip from %x back to %x: %w", name, sort, to, replica.ErrMalformedRow)
 		return false
 	}
-	if p.examined(sort, false) {
-		p.next = append(append(p.next, k[:p.head]...), to...)
+	if p.markExamined(sort, false) {
+		p.next = append(append(p.next, k[:p.sortOffset]...), to...)
 	}
 	return false
 }
 
-// examined records that every row up to sort was examined, and reports whether the answer may cover more.
-func (p *pageScan) examined(sort []byte, live bool) bool {
+// markExamined records that the scan has covered every row up to sort, and reports whether the query's limits
+// allow more rows.
+func (p *pageScan) markExamined(sort []byte, live bool) bool {
 	if !live {
 		p.dead++
 	}
 	p.answer.End = append(p.answer.End[:0], sort...)
-	p.done = p.live >= p.ask.Live || p.dead >= p.ask.Dead
+	p.done = p.live >= p.query.LiveLimit || p.dead >= p.query.DeadLimit
 	return !p.done
 }
 
-// continueAfter ends the transaction once it has read enough rows; k was the last.
+// continueAfter reports whether the current transaction may read another row. If not, it arranges for the
+// scan to resume after k.
 func (p *pageScan) continueAfter(k []byte) bool {
-	if p.seen < p.max.view {
+	if p.seen < p.limits.rowsPerTx {
 		return true
 	}
 	p.next = append(append(p.next, k...), 0)
 	return false
 }
 
-// groupLen returns the length of the group prefix of a sort key. It ends with the first delimiter after base
-// bytes, inside the foldable part of the key. 0: the key belongs to no group.
+// groupLen returns the length of a sort key's common prefix, which ends with the first delimiter after base
+// bytes within the foldable part of the key. It returns 0 if the key belongs to no group.
 func groupLen(s replica.ListSchema, base int, delimiter, sort []byte) int {
 	n := min(s.Foldable(sort), len(sort))
 	if len(delimiter) == 0 || base >= n {

@@ -40,7 +40,7 @@ func FuzzParseResume(f *testing.F) {
 		if err == nil && !bytes.Equal(r.Encode(), b) {
 			t.Fatalf("%x read as %+v, written as %x", b, r, r.Encode())
 		}
-		if start, ok := r.start(); ok && err == nil && bytes.Compare(start, r.key) < 0 {
+		if start, ok := r.startKey(); ok && err == nil && bytes.Compare(start, r.key) < 0 {
 			t.Fatalf("%+v starts at %x", r, start)
 		}
 	})
@@ -49,18 +49,18 @@ func FuzzParseResume(f *testing.F) {
 //fuzz:others
 func FuzzUnpack(f *testing.F) {
 	f.Add([]byte{}, 0)
-	f.Add(pack(pack(nil, nil, []byte("row"), true), []byte("b"), nil, false), 2)
+	f.Add(packRow(packRow(nil, nil, []byte("row"), true), []byte("b"), nil, false), 2)
 	f.Add([]byte{1, 'a', 0xff}, 1)
 	f.Fuzz(func(t *testing.T, b []byte, count int) {
-		rows, err := unpack(b, count)
+		rows, err := unpackRows(b, count)
 		if err != nil {
 			return
 		}
 		var again []byte
 		for _, r := range rows {
-			again = pack(again, r.sort, r.row, r.live)
+			again = packRow(again, r.sort, r.row, r.live)
 		}
-		back, err := unpack(again, count)
+		back, err := unpackRows(again, count)
 		if err != nil || fmt.Sprint(back) != fmt.Sprint(rows) {
 			t.Fatalf("%v came back as %v, %v", rows, back, err)
 		}
@@ -72,20 +72,20 @@ func TestDamagedRowFailsThePage(t *testing.T) {
 	tab := replica.Register(&replica.Registry{}, markDef())
 	h := marks{"a": {Stamp: 1}, "b": {Stamp: 1}}.store(t, tab)
 	h.values[1][5] ^= 1
-	asks := []pageAsk{{Live: 10, Dead: 10}}
-	req := &pageRequest{PK: markPK, Asks: asks}
+	asks := []pageQuery{{LiveLimit: 10, DeadLimit: 10}}
+	req := &pageRequest{PK: markPK, Queries: asks}
 	_, err := answerPage(context.Background(), h.View, tab, req, pageLimits{1000, 1000})
 	if !errors.Is(err, codec.ErrCorrupt) {
 		t.Fatalf("%v, want ErrCorrupt", err)
 	}
 }
 
-// An answer that does not fit its request is refused whole.
+// A replica's answer that does not match its request is rejected entirely.
 func TestAnswersAreChecked(t *testing.T) {
-	ask := []pageAsk{{Start: []byte("b"), End: []byte("d")}}
+	ask := []pageQuery{{Start: []byte("b"), End: []byte("d")}}
 	row := func(sorts ...string) (a pageAnswer) {
 		for _, s := range sorts {
-			a.Rows = pack(a.Rows, []byte(s), []byte("v"), true)
+			a.Rows = packRow(a.Rows, []byte(s), []byte("v"), true)
 			a.Count++
 		}
 		a.End = []byte("c")
@@ -104,16 +104,16 @@ func TestAnswersAreChecked(t *testing.T) {
 		"rest":            {{Rows: row("b").Rows, Whole: true}},
 		"huge count":      {{Count: 1 << 60, Whole: true}},
 	} {
-		if _, err := (&pageResponse{Answers: answers}).open(ask); !errors.Is(err, replica.ErrMalformedRow) {
+		if _, err := (&pageResponse{Answers: answers}).unpackAnswers(ask); !errors.Is(err, replica.ErrMalformedRow) {
 			t.Errorf("%s: %v, want ErrMalformedRow", name, err)
 		}
 	}
-	if _, err := (&pageResponse{Answers: []pageAnswer{row("b", "c")}}).open(ask); err != nil {
+	if _, err := (&pageResponse{Answers: []pageAnswer{row("b", "c")}}).unpackAnswers(ask); err != nil {
 		t.Error(err)
 	}
 }
 
-// An answer stays small for any request. A row that is longer than the limit is still sent.
+// The response size is bounded for any request. A single row above the limit is still sent.
 func TestPageBytesAreBounded(t *testing.T) {
 	def := markDef()
 	def.Project = nil
@@ -124,16 +124,16 @@ func TestPageBytesAreBounded(t *testing.T) {
 	}
 	m["000"] = mark{Stamp: 1, Pad: make([]byte, 50_000)}
 	h := m.store(t, tab)
-	asks := make([]pageAsk, 20)
+	asks := make([]pageQuery, 20)
 	for i := range asks {
-		asks[i] = pageAsk{Live: 1000, Dead: 1000}
+		asks[i] = pageQuery{LiveLimit: 1000, DeadLimit: 1000}
 	}
 	const limit = 40_000
 	for n, first := range map[int]bool{1: true, 20: false} {
-		req := &pageRequest{PK: markPK, Asks: slices.Clone(asks[:n])}
+		req := &pageRequest{PK: markPK, Queries: slices.Clone(asks[:n])}
 		if !first {
-			for i := range req.Asks {
-				req.Asks[i].Start = []byte("001")
+			for i := range req.Queries {
+				req.Queries[i].Start = []byte("001")
 			}
 		}
 		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{limit, 10})

@@ -10,7 +10,7 @@ import (
 )
 
 // Pick returns the same as decoding, clearing and encoding.
-func TestPickIsItsSlowTwin(t *testing.T) {
+func TestPickMatchesDecodeAndEncode(t *testing.T) {
 	def := objectDef()
 	for seed := range uint64(2_000) {
 		r := rand.New(rand.NewPCG(seed, 4))

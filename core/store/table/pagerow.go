@@ -10,21 +10,21 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// packMax is the most bytes that packing adds to a row.
-const packMax = 2 * binary.MaxVarintLen64
+// packOverheadMax is the maximum number of bytes that packRow adds to a row and its sort key.
+const packOverheadMax = 2 * binary.MaxVarintLen64
 
-// pageRow is one row of a replica's answer. Its slices share the answer's memory.
+// pageRow is one row of a replica's listing answer. Its slices alias the answer's buffer.
 type pageRow struct {
 	sort []byte
-	row  []byte // the projection, encoded
+	row  []byte // encoded projection of the row
 	live bool
 }
 
-// pack appends a row to those of an answer. They are one byte string, so that a page needs neither an
-// allocation nor a decoding per row:
+// packRow appends a row to a listing answer. All rows share one byte string, which avoids an allocation and a
+// decoding step per row:
 //
 //	length of sort, varint | sort | length of row × 2, + 1 if live, varint | row
-func pack(dst, sort, row []byte, live bool) []byte {
+func packRow(dst, sort, row []byte, live bool) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(sort)))
 	dst = append(dst, sort...)
 	n := uint64(len(row)) << 1
@@ -35,10 +35,11 @@ func pack(dst, sort, row []byte, live bool) []byte {
 	return append(dst, row...)
 }
 
-// unpack reads count packed rows, which must be in ascending order and end with the input.
+// unpackRows parses count rows written by packRow. They must be in ascending order and consume the whole
+// input.
 //
 // Errors: ErrMalformedRow.
-func unpack(packed []byte, count int) ([]pageRow, error) {
+func unpackRows(packed []byte, count int) ([]pageRow, error) {
 	if count < 0 || count > len(packed)/2 {
 		return nil, fmt.Errorf("page of %d rows in %d bytes: %w", count, len(packed), replica.ErrMalformedRow)
 	}
@@ -48,8 +49,8 @@ func unpack(packed []byte, count int) ([]pageRow, error) {
 		r := &rows[i]
 		var n uint64
 		var ok bool
-		if r.sort, _, rest, ok = cut(rest, 0); ok {
-			r.row, n, rest, ok = cut(rest, 1)
+		if r.sort, _, rest, ok = cutField(rest, 0); ok {
+			r.row, n, rest, ok = cutField(rest, 1)
 		}
 		r.live = n&1 == 1
 		if !ok || i > 0 && bytes.Compare(rows[i-1].sort, r.sort) >= 0 {
@@ -63,8 +64,8 @@ func unpack(packed []byte, count int) ([]pageRow, error) {
 	return rows, nil
 }
 
-// cut reads a varint n from b, and the n >> shift bytes after it.
-func cut(b []byte, shift uint) (field []byte, n uint64, rest []byte, ok bool) {
+// cutField reads a varint n from b, followed by a field of n >> shift bytes.
+func cutField(b []byte, shift uint) (field []byte, n uint64, rest []byte, ok bool) {
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n>>shift > uint64(len(b)-w) || n > math.MaxInt {
 		return nil, 0, b, false
@@ -73,24 +74,24 @@ func cut(b []byte, shift uint) (field []byte, n uint64, rest []byte, ok bool) {
 	return b[w:end:end], n, b[end:], true
 }
 
-// answer is a replica's answer to one range, unpacked.
-type answer struct {
+// replicaPage is the unpacked form of a replica's pageAnswer.
+type replicaPage struct {
 	rows   []pageRow
-	end    []byte // last sort key examined, nil if none or if whole
+	end    []byte // last examined sort key; nil if whole is set or no row was examined
 	whole  bool
-	purged hlc.Stamp // the purge mark of the replica
+	purged hlc.Stamp // the replica's purge mark
 }
 
-// open unpacks an answer and checks that it fits the ask.
-func (a pageAnswer) open(ask pageAsk) (answer, error) {
-	rows, err := unpack(a.Rows, a.Count)
+// unpackAndCheck unpacks a replica's answer and verifies that its rows lie within the queried range.
+func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
+	rows, err := unpackRows(a.Rows, a.Count)
 	if err != nil {
-		return answer{}, err
+		return replicaPage{}, err
 	}
 	inside := func(sort []byte) bool {
 		return bytes.Compare(sort, ask.Start) >= 0 && (ask.End == nil || bytes.Compare(sort, ask.End) < 0)
 	}
-	out := answer{rows: rows, end: a.End, whole: a.Whole}
+	out := replicaPage{rows: rows, end: a.End, whole: a.Whole}
 	if out.whole {
 		out.end = nil
 	}
@@ -100,7 +101,7 @@ func (a pageAnswer) open(ask pageAsk) (answer, error) {
 		ok = inside(rows[0].sort) && inside(last) && (out.whole || bytes.Compare(last, out.end) <= 0)
 	}
 	if !ok {
-		return answer{}, fmt.Errorf("page of %d rows up to %x is not inside [%x, %x): %w",
+		return replicaPage{}, fmt.Errorf("page of %d rows up to %x is not inside [%x, %x): %w",
 			len(rows), out.end, ask.Start, ask.End, replica.ErrMalformedRow)
 	}
 	return out, nil

@@ -14,9 +14,9 @@ import (
 	"granary/sim/sched"
 )
 
-// TestOfferedTombstoneGoes: a replica removes a tombstone that another one has removed earlier. Its purge
-// mark rises then, since clients that poll there must learn that deletions may be missing.
-func TestOfferedTombstoneGoes(t *testing.T) {
+// A replica purges a tombstone that another replica has already purged. Its purge mark rises too, because
+// clients that poll this replica must learn that deletions may be missing.
+func TestOfferedTombstoneIsPurged(t *testing.T) {
 	for _, mutant := range sched.Variants("gc: removed tombstones come back") {
 		c := newGCCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
@@ -36,9 +36,8 @@ func TestOfferedTombstoneGoes(t *testing.T) {
 	}
 }
 
-// TestOfferedTombstonesGoTogether: all tombstones of a day go at one replica first. The others remove theirs
-// in few transactions.
-func TestOfferedTombstonesGoTogether(t *testing.T) {
+// One replica purges a day's tombstones first. The others then purge theirs in a few transactions.
+func TestOfferedTombstonesArePurgedInBatches(t *testing.T) {
 	const markers = 300
 	c := newGCCluster(t)
 	a, b := c.nodes[0], c.nodes[1]
@@ -63,8 +62,8 @@ func TestOfferedTombstonesGoTogether(t *testing.T) {
 	b.tables.store = commits
 	c.compare(b, a)
 	c.do(b, func(context.Context) {
-		err := b.tables.Local(markPK, func(r *replica.Reader) error {
-			if left := len(b.cells.Sorts(r, nil, nil)); left > 0 || commits.n > 3 {
+		err := b.tables.ViewLocal(markPK, func(r *replica.Reader) error {
+			if left := len(b.cells.SortKeys(r, nil, nil)); left > 0 || commits.n > 3 {
 				t.Errorf("%d transactions, and %d of %d markers are left", commits.n, left, markers)
 			}
 			return nil
@@ -86,9 +85,8 @@ func (s *committing) Update(ctx context.Context, f func(kv.Writer) error) error 
 	return s.Store.Update(ctx, f)
 }
 
-// TestOneWatermarkWaits: GC rounds are more frequent than a watermark has to wait. Tombstones go all the
-// same, and none before its time.
-func TestOneWatermarkWaits(t *testing.T) {
+// GC rounds occur more often than the purge delay. Tombstones are still purged, and never too early.
+func TestFrequentRoundsDoNotDelayPurge(t *testing.T) {
 	c := newGCCluster(t)
 	a := c.nodes[0]
 	wait := testWait
@@ -107,8 +105,7 @@ func TestOneWatermarkWaits(t *testing.T) {
 	}
 }
 
-// TestTombstoneBehindAWaitingWatermark: a tombstone is newer than the watermark that waits, and older than
-// the next one. It goes without another round.
+// A tombstone between the pending watermark and the next watermark is purged without another GC round.
 func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 	c := newGCCluster(t)
 	a := c.nodes[0]
@@ -138,9 +135,9 @@ func (c *testCluster) mustRound(at hlc.Stamp) {
 	})
 }
 
-// TestAnswersOfTwoTimes: a read meets one replica before it learns of a deletion. It meets another one as
-// late as it can, after the GC watermark has passed the tombstone. The tombstone is still there.
-func TestAnswersOfTwoTimes(t *testing.T) {
+// A read reaches one replica before a deletion, and another replica as late as possible, after the GC
+// watermark has passed the tombstone. The tombstone must still be there.
+func TestTombstoneOutlivesSlowRead(t *testing.T) {
 	for _, mutant := range sched.Variants("gc: no wait before tombstones go") {
 		c := newGCCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
@@ -172,7 +169,7 @@ func TestAnswersOfTwoTimes(t *testing.T) {
 		answers(a)
 		c.do(a, func(ctx context.Context) {
 			k := a.tables.collector
-			err := errors.Join(k.Level(ctx, group), k.Raise(ctx, group, 7, deleted.Stamp))
+			err := errors.Join(k.Sync(ctx, group), k.Raise(ctx, group, 7, deleted.Stamp))
 			if err != nil {
 				t.Error(err)
 			}

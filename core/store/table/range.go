@@ -19,35 +19,36 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// RangeMax is the most rows of one range in a result.
+// RangeMax is the maximum number of rows in a RangeResult.
 const RangeMax = 10_000
 
-// RangeRequest asks for rows of one partition key in order, upwards or downwards.
+// RangeRequest describes an ascending or descending read of a sort key range within one partition key.
 type RangeRequest struct {
-	Subject string // names the read in errors
+	Subject string // describes the read in error messages
 	PK      []byte
-	// Start and End bound the sort keys, [Start, End); nil: no bound.
+	// Start and End delimit the sort keys as [Start, End). Nil means no bound.
 	Start, End []byte
-	// Reverse reads from the greatest sort key down.
+	// Reverse returns the rows in descending order of sort key.
 	Reverse bool
-	// Max bounds the number of rows. 0 and larger values mean RangeMax.
+	// Max limits the number of rows. Zero and values above RangeMax mean RangeMax.
 	Max int
-	// Nearest reads one replica, the nearest that answers, and no quorum. It may lack acknowledged writes.
+	// Nearest reads from the nearest responsive replica instead of a quorum. The result may miss acknowledged
+	// writes.
 	Nearest bool
 }
 
-// RangeResult has the next rows of a range.
+// RangeResult holds one page of the rows requested by a RangeRequest.
 type RangeResult[T any] struct {
-	Sorts [][]byte // in the order of the request
+	Sorts [][]byte // in the requested order
 	Rows  []T
-	// Whole says that no rows are left. Else Rest asks for them.
+	// Whole is set if the range is exhausted. Otherwise Rest is the request for the remaining rows.
 	Whole bool
 	Rest  RangeRequest
 }
 
 type rangesRequest struct {
 	Ranges []rangeRequest `cbor:"1,keyasint"`
-	// Bytes bounds the rows of the answer. A single longer row is still sent.
+	// Bytes limits the total size of the rows in the response. A single larger row is still sent.
 	Bytes int            `cbor:"2,keyasint"`
 	Plan  migration.Plan `cbor:"3,keyasint,omitzero"`
 }
@@ -63,34 +64,36 @@ type rangeRequest struct {
 
 func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End) + rangeOverhead }
 
-// rangesResponse has parts for the first ranges of the request: one at least, and as many as fit.
+// rangesResponse holds one part for each of the leading ranges of the request: as many as fit, and at least
+// one.
 type rangesResponse struct {
 	Parts []rangePart `cbor:"1,keyasint,omitempty"`
 }
 
 type rangePart struct {
-	Rows  []replica.Row `cbor:"1,keyasint,omitempty"` // in the order of the request
+	Rows  []replica.Row `cbor:"1,keyasint,omitempty"` // in the requested order
 	Whole bool          `cbor:"2,keyasint,omitempty"`
-	// Purged is as in pageResponse.
+	// Purged is the replica's purge mark for the range's partition key.
 	Purged hlc.Stamp `cbor:"3,keyasint,omitempty"`
 }
 
-// methodRanges goes from a coordinator to a replica: it returns rows of several ranges of sort keys.
+// methodRanges goes from a coordinator to a replica: it returns the rows in several sort key ranges.
 var methodRanges = rpc.NewMethod[rangesRequest, rangesResponse]("table.ranges", rpc.Meta)
 
 const (
-	// rangesMax bounds the ranges of one message, and rangesBytesMax their bytes.
+	// rangesMax limits the number of ranges in one request, and rangesBytesMax their total size in bytes.
 	rangesMax      = 10_000
 	rangesBytesMax = 1 << 20
-	// rangesBytesMin is the least limit of an answer in bytes, however many messages share pageBytesMax.
+	// rangesBytesMin is the minimum byte budget of a response, however many requests share pageBytesMax.
 	rangesBytesMin = 64 << 10
-	// rangeOverhead is the most bytes that a range or a part needs besides keys and rows.
+	// rangeOverhead is the maximum encoding overhead of a range or a part in bytes, excluding keys and rows.
 	rangeOverhead = 32
-	// nearestWait is how long a read of one replica waits before it also asks the next.
-	nearestWait = 20 * time.Millisecond
+	// nearestHedgeDelay is how long a read from the nearest replica waits before also querying the next
+	// replica.
+	nearestHedgeDelay = 20 * time.Millisecond
 )
 
-// handleRanges returns this node's rows of the ranges, as many as fit into an answer.
+// handleRanges returns as many local rows of the requested ranges as fit into one response.
 func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest) (*rangesResponse, error) {
 	if n := len(req.Ranges); n < 1 || n > rangesMax {
 		return nil, fmt.Errorf("%d ranges: %w", n, rpc.ErrMalformed)
@@ -119,9 +122,9 @@ func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest
 	return resp, nil
 }
 
-// answerRange returns the first rows of a range that fit into room, and at least one if this is the first
-// range.
-func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bool) (part rangePart,
+// answerRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
+// it. The first range of a request returns at least one row, if it has any.
+func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangePart,
 	err error) {
 	s, err := t.Registry().Schema(req.Table)
 	if err != nil {
@@ -131,7 +134,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 	if len(req.PK) != pkLen {
 		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
 	}
-	if *room -= rangeOverhead; *room < 0 && !first {
+	if *budget -= rangeOverhead; *budget < 0 && !first {
 		return part, nil
 	}
 	lo, hi := replica.NewReader(nil, req.PK).Bounds(id, req.Start, req.End)
@@ -139,14 +142,14 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 	visit := func(k, stored []byte) bool {
 		var row []byte
 		if row, err = s.Unseal(stored); err != nil {
-			err = replica.AtKey(k, err)
+			err = replica.WrapUnreadable(k, err)
 			return false
 		}
 		n, size := len(part.Rows), len(k)+len(row)
-		if full = size > *room && (n > 0 || !first) || n >= clamp(req.Max, RangeMax); full {
+		if full = size > *budget && (n > 0 || !first) || n >= clamp(req.Max, RangeMax); full {
 			return false
 		}
-		*room -= size
+		*budget -= size
 		part.Rows = append(part.Rows, replica.Row{Table: id, Sort: bytes.Clone(k[rowkey.GroupLen+pkLen:]),
 			Value: bytes.Clone(row)})
 		return true
@@ -156,13 +159,13 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, room *int, first bo
 	} else {
 		r.Ascend(lo, hi, visit)
 	}
-	if part.Whole = !full; err == nil && s.Ages() {
+	if part.Whole = !full; err == nil && s.Collectable() {
 		part.Purged, err = replica.NewReader(r, req.PK).Purged()
 	}
 	return part, err
 }
 
-// RangeRows is Ranges for one range.
+// RangeRows is like Ranges, but reads a single range.
 func RangeRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q RangeRequest) (RangeResult[T], error) {
 	out, err := Ranges(ctx, t, tab, []RangeRequest{q})
 	if err != nil {
@@ -171,13 +174,13 @@ func RangeRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q R
 	return out[0], nil
 }
 
-// Ranges returns the next rows of each range, in any state, from the join of a read quorum. If the answers
-// end before a range, it has no rows and its Rest is all of it. At least one range has rows or is Whole.
-// Ranges sends missing rows to replicas in the background.
+// Ranges returns the next rows of each range, including tombstones, joined over a read quorum. If the
+// responses fill up before reaching a range, its result has no rows and its Rest is the original request. At
+// least one result has rows or is Whole. Stale replicas are repaired in the background.
 //
-// Errors: *quorum.Error, ErrMalformedRow, those of Topology.View.
-// Cost: one round, in which each replica gets one message for all ranges of its replica set. The rows have up
-// to 2 MiB together, or 64 KiB for each replica set if that is more.
+// Errors: *quorum.Error; replica.ErrMalformedRow; errors from Topology.View.
+// Cost: one round trip, in which each replica receives one message for all ranges of its replica set. The
+// rows total up to 2 MiB, or 64 KiB per replica set if that is more.
 func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
 	error) {
 	for len(qs) > 0 {
@@ -185,15 +188,15 @@ func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []R
 		for i, q := range qs {
 			out[i].Rest = q
 		}
-		asks, err := t.rangesAsks(tab.ID(), qs)
+		asks, err := t.batchRanges(tab.ID(), qs)
 		if err != nil {
 			return nil, err
 		}
-		fails, err := rangesOnce(ctx, t, tab, asks, out)
+		fails, err := readRangesOnce(ctx, t, tab, asks, out)
 		if err == nil {
 			return out, nil
 		}
-		if !quorum.Learn(ctx, t.topology, fails, func() bool { return t.rangesReplanned(qs, asks) }) {
+		if !quorum.RefreshLayout(ctx, t.topology, fails, func() bool { return t.rangesReplanned(qs, asks) }) {
 			return nil, err
 		}
 		t.env.Sometimes("planned again with a newer layout", true)
@@ -201,11 +204,11 @@ func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []R
 	return nil, nil
 }
 
-// rangesReplanned reports whether a range has another plan now than in its message.
-func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesAsk) bool {
+// rangesReplanned reports whether the layout plan of any range has changed since its batch was built.
+func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesBatch) bool {
 	for _, a := range asks {
 		for _, i := range a.index {
-			if now, err := t.view(qs[i].PK); err == nil && now.Plan() != a.req.Plan {
+			if now, err := t.viewOfPK(qs[i].PK); err == nil && now.Plan() != a.req.Plan {
 				return true
 			}
 		}
@@ -213,17 +216,18 @@ func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesAsk) bool {
 	return false
 }
 
-// rangesOnce sends the messages of Ranges. fails are the replicas that failed.
-func rangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], asks []*rangesAsk,
+// readRangesOnce sends all batches of a Ranges call in parallel and fills in out. fails lists the replicas
+// that failed.
+func readRangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], asks []*rangesBatch,
 	out []RangeResult[T]) (fails []quorum.Failure, err error) {
 	if len(asks) == 1 {
-		return askRanges(ctx, t, tab, asks[0], out)
+		return readRangesBatch(ctx, t, tab, asks[0], out)
 	}
 	failed, errs := make([][]quorum.Failure, len(asks)), make([]error, len(asks))
 	g := rt.NewGroup(t.env, t.env.Background())
 	for i, a := range asks {
 		g.Go("ranges", func(context.Context) error {
-			failed[i], errs[i] = askRanges(ctx, t, tab, a, out)
+			failed[i], errs[i] = readRangesBatch(ctx, t, tab, a, out)
 			return nil
 		})
 	}
@@ -231,21 +235,21 @@ func rangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], as
 	return slices.Concat(failed...), errors.Join(err, errors.Join(errs...))
 }
 
-// rangesAsk is a message about ranges of one replica set.
-type rangesAsk struct {
+// rangesBatch is a request for several ranges that share a replica set.
+type rangesBatch struct {
 	view    migration.View
 	nearest bool
 	subject string
-	index   []int // of the ranges
+	index   []int // positions of the ranges in the caller's list
 	req     rangesRequest
 	size    int
 }
 
-// rangesAsks distributes ranges over messages.
-func (t *Tables) rangesAsks(id replica.ID, qs []RangeRequest) (asks []*rangesAsk, err error) {
-	open := map[string]*rangesAsk{}
+// batchRanges groups range requests by replica set into batches of limited size.
+func (t *Tables) batchRanges(id replica.ID, qs []RangeRequest) (asks []*rangesBatch, err error) {
+	open := map[string]*rangesBatch{}
 	for i, q := range qs {
-		view, err := t.view(q.PK)
+		view, err := t.viewOfPK(q.PK)
 		if err != nil {
 			return nil, err
 		}
@@ -260,7 +264,7 @@ func (t *Tables) rangesAsks(id replica.ID, qs []RangeRequest) (asks []*rangesAsk
 		}
 		a := open[string(set)]
 		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == rangesMax {
-			a = &rangesAsk{view: view, nearest: q.Nearest, subject: q.Subject}
+			a = &rangesBatch{view: view, nearest: q.Nearest, subject: q.Subject}
 			open[string(set)], asks = a, append(asks, a)
 		}
 		a.index, a.size = append(a.index, i), a.size+req.size()
@@ -276,10 +280,10 @@ func (t *Tables) rangesAsks(id replica.ID, qs []RangeRequest) (asks []*rangesAsk
 	return asks, nil
 }
 
-// askRanges sends a message to its replicas, and fills in the results of its ranges.
-func askRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *rangesAsk,
+// readRangesBatch sends a batch to its replicas and stores the joined results of its ranges in out.
+func readRangesBatch[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *rangesBatch,
 	out []RangeResult[T]) ([]quorum.Failure, error) {
-	replies, fails, err := t.rangesReplies(ctx, a)
+	replies, fails, err := t.gatherRangeReplies(ctx, a)
 	if err != nil {
 		return fails, err
 	}
@@ -288,10 +292,10 @@ func askRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *
 		cut := &rangeCut{reverse: a.req.Ranges[n].Reverse}
 		for _, reply := range replies {
 			if n >= len(reply.Value.Parts) {
-				return nil, nil // the answers end before this range
+				return nil, nil // a response filled up before this range
 			}
 			part := reply.Value.Parts[n]
-			cut.add(part)
+			cut.addPart(part)
 			parts = append(parts, quorum.Reply[*fetchResponse]{Node: reply.Node,
 				Value: &fetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
@@ -304,14 +308,14 @@ func askRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *
 	return nil, nil
 }
 
-// rangesReplies returns the answers of a read quorum, or of the nearest replica.
-func (t *Tables) rangesReplies(ctx context.Context, a *rangesAsk) ([]quorum.Reply[*rangesResponse],
+// gatherRangeReplies returns the replies to a batch from a read quorum, or from the nearest replica.
+func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quorum.Reply[*rangesResponse],
 	[]quorum.Failure, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	set, first, hedgeDelay := a.view.ReadSet().Reading(), 0, time.Duration(0)
+	set, first, hedgeDelay := a.view.ReadSet().ForReads(), 0, time.Duration(0)
 	if a.nearest {
-		set, first, hedgeDelay = layout.Set{Nodes: set.Nodes, Write: 1}, 1, nearestWait
+		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
 	}
 	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
@@ -331,37 +335,38 @@ func (t *Tables) rangesReplies(ctx context.Context, a *rangesAsk) ([]quorum.Repl
 		tally.Add(reply.Node, reply.Answer(quorum.Stored))
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		return nil, tally.Failures(), t.missed("read", a.subject, tally, round.Err())
+		return nil, tally.Failures(), t.readQuorumError("read", a.subject, tally, round.Err())
 	}
 	return replies, nil, nil
 }
 
-// rangeCut is the last sort key up to which all parts of a range are complete.
+// rangeCut tracks the last sort key of a range up to which every replica's reply is complete.
 type rangeCut struct {
 	reverse bool
 	cut     bool
-	edge    []byte // the last sort key that counts, if cut
+	edge    []byte // last usable sort key; valid only if cut is set
 }
 
-// after reports whether a comes after b in the order of the request.
-func (c *rangeCut) after(a, b []byte) bool {
+// sortsAfter reports whether a follows b in the requested order.
+func (c *rangeCut) sortsAfter(a, b []byte) bool {
 	return bytes.Compare(a, b) > 0 != c.reverse && !bytes.Equal(a, b)
 }
 
-func (c *rangeCut) add(p rangePart) {
-	if n := len(p.Rows); !p.Whole && n > 0 && (!c.cut || c.after(c.edge, p.Rows[n-1].Sort)) {
+func (c *rangeCut) addPart(p rangePart) {
+	if n := len(p.Rows); !p.Whole && n > 0 && (!c.cut || c.sortsAfter(c.edge, p.Rows[n-1].Sort)) {
 		c.cut, c.edge = true, p.Rows[n-1].Sort
 	}
 }
 
-// joinRange joins the parts of a range up to the cut, and fills in the rest of the range.
+// joinRange joins the replicas' rows of a range up to the cut, and computes the request for the remaining
+// rows.
 func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeRequest) (out RangeResult[T],
 	err error) {
 	out.Rest = q
 	defer f.Close()
 	for i := range f.replies {
 		v := f.replies[i].Value
-		v.Rows = slices.DeleteFunc(v.Rows, func(r replica.Row) bool { return c.cut && c.after(r.Sort, c.edge) })
+		v.Rows = slices.DeleteFunc(v.Rows, func(r replica.Row) bool { return c.cut && c.sortsAfter(r.Sort, c.edge) })
 		if err := f.joinAll(v.Rows); err != nil {
 			return out, err
 		}
@@ -382,7 +387,7 @@ func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeReq
 	return out, nil
 }
 
-// emptyRound returns a round without nodes.
+// emptyRound returns a quorum round without any calls, for a Fetched that already has all its replies.
 func emptyRound(t *Tables) *quorum.Round[*fetchResponse] {
 	return quorum.Start(t.quorum, nil, 0, 0,
 		func(context.Context, rt.NodeID) (*fetchResponse, error) { return nil, nil })

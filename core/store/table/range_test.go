@@ -15,8 +15,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// TestRangeRowsIsTheJoin: ranges, read in either direction and in parts of any size, return every row that
-// two of three replicas have, in order, and no others. Replicas that lack a row get it.
+// A range read in either direction and with any page size returns, in order, exactly the rows that two of
+// three replicas have. Replicas that lack a row are repaired.
 func TestRangeRowsIsTheJoin(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -84,8 +84,8 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 	}
 }
 
-// TestRanges: several ranges of several partition keys, read together, return the same as each alone, also if
-// one answer cannot hold them all. If one answer holds them, that takes one round.
+// Reading ranges of several partition keys together gives the same results as reading each alone, even if
+// they exceed one response. If they fit into one response, the read takes one round.
 func TestRanges(t *testing.T) {
 	for _, long := range []bool{false, true} { // keys that fill answers
 		c := newTestCluster(t, 7, false)
@@ -156,8 +156,8 @@ func TestRanges(t *testing.T) {
 	}
 }
 
-// TestNearestRange: a read of the nearest replica takes no round trip, and sees only that replica. Other
-// ranges of the call still see a quorum. If that replica is silent or refuses, the next one answers.
+// A read from the nearest replica takes no round trip and sees only that replica, while other ranges of the
+// same call still use a quorum. If that replica is unresponsive or refuses, the next replica answers.
 func TestNearestRange(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	c.warm()
@@ -192,16 +192,16 @@ func TestNearestRange(t *testing.T) {
 	read("[there]", 1, nearest)
 }
 
-// TestRangesLearn: if a replica of any set knows a newer layout, the ranges are read again with that. This
-// ends, and it fails at once if too few replicas can answer.
-func TestRangesLearn(t *testing.T) {
+// If a replica of any set has a newer layout, the ranges are read again with that layout. The retries
+// terminate, and the read fails immediately if too few replicas can answer.
+func TestRangesRetryWithNewerLayout(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	c.warm()
 	n := c.nodes[0]
 	qs := []RangeRequest{{PK: []byte("p")}, {PK: []byte("q")}}
 	before, after := c.View, c.View
-	before.Live = []layout.Set{layout.Majority(1, c.View.Live[0].Nodes)}
-	after.Layout, after.Live = 2, []layout.Set{layout.Majority(2, c.View.Live[0].Nodes)}
+	before.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes)}
+	after.Layout, after.Live = 2, []layout.QuorumSet{layout.Majority(2, c.View.Live[0].Nodes)}
 	for _, other := range c.nodes {
 		c.guards(other, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	}
@@ -241,16 +241,16 @@ func TestRangesLearn(t *testing.T) {
 	})
 }
 
-// TestChangeAfter: functions given to After run once the transaction is durable, and not if it fails.
-func TestChangeAfter(t *testing.T) {
+// Callbacks registered with AfterCommit run once the transaction is durable, and not if it fails.
+func TestAfterCommit(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
 		ran := 0
 		change := func(fail error) error {
-			return n.tables.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+			return n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				tx := rows(markPK)
-				tx.After(func() { ran++ })
+				tx.AfterCommit(func() { ran++ })
 				tx.Records().Put([]byte("\x01own"), []byte("x"))
 				if err := n.lists.Merge(tx, []byte("k"), mark{Stamp: 1}); err != nil {
 					return err

@@ -13,41 +13,44 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ErrPrecondition means that a replica did not apply a speculative write, and never will: the blocks that it
-// needs were not durable in time, as far as the replica could tell.
+// ErrPrecondition means that a replica did not apply a speculative write and never will, because it could not
+// confirm in time that the referenced blocks are durable.
 var ErrPrecondition = rpc.RegisterError("table.unmet", errors.New("what the write needs is not durable yet"))
 
 const (
-	// speculativeWait is how long a replica waits for the preconditions of a write. A block takes less on any
-	// line where speculation is worth it. A write has far more time.
+	// speculativeWait is how long a replica waits for the preconditions of a speculative write. It exceeds
+	// the transfer time of a block on any link where speculation pays off, and is far below the write
+	// timeout.
 	speculativeWait = 2 * time.Second
-	// speculativeMax bounds the speculative writes that wait at one replica.
+	// speculativeMax limits the number of speculative writes waiting on one replica.
 	speculativeMax = 256
 )
 
-// Speculative lets a write start before the blocks that it refers to are durable. A replica applies it as
-// soon as the preconditions hold. It asks a neighbour, which may know that long before the coordinator does.
-// Once the coordinator knows, it sends the write again without preconditions.
+// Speculative lets a write be sent before the blocks that it references are durable. A replica applies the
+// write as soon as the preconditions hold, which it can learn from a nearby block replica well before the
+// coordinator does. Once the coordinator has confirmed the blocks, it resends the write without
+// preconditions.
 type Speculative struct {
 	// Preconditions is passed to the function given to HandleSpeculative.
 	Preconditions []byte
-	// Ready is set once all blocks are durable, or one never will be.
+	// Ready completes once all blocks are durable, or with an error if a block cannot be stored.
 	Ready *rt.Future[struct{}]
 }
 
-// speculativeRequest is a write and its preconditions. It has an RPC method of its own, so that an older node
-// refuses it. An older node would ignore an unknown field of writeRequest, and apply the rows at once.
+// speculativeRequest is a write with its preconditions. It uses a separate RPC method so that older nodes
+// reject it; they would ignore an unknown field in writeRequest and apply the rows immediately.
 type speculativeRequest struct {
 	Write         writeRequest `cbor:"1,keyasint"`
 	Preconditions []byte       `cbor:"2,keyasint"`
 }
 
-// methodSpeculative goes from a coordinator to a replica: it merges a batch of rows as soon as the blocks
-// that it names are durable (speculative commit).
+// methodSpeculative goes from a coordinator to a replica: it merges a batch of rows as soon as the referenced
+// blocks are durable (speculative commit).
 var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.ahead", rpc.Meta)
 
-// HandleSpeculative has this node accept speculative writes. wait returns once the preconditions of a write
-// hold, and ErrPrecondition if it cannot tell. Call it once, before the node starts.
+// HandleSpeculative enables speculative writes on this node. wait must block until a write's preconditions
+// hold, and return an error if it cannot confirm them. HandleSpeculative must be called once, before the node
+// starts.
 func (t *Tables) HandleSpeculative(wait func(ctx context.Context, preconditions []byte) error) {
 	waiting := rt.NewSemaphore(t.env, speculativeMax)
 	await := func(ctx context.Context, preconditions []byte) error {
@@ -76,15 +79,15 @@ func (t *Tables) HandleSpeculative(wait func(ctx context.Context, preconditions 
 type speculation struct {
 	*Speculative
 	t *Tables
-	// committable is set once the write may be sent without preconditions. It is ErrPrecondition when no
-	// replica waits for them any more and none has stored the write.
+	// committable completes once the write may be sent without preconditions. It fails with ErrPrecondition
+	// if every replica has given up without storing the write.
 	committable *rt.Future[struct{}]
 	lock        rt.Locker
 	waiting     int // replicas that have not failed with ErrPrecondition
 }
 
-// speculate starts a speculative attempt at the given number of replicas.
-func (t *Tables) speculate(a *Speculative, replicas int) *speculation {
+// startSpeculation starts a speculative write attempt that targets the given number of replicas.
+func (t *Tables) startSpeculation(a *Speculative, replicas int) *speculation {
 	s := &speculation{Speculative: a, t: t, committable: rt.NewFuture[struct{}](t.env), lock: t.env.NewLock(),
 		waiting: replicas}
 	t.group.Go("write ahead", func(ctx context.Context) error {
@@ -96,9 +99,9 @@ func (t *Tables) speculate(a *Speculative, replicas int) *speculation {
 	return s
 }
 
-// send sends the write to one replica twice: at once with its preconditions, and without them once it is
-// committable. The first answer counts.
-func (s *speculation) send(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
+// sendToReplica sends the write to a replica twice: immediately with its preconditions, and without them once
+// it is committable. It returns the first successful reply.
+func (s *speculation) sendToReplica(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
 	replies := rt.NewQueue[quorum.Reply[*writeResponse]](s.t.env, 2)
 	group := rt.NewGroup(s.t.env, ctx)
 	defer group.Cancel()
@@ -109,7 +112,7 @@ func (s *speculation) send(ctx context.Context, to rt.NodeID, req *writeRequest)
 			return nil
 		})
 	}
-	try("send ahead", func(ctx context.Context) (*writeResponse, error) { return s.early(ctx, to, req) })
+	try("send ahead", func(ctx context.Context) (*writeResponse, error) { return s.sendSpeculative(ctx, to, req) })
 	try("send when ready", func(ctx context.Context) (*writeResponse, error) {
 		if _, err := s.committable.Get(ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrPrecondition, err)
@@ -122,18 +125,18 @@ func (s *speculation) send(ctx context.Context, to rt.NodeID, req *writeRequest)
 		if err = cmp.Or(err, reply.Err); err == nil {
 			return reply.Value, nil
 		}
-		if failed == nil || certain(failed) {
+		if failed == nil || isDefiniteFailure(failed) {
 			failed = err
 		}
 	}
 	return nil, failed
 }
 
-// early sends the write with its preconditions.
-func (s *speculation) early(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
+// sendSpeculative sends the write with its preconditions to a replica.
+func (s *speculation) sendSpeculative(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
 	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{Write: *req,
 		Preconditions: s.Preconditions})
-	if err == nil || !certain(err) {
+	if err == nil || !isDefiniteFailure(err) {
 		return resp, err
 	}
 	s.lock.Lock()

@@ -92,8 +92,8 @@ var commands = []struct {
 	// Copies of a write that were long on their way.
 	{"_ pauses before it sends _", func(s *story, a []string) { s.cell(a[1], s.stamp()) }},
 	{"late _ reaches _", func(s *story, a []string) { s.late(a, writeRequest{}) }},
-	{"late _ reaches _ by read repair", func(s *story, a []string) { s.late(a, writeRequest{Merge: true}) }},
-	{"late _ reaches _ by write-back", func(s *story, a []string) { s.late(a, writeRequest{Back: true}) }},
+	{"late _ reaches _ by read repair", func(s *story, a []string) { s.late(a, writeRequest{ReadRepair: true}) }},
+	{"late _ reaches _ by write-back", func(s *story, a []string) { s.late(a, writeRequest{WriteBack: true}) }},
 
 	// Replicas and their stores.
 	{"rows", func(s *story, _ []string) {
@@ -149,7 +149,7 @@ var commands = []struct {
 	{"_ is cut off", func(s *story, a []string) { s.failed(s.Model.Isolate(a[0])) }},
 	{"_ cannot send to _", func(s *story, a []string) { s.failed(s.Model.CutOneWay(a[0], a[1])) }},
 	{"_ needs _ to reach _", func(s *story, a []string) {
-		s.failed(s.Model.Degrade(a[0], a[2], netsim.Extra{Delay: s.duration(a[1])}))
+		s.failed(s.Model.Degrade(a[0], a[2], netsim.Degradation{Delay: s.duration(a[1])}))
 	}},
 	{"the network heals", func(s *story, _ []string) { s.Model.Clear() }},
 }
@@ -207,7 +207,7 @@ func (s *story) duration(text string) time.Duration {
 
 // cell returns an attempt to write a value.
 func (s *story) cell(value string, at hlc.Stamp) cell {
-	v := cell{at.Add(s.ahead), value[0]}
+	v := cell{at.AddVersion(s.ahead), value[0]}
 	if value == tombstone {
 		v.Write = wiped
 	}
@@ -260,7 +260,7 @@ func (s *story) beginRound() {
 	s.do(s.nodes[0], func(ctx context.Context) {
 		c, group := s.nodes[0].tables.collector, s.group()
 		err := c.Close(ctx, group, s.round, s.upTo)
-		s.failed(errors.Join(err, c.Level(ctx, group)))
+		s.failed(errors.Join(err, c.Sync(ctx, group)))
 	})
 }
 

@@ -17,17 +17,17 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Topology is the view of the cluster that tables need.
+// Topology provides the replica placement and latency information that Tables needs.
 type Topology interface {
 	repair.Topology
-	// HedgeDelay returns how long the nodes usually take to answer at most. After that it is worth asking
-	// others.
+	// HedgeDelay returns the time within which the nodes normally reply. A slower request is worth hedging to
+	// other nodes.
 	HedgeDelay([]rt.NodeID) time.Duration
-	// Learn fetches the layout that another node knows.
-	Learn(context.Context, rt.NodeID) error
+	// FetchDocument fetches the current layout from another node.
+	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config has what a node's tables need.
+// Config holds the dependencies and settings of Tables.
 type Config struct {
 	Env      rt.Env
 	Store    kv.Store
@@ -36,77 +36,78 @@ type Config struct {
 	Quorum   *quorum.Engine
 	Endpoint *rpc.Endpoint
 	Registry *replica.Registry
-	Group    *rt.Group // of the node
-	// Jobs shows and controls the background work.
+	Group    *rt.Group // the node's task group
+	// Jobs is the registry in which background work is reported and controlled.
 	Jobs *job.Registry
-	// Room returns an error that wraps ErrFull when the node can take no more data. It must not wait. nil:
-	// there is always room.
-	Room func() error
-	// GC says when garbage is collected. ComplianceClock is as in replica.StoreConfig.
+	// CheckSpace returns an error that wraps replica.ErrFull if the node has no free space for more data. It
+	// must not block. If it is nil, space is unlimited.
+	CheckSpace func() error
+	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GC
 	ComplianceClock func() time.Duration
 }
 
-// Tables are the replicated rows of one node, and its client for the rows of others.
+// Tables is a node's entry point to the replicated tables. It coordinates quorum reads and writes, and serves
+// the node's local rows to other coordinators.
 type Tables struct {
 	*replica.Store
 	*repair.Repairer
-	env           rt.Env
-	store         kv.Store
-	clock         *hlc.Clock
-	topology      Topology
-	quorum        *quorum.Engine
-	endpoint      *rpc.Endpoint
-	expectedDelay quorum.ExpectedDelay
-	group         *rt.Group
-	fetchers      map[string]Fetcher
-	pruners       map[string]func(*Fetched)
-	compares      *rt.Semaphore
-	lease         *lease
-	finisher      *finisher
+	env             rt.Env
+	store           kv.Store
+	clock           *hlc.Clock
+	topology        Topology
+	quorum          *quorum.Engine
+	endpoint        *rpc.Endpoint
+	expectedDelay   quorum.ExpectedDelay
+	group           *rt.Group
+	fetchers        map[string]Fetcher
+	pruners         map[string]func(*Fetched)
+	backgroundReads *rt.Semaphore
+	lease           *lease
+	recovery        *recoveryJob
 
 	collector *gc.Collector
 	gc        GC
 }
 
-// RequestMax is the longest time that a request may take, unless the operator chooses another one.
+// RequestMax is the default for the maximum duration of a request, including its upload or download.
 const RequestMax = 12 * time.Hour
 
-// GC says when garbage is collected.
+// GC holds the timing parameters of garbage collection.
 type GC struct {
-	// WriteMax is the longest time that a request may take to write, with what it uploads. Closed timestamps
-	// are at least that old. So a node whose clock is slow by more needs a second round trip for its writes,
-	// and cannot write large objects. 0: nothing is collected.
+	// WriteMax is the maximum duration of a write request, including its upload, and so the minimum age of a
+	// closed timestamp. A node whose clock lags by more than this needs a second round trip per write, and
+	// cannot write large objects. Zero disables garbage collection.
 	WriteMax time.Duration
-	// ReadMax is the longest time that a request may take to read, with what it downloads. So long a GC
-	// watermark waits before garbage up to it goes.
+	// ReadMax is the maximum duration of a read request, including its download. Garbage below a GC watermark
+	// is kept for this long before it is purged.
 	ReadMax time.Duration
-	// Every is the mean time between two passes.
-	Every time.Duration
+	// Interval is the mean time between garbage collection passes.
+	Interval time.Duration
 }
 
-// GCAfter returns the settings for requests that take up to a given time.
-func GCAfter(requestMax time.Duration) GC {
-	return GC{WriteMax: requestMax, ReadMax: requestMax, Every: requestMax / 12}
+// GCForRequestMax returns the garbage collection settings for requests that last at most requestMax.
+func GCForRequestMax(requestMax time.Duration) GC {
+	return GC{WriteMax: requestMax, ReadMax: requestMax, Interval: requestMax / 12}
 }
 
-// purgeWait is how long a GC watermark waits before garbage up to it goes. The answers that a read joins may
-// be that far apart, too.
-func (g GC) purgeWait() time.Duration { return max(g.ReadMax, 2*replica.ReadTimeout) }
+// purgeDelay returns the time between raising a GC watermark and purging the garbage below it. The delay also
+// covers the maximum time between two replies that a read joins.
+func (g GC) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.ReadTimeout) }
 
-// New returns a node's tables and registers their methods with the endpoint.
+// New returns a node's Tables and registers its RPC handlers with the endpoint.
 func New(c Config) *Tables {
 	unreadable := repair.NewQueue(c.Env, c.Jobs)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
-		Registry: c.Registry, Room: c.Room, Keep: c.GC.WriteMax, PurgeWait: c.GC.purgeWait(),
-		ComplianceClock: c.ComplianceClock, Unreadable: unreadable.Add})
+		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
+		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*Fetched){},
-		compares: rt.NewSemaphore(c.Env, comparesMax), gc: c.GC}
+		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)
 	rpc.Handle(c.Endpoint, methodFetch, t.handleFetch)
 	rpc.Handle(c.Endpoint, methodDecide, t.handleDecide)
@@ -114,37 +115,37 @@ func New(c Config) *Tables {
 	rpc.Handle(c.Endpoint, methodPage, t.handlePage)
 	rpc.Handle(c.Endpoint, methodRanges, t.handleRanges)
 	rpc.Handle(c.Endpoint, methodUsage, t.handleUsage)
-	t.lease, t.finisher = newLease(t), newFinisher(t, c.Jobs)
+	t.lease, t.recovery = newLease(t), newRecoveryJob(t, c.Jobs)
 	t.collector = gc.New(gc.Config{Env: c.Env, Clock: c.Clock, Rows: rows, Repair: repairer,
-		Topology: c.Topology, Endpoint: c.Endpoint, Jobs: c.Jobs, Keep: c.GC.WriteMax, Every: c.GC.Every})
+		Topology: c.Topology, Endpoint: c.Endpoint, Jobs: c.Jobs, MinAge: c.GC.WriteMax, Interval: c.GC.Interval})
 	return t
 }
 
-// Start begins the background work: anti-entropy, the lease of global rows, the scrub, and the repair of
-// unreadable rows. It finishes conditional writes whose coordinators stopped.
+// Start starts the background work: anti-entropy, lease renewal for the global tables, the row scrub, row
+// repair, recovery of abandoned conditional writes, and garbage collection.
 func (t *Tables) Start() {
 	t.StartAntiEntropy()
 	t.group.Keep("global lease", t.lease.run)
 	t.StartRowRepair()
-	t.finisher.job.StartEvery(t.group, t.finisher.pause, t.finisher.pass)
+	t.recovery.job.StartEvery(t.group, t.recovery.nextInterval, t.recovery.recoverStale)
 	t.collector.Start(t.group)
 }
 
-// GC returns when garbage is collected.
+// GC returns the garbage collection settings.
 func (t *Tables) GC() GC { return t.gc }
 
-// CollectNow has all nodes collect their garbage within minutes, see gc.Collector.Hurry.
-func (t *Tables) CollectNow(ctx context.Context) error { return t.collector.Hurry(ctx) }
+// CollectNow asks all nodes to collect their garbage within minutes; see gc.Collector.Expedite.
+func (t *Tables) CollectNow(ctx context.Context) error { return t.collector.Expedite(ctx) }
 
-// viewOf returns the live sets that a write goes to.
-func (t *Tables) viewOf(w Write) (migration.View, error) {
+// viewOfWrite returns the live replica sets to which a write must be sent.
+func (t *Tables) viewOfWrite(w Write) (migration.View, error) {
 	if w.Global {
 		return t.topology.GlobalView()
 	}
-	return t.view(w.PK)
+	return t.viewOfPK(w.PK)
 }
 
-// view returns the live sets of a partition key.
-func (t *Tables) view(pk []byte) (migration.View, error) {
+// viewOfPK returns the live replica sets of a partition key.
+func (t *Tables) viewOfPK(pk []byte) (migration.View, error) {
 	return t.topology.View(layout.PrefixOf(pk))
 }

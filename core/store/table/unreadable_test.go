@@ -41,9 +41,9 @@ func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err erro
 	return v, ok, err
 }
 
-// Two replicas have acknowledged a row. It rots at one of them, and the other is away. The third replica
-// missed the write, so its word is not enough. When the other is back the row is repaired, and a read then
-// needs only the repaired one.
+// Two replicas have acknowledged a row. It is corrupted on one while the other is offline. The third replica
+// missed the write, so its answer alone is insufficient. Once the offline replica returns, the row is
+// repaired, and a read then needs only the repaired replica.
 func TestStoryUnreadableRow(t *testing.T) {
 	const mutant = "table: an unreadable row is absent"
 	for _, r := range sched.Variants(mutant) {

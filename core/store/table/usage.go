@@ -13,11 +13,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Span is the rows of a table, under one partition key, with sort keys in [Start, End).
+// Span selects the rows of a table with sort keys in [Start, End), for Tables.Usage.
 type Span struct {
 	Table replica.ID `cbor:"1,keyasint"`
 	Start []byte     `cbor:"2,keyasint,omitempty"`
-	End   []byte     `cbor:"3,keyasint,omitempty"` // nil: no bound
+	End   []byte     `cbor:"3,keyasint,omitempty"` // nil means no bound
 }
 
 type usageRequest struct {
@@ -27,13 +27,14 @@ type usageRequest struct {
 }
 
 type usageResponse struct {
-	Usage []merkle.Usage `cbor:"1,keyasint"` // of the spans
+	Usage []merkle.Usage `cbor:"1,keyasint"` // one entry per requested span
 }
 
-// methodUsage goes from a coordinator to a replica: it returns what the rows of a partition key stand for.
+// methodUsage goes from a coordinator to a replica: it returns the item counts and sizes of a partition key's
+// rows.
 var methodUsage = rpc.NewMethod[usageRequest, usageResponse]("table.usage", rpc.Meta)
 
-// spansMax bounds the spans of one request.
+// spansMax limits the number of spans in one usage request.
 const spansMax = 8
 
 func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) (*usageResponse, error) {
@@ -55,14 +56,14 @@ func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) 
 	return resp, err
 }
 
-// Usage returns what the rows of each span stand for. While replicas differ, each number is the greatest of a
-// read quorum.
+// Usage returns the item count and byte size that the rows of each span account for. If the replicas differ,
+// each number is the maximum over a read quorum.
 //
 // Errors: *quorum.Error.
-// Cost: 1 round, and little work however many rows there are; see replica.Store.LocalUsage.
+// Cost: one round trip, and little work regardless of the number of rows; see replica.Store.LocalUsage.
 func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...Span) (all []merkle.Usage,
 	err error) {
-	err = t.planned(ctx, func() (migration.View, error) { return t.view(pk) },
+	err = t.withLayoutRetry(ctx, func() (migration.View, error) { return t.viewOfPK(pk) },
 		func(v migration.View) (fails []quorum.Failure, err error) {
 			all, fails, err = t.usageOnce(ctx, v, subject, usageRequest{pk, spans, v.Plan()})
 			return fails, err
@@ -81,7 +82,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		})
 	defer round.Close()
 	all := make([]merkle.Usage, len(req.Spans))
-	tally := quorum.NewReadTally(set.Reading())
+	tally := quorum.NewReadTally(set.ForReads())
 	for reply := range round.Gather(ctx, 0, tally) {
 		if reply.Err == nil && len(reply.Value.Usage) != len(all) {
 			reply.Err = fmt.Errorf("usage of %d spans, asked for %d: %w", len(reply.Value.Usage), len(all),
@@ -96,7 +97,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		tally.Add(reply.Node, reply.Answer(quorum.Stored))
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		return nil, tally.Failures(), t.missed("read", subject, tally, round.Err())
+		return nil, tally.Failures(), t.readQuorumError("read", subject, tally, round.Err())
 	}
 	return all, nil, nil
 }

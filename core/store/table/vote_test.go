@@ -34,8 +34,8 @@ func far(w *testCluster, d time.Duration) mark {
 	return mark{Stamp: uint64(hlc.At(at))}
 }
 
-// TestRetryWithHigherStamp: a write is retried once, with a higher stamp, if two of three replicas have
-// something newer. It is not if only one has.
+// A write is retried once with a higher timestamp if two of three replicas have a newer row, but not if only
+// one has.
 func TestRetryWithHigherStamp(t *testing.T) {
 	for seed := range uint64(3) {
 		c := newTestCluster(t, seed, false)
@@ -72,8 +72,7 @@ func TestRetryWithHigherStamp(t *testing.T) {
 	}
 }
 
-// TestWriteErrors: an error comes in time, names the missing replicas, and says whether anything may have
-// happened.
+// A failed write returns on time, names the missing replicas, and reports whether it may have taken effect.
 func TestWriteErrors(t *testing.T) {
 	c := newTestCluster(t, 5, false)
 	c.warm()
@@ -115,7 +114,7 @@ func TestWriteErrors(t *testing.T) {
 	}
 }
 
-// TestLateAnswers: if enough replicas answered, but after the deadline, the error says so.
+// The error reports when a quorum answered only after the deadline.
 func TestLateAnswers(t *testing.T) {
 	c := newTestCluster(t, 5, false)
 	n := c.nodes[0]
@@ -124,14 +123,14 @@ func TestLateAnswers(t *testing.T) {
 		for _, other := range c.nodes {
 			tally.Add(other.Env.Self(), quorum.Answer{Vote: quorum.Newest})
 		}
-		err := n.tables.writeError(attempt{Write: put("k")}, tally)
+		err := n.tables.writeError(writeAttempt{Write: put("k")}, tally)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-// TestPanicInAWrite: a write whose rows cannot be made ends with an unknown outcome, and does not hang.
+// A panic while building the rows of a write results in an unknown outcome instead of a hang.
 func TestPanicInAWrite(t *testing.T) {
 	c := newTestCluster(t, 6, false)
 	n := c.nodes[0]

@@ -9,8 +9,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// TestRefusalIsFinal: a write is refused after one replica has accepted its proposal. The refusal is reported
-// only if nobody can decide that proposal any more.
+// A write is refused after one replica has accepted its proposal. The refusal is reported only once that
+// proposal can no longer be decided.
 func TestRefusalIsFinal(t *testing.T) {
 	for _, finisher := range []string{"after the refusal", "before the refusal"} {
 		c := newTestCluster(t, 0, false)
@@ -25,7 +25,7 @@ func TestRefusalIsFinal(t *testing.T) {
 		row, _ := b.locks.Row(lockRow.Sort, lock{Head: mine.Head, Holder: 1})
 		mine.Rows = []replica.Row{row}
 		accept := func(n *testNode) {
-			ask := &replica.Ask{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
+			ask := &replica.PaxosRequest{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
 			n.Env.Go("accept", func() {
 				if _, err := n.tables.handleDecide(n.Env.Background(), n.Env.Self(), ask); err != nil {
 					t.Error(err)
@@ -39,8 +39,9 @@ func TestRefusalIsFinal(t *testing.T) {
 		}
 		var result error
 		c.do(b, func(ctx context.Context) {
-			write := &contest{decider: decider{Tables: b.tables, row: lockRow}, mine: mine, slow: true}
-			write.Judge = func(*Fetched) error {
+			write := &proposer{paxosClient: paxosClient{Tables: b.tables, row: lockRow}, proposal: mine,
+				usedSlowPath: true}
+			write.Check = func(*Fetched) error {
 				if finisher == "after the refusal" {
 					_ = c.Model.Isolate(b.Name)
 					return errHeld
@@ -49,7 +50,7 @@ func TestRefusalIsFinal(t *testing.T) {
 				accept(far)
 				return errors.Join(errHeld, b.Env.Sleep(ctx, time.Second))
 			}
-			_, result = write.attempt(ctx)
+			_, result = write.trySlowPath(ctx)
 		})
 		if errors.Is(result, errHeld) {
 			t.Errorf("the write is refused, but another node can decide it %s", finisher)

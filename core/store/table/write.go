@@ -15,39 +15,42 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Item is a part of a write that is acknowledged on its own.
+// Item is a set of rows within a Write that succeeds or fails as a unit, independently of the other items.
 type Item struct {
-	// Voted makes the rows that depend on the stamp, the voted one last. A retry calls it again with a higher
-	// stamp, even after a cancelled Write has returned, so the caller must not change what it reads. nil: the
-	// item has no such rows.
+	// Voted builds the rows that depend on the write's timestamp, with the voted row last. It may be nil. A
+	// retry calls it again with a higher timestamp, possibly after a cancelled Write has returned, so the
+	// caller must not modify the data that it reads.
 	Voted func(hlc.Stamp) ([]replica.Row, error)
-	// Unvoted says that replicas do not vote on these rows. They only check that the stamp is not too old.
+	// Unvoted disables voting on the rows built by Voted. Replicas then check only that the timestamp is not
+	// too old.
 	Unvoted bool
-	// With are rows without votes, of the same partition key, stored in the same transaction.
+	// With holds additional unvoted rows with the same partition key, which are stored in the same
+	// transaction.
 	With []replica.Row
 }
 
-// voted reports whether replicas vote on the item.
-func (i *Item) voted() bool { return i.Voted != nil && !i.Unvoted }
+// isVoted reports whether replicas vote on the item.
+func (i *Item) isVoted() bool { return i.Voted != nil && !i.Unvoted }
 
-// Write is a row batch: items of one partition key. Each replica gets them in one RPC.
+// Write is a batch of items with the same partition key. Each replica receives the batch in one RPC.
 type Write struct {
-	// Subject names the write in errors.
+	// Subject describes the write in error messages.
 	Subject string
 	PK      []byte
 	Items   []Item
-	// Global says that the rows are of global tables.
+	// Global is set if the rows belong to global tables.
 	Global bool
-	// Origin is Coordinator, or WriteBack or ReadRepair for rows that were read from replicas. If a replica
-	// answers TooOld to a write-back, it knows that the rows are gone.
+	// Origin is Coordinator for new rows, and WriteBack or ReadRepair for rows that were read from replicas.
+	// A TooOld answer to a write-back means that the rows have been deleted.
 	Origin replica.Origin
-	// Began is as in Batch.
+	// Began is the time at which the request started to upload the referenced data; see replica.Batch.
 	Began hlc.Stamp
-	// Speculative, if not nil, sends the write before the blocks that it refers to are durable.
+	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
 	Speculative *Speculative
 }
 
-// Result is the outcome of one item. Stamp is that of the voted row as acknowledged.
+// Result is the outcome of one item of a Write. Stamp is the timestamp with which the voted row was
+// acknowledged.
 type Result struct {
 	Stamp hlc.Stamp
 	Err   error
@@ -55,33 +58,33 @@ type Result struct {
 
 type writeRequest struct {
 	PK    []byte          `cbor:"1,keyasint"`
-	Items [][]replica.Row `cbor:"2,keyasint"` // per item, the voted row last if there is one
-	// Merge says that the origin is ReadRepair, Back that it is WriteBack.
-	Merge bool `cbor:"3,keyasint,omitempty"`
-	// Over is the newest stamp that the batch's stamp had to exceed. A replica has accepted it, so a stamp
-	// just above it is not an error of a clock.
-	Over hlc.Stamp `cbor:"4,keyasint,omitempty"`
-	// Plan is what the coordinator knows of the layouts.
-	Plan migration.Plan `cbor:"5,keyasint,omitzero"`
-	Back bool           `cbor:"6,keyasint,omitempty"`
-	// Began is as in Write.
+	Items [][]replica.Row `cbor:"2,keyasint"` // rows of each item, with the voted row, if any, last
+	// ReadRepair and WriteBack encode the origin of the rows. If neither is set, the origin is Coordinator.
+	ReadRepair bool `cbor:"3,keyasint,omitempty"`
+	// StampFloor is the highest timestamp that this attempt had to exceed. Some replica has accepted it, so a
+	// timestamp just above it does not indicate a faulty clock.
+	StampFloor hlc.Stamp `cbor:"4,keyasint,omitempty"`
+	// Plan identifies the layout versions that the coordinator is using.
+	Plan      migration.Plan `cbor:"5,keyasint,omitzero"`
+	WriteBack bool           `cbor:"6,keyasint,omitempty"`
+	// Began is copied from Write.Began.
 	Began hlc.Stamp `cbor:"7,keyasint,omitempty"`
-	// VoteAgain is as in Batch.
+	// VoteAgain is copied to replica.Batch.VoteAgain.
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
 }
 
 func (q *writeRequest) origin() replica.Origin {
 	switch {
-	case q.Merge:
+	case q.ReadRepair:
 		return replica.ReadRepair
-	case q.Back:
+	case q.WriteBack:
 		return replica.WriteBack
 	}
 	return replica.Coordinator
 }
 
 type writeResponse struct {
-	Answers []wireAnswer `cbor:"1,keyasint,omitempty"` // per item
+	Answers []wireAnswer `cbor:"1,keyasint,omitempty"` // one answer per item
 }
 
 type wireAnswer struct {
@@ -91,25 +94,25 @@ type wireAnswer struct {
 	Msg  string    `cbor:"4,keyasint,omitempty"`
 }
 
-// wireVote is a vote on the wire: its index in wireVotes.
+// wireVote is the wire encoding of a vote: its index in wireVotes.
 type wireVote uint8
 
-// wireVotes may only grow at its end.
+// wireVotes defines the wire encoding of votes. New votes must be appended at the end.
 var wireVotes = []quorum.Vote{quorum.Failed, quorum.Refused, quorum.Stored, quorum.Superseded, quorum.Newest,
 	quorum.TooOld}
 
-func onWire(v quorum.Vote) wireVote { return wireVote(slices.Index(wireVotes, v)) }
+func toWireVote(v quorum.Vote) wireVote { return wireVote(slices.Index(wireVotes, v)) }
 
-// vote returns Failed for a vote of a later version.
-func (v wireVote) vote() quorum.Vote {
+// toVote decodes the vote. An unknown value from a newer software version decodes as Failed.
+func (v wireVote) toVote() quorum.Vote {
 	if int(v) < len(wireVotes) {
 		return wireVotes[v]
 	}
 	return quorum.Failed
 }
 
-// methodWrite goes from a coordinator to a replica: it merges a batch of rows in one transaction, durable
-// when it answers, or refuses it.
+// methodWrite goes from a coordinator to a replica: it durably merges a batch of rows in one transaction, or
+// refuses it.
 var methodWrite = rpc.NewMethod[writeRequest, writeResponse]("table.write", rpc.Meta)
 
 // handleWrite applies a row batch in one local transaction.
@@ -118,14 +121,14 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 		return nil, fmt.Errorf("empty row batch: %w", replica.ErrMalformedRow)
 	}
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
-		VoteAgain: req.VoteAgain, StampMax: t.stampMax(req.Over)}
+		VoteAgain: req.VoteAgain, StampMax: t.stampMax(req.StampFloor)}
 	answers, err := t.Merge(ctx, b)
 	if err != nil {
-		return nil, t.Suspect(from, err)
+		return nil, t.ReportFutureStamp(from, err)
 	}
 	resp := &writeResponse{Answers: make([]wireAnswer, len(answers))}
 	for i, a := range answers {
-		resp.Answers[i] = wireAnswer{Vote: onWire(a.Vote), Head: a.Head}
+		resp.Answers[i] = wireAnswer{Vote: toWireVote(a.Vote), Head: a.Head}
 		if r, ok := a.Err.(*replica.Refusal); ok {
 			resp.Answers[i].Code, resp.Answers[i].Msg = r.Code, r.Msg
 		}
@@ -133,31 +136,34 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	return resp, nil
 }
 
-// stampMax returns the newest stamp that a coordinator can have made by now. over is what it had to exceed.
-func (t *Tables) stampMax(over hlc.Stamp) hlc.Stamp {
-	return max(t.clock.Wall(), t.clock.Last(), over).Add(hlc.SkewMax)
+// stampMax returns the highest timestamp that a coordinator can legitimately have generated by now, given
+// that it had to exceed floor.
+func (t *Tables) stampMax(floor hlc.Stamp) hlc.Stamp {
+	return max(t.clock.Wall(), t.clock.Last(), floor).AddVersion(hlc.SkewMax)
 }
 
-// lastWord is how long after its deadline a write may take to report which answers it missed.
-const lastWord = 100 * time.Millisecond
+// deadlineGrace is how long a caller waits past its deadline for a write to report which replicas did not
+// answer.
+const deadlineGrace = 100 * time.Millisecond
 
-// Write sends the batch to every replica of every live set, and returns when each item is decided.
+// Write sends the batch to every replica of every live replica set, and returns one Result per item once each
+// item has reached a write quorum or failed.
 //
-// If ctx is cancelled, Write returns at once and reports the outcome as unknown. The write itself continues
-// up to ctx's deadline, so a client that hangs up leaves no half-sent write.
+// If ctx is cancelled, Write returns immediately and reports the outcome as unknown. The write continues in
+// the background until ctx's deadline, so that a client disconnect does not leave it partially sent.
 //
-// Errors, per item: *Refusal, *quorum.Error, or the reason why nothing was sent.
+// Errors, per item: *replica.Refusal, *quorum.Error, or the error that prevented the batch from being sent.
 func (t *Tables) Write(ctx context.Context, w Write) []Result {
-	results, sent, err := outlive(ctx, t, func(ctx context.Context) []Result { return t.write(ctx, w) })
+	results, sent, err := runDetached(ctx, t, func(ctx context.Context) []Result { return t.writeWithRetries(ctx, w) })
 	if err != nil {
-		return t.undecided(w, err, sent)
+		return t.failAllItems(w, err, sent)
 	}
 	return results
 }
 
-// outlive runs a write in a task of the node, so that it goes on up to ctx's deadline if ctx is cancelled.
-// sent is whether the write may have begun when there is an error.
-func outlive[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool,
+// runDetached runs write in a background task of the node, so that it continues until ctx's deadline even if
+// ctx is cancelled. On error, sent reports whether the write may have started.
+func runDetached[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool,
 	err error) {
 	limit, err := replica.WriteTimeout, ctx.Err()
 	if d, ok := t.env.Remaining(ctx); ok {
@@ -179,79 +185,83 @@ func outlive[R any](ctx context.Context, t *Tables, write func(context.Context) 
 		return nil
 	})
 	r, err = done.Get(ctx)
-	if errors.Is(err, context.DeadlineExceeded) { // the write's deadline too; it knows better what was missed
-		last, cancel := t.env.WithTimeout(t.env.Background(), lastWord)
+	// the write has the same deadline, and will return a more detailed error
+	if errors.Is(err, context.DeadlineExceeded) {
+		last, cancel := t.env.WithTimeout(t.env.Background(), deadlineGrace)
 		defer cancel()
 		r, err = done.Get(last)
 	}
 	return r, true, err
 }
 
-// ownError is the error of an operation that this node itself ended.
-func ownError(op, subject string, why error, unknown bool) *quorum.Error {
+// localError returns the quorum error for an operation that failed on the coordinator itself.
+func localError(op, subject string, cause error, unknown bool) *quorum.Error {
 	return &quorum.Error{Op: op, Subject: subject, Unknown: unknown,
-		Causes: []quorum.Cause{{Node: "this node", Err: why}}}
+		Causes: []quorum.Cause{{Node: "this node", Err: cause}}}
 }
 
-// undecided is the outcome of a write that this node itself ended.
-func (t *Tables) undecided(w Write, why error, unknown bool) []Result {
+// failAllItems returns the results of a write that failed on the coordinator itself, with the same error for
+// every item.
+func (t *Tables) failAllItems(w Write, cause error, unknown bool) []Result {
 	results := make([]Result, len(w.Items))
 	for i := range results {
-		results[i].Err = ownError("write", w.Subject, why, unknown)
+		results[i].Err = localError("write", w.Subject, cause, unknown)
 	}
 	return results
 }
 
-// WriteOne is Write for a single item.
+// WriteOne is like Write, but for a batch with a single item.
 func (t *Tables) WriteOne(ctx context.Context, w Write) (hlc.Stamp, error) {
 	r := t.Write(ctx, w)[0]
 	return r.Stamp, r.Err
 }
 
-func (t *Tables) write(ctx context.Context, w Write) []Result {
+func (t *Tables) writeWithRetries(ctx context.Context, w Write) []Result {
 	results := make([]Result, len(w.Items))
 	pending := make([]int, len(w.Items))
 	for i := range pending {
 		pending[i] = i
 	}
-	var exceed hlc.Stamp
+	var floor hlc.Stamp
 	for earlier := false; len(pending) > 0; earlier = true {
-		view, stamp, req, err := t.prepare(ctx, w, pending, exceed)
+		view, stamp, req, err := t.prepareAttempt(ctx, w, pending, floor)
 		if err != nil {
 			if earlier {
-				err = t.undecided(w, err, true)[0].Err
+				err = t.failAllItems(w, err, true)[0].Err
 			}
 			for _, i := range pending {
 				results[i].Err = err
 			}
 			return results
 		}
-		pending, exceed = t.attempt(ctx, attempt{Write: w, view: view, req: req, stamp: stamp,
-			earlier: earlier}, pending, results)
+		pending, floor = t.runAttempt(ctx, writeAttempt{Write: w, view: view, req: req, stamp: stamp,
+			isRetry: earlier}, pending, results)
 	}
 	return results
 }
 
-// prepare makes the request for one attempt at the pending items, and the view that it goes to.
-func (t *Tables) prepare(ctx context.Context, w Write, pending []int, exceed hlc.Stamp) (view migration.View,
+// prepareAttempt chooses the replica sets and a timestamp above floor, and builds the request for the pending
+// items.
+func (t *Tables) prepareAttempt(ctx context.Context, w Write, pending []int, floor hlc.Stamp) (view migration.View,
 	stamp hlc.Stamp, req *writeRequest, err error) {
-	if view, err = t.viewOf(w); err != nil {
+	if view, err = t.viewOfWrite(w); err != nil {
 		return view, 0, nil, err
 	}
-	if stamp, err = t.clock.After(ctx, exceed); err != nil {
+	if stamp, err = t.clock.After(ctx, floor); err != nil {
 		return view, 0, nil, err
 	}
-	if req, err = w.request(pending, stamp); err == nil {
-		req.Over, req.Plan = exceed, view.Plan()
+	if req, err = w.buildRequest(pending, stamp); err == nil {
+		req.StampFloor, req.Plan = floor, view.Plan()
 	}
 	return view, stamp, req, err
 }
 
-// request makes the batch of the pending items for a stamp. The voted row of an item comes last, so that its
-// hooks see the item's other rows.
-func (w Write) request(pending []int, stamp hlc.Stamp) (*writeRequest, error) {
-	req := &writeRequest{PK: w.PK, Items: make([][]replica.Row, len(pending)), Merge: w.Origin == replica.ReadRepair,
-		Back: w.Origin == replica.WriteBack, Began: w.Began}
+// buildRequest builds the request for the pending items with the given timestamp. Each item's voted row comes
+// last, so that its hooks can see the item's other rows.
+func (w Write) buildRequest(pending []int, stamp hlc.Stamp) (*writeRequest, error) {
+	req := &writeRequest{PK: w.PK, Items: make([][]replica.Row, len(pending)),
+		ReadRepair: w.Origin == replica.ReadRepair,
+		WriteBack:  w.Origin == replica.WriteBack, Began: w.Began}
 	for n, i := range pending {
 		item := w.Items[i]
 		rows := append(make([]replica.Row, 0, 1+len(item.With)), item.With...)
@@ -276,57 +286,58 @@ func (r *writeRequest) size() (n int64) {
 	return n
 }
 
-// attempt is a write with one stamp.
-type attempt struct {
+// writeAttempt is one attempt of a Write, with a fixed timestamp.
+type writeAttempt struct {
 	Write
 	view    migration.View
 	req     *writeRequest
 	stamp   hlc.Stamp
-	earlier bool // another attempt came before
-	// final says that a monotonic read of an earlier read set may have returned the rows. So they keep their
-	// stamp.
-	final bool
+	isRetry bool // an earlier attempt was sent
+	// stampFixed is set if a monotonic read from a previous read set may have returned the rows, in which
+	// case they must not be retried with a new timestamp.
+	stampFixed bool
 }
 
-// attempt broadcasts an attempt and fills in the results that are decided. It returns the items that need a
-// higher stamp, and the newest stamp that they must exceed.
-func (t *Tables) attempt(ctx context.Context, a attempt, pending []int, results []Result) (again []int,
-	exceed hlc.Stamp) {
-	tallies := t.broadcast(ctx, &a, pending)
+// runAttempt broadcasts a write attempt and fills in the results of the finished items. It returns the items
+// that must be retried, and the timestamp that the retry must exceed.
+func (t *Tables) runAttempt(ctx context.Context, a writeAttempt, pending []int, results []Result) (retry []int,
+	floor hlc.Stamp) {
+	tallies := t.broadcastWrite(ctx, &a, pending)
 	for n, i := range pending {
 		switch verdict := tallies[n].Verdict(true); {
-		case verdict == quorum.Acked && quorum.InTime(t.env, ctx):
+		case verdict == quorum.Acked && quorum.BeforeDeadline(t.env, ctx):
 			results[i] = Result{Stamp: a.stamp}
-		case verdict == quorum.RetryNewer && ctx.Err() == nil && a.Items[i].Voted != nil && !a.final:
+		case verdict == quorum.RetryNewer && ctx.Err() == nil && a.Items[i].Voted != nil && !a.stampFixed:
 			t.env.Sometimes("write retried with a higher stamp", true)
-			exceed = max(exceed, tallies[n].Head())
-			again = append(again, i)
+			floor = max(floor, tallies[n].Head())
+			retry = append(retry, i)
 		default:
 			results[i] = Result{Stamp: a.stamp, Err: t.writeError(a, tallies[n])}
 		}
 	}
-	return again, exceed
+	return retry, floor
 }
 
-// broadcast sends an attempt to all replicas, and returns how each pending item was answered. If replicas
-// refuse it because its layout is old, and that decides, broadcast fetches their layout. It then sends the
-// same rows with the same stamp to the sets that are live in that one.
-func (t *Tables) broadcast(ctx context.Context, a *attempt, pending []int) []*quorum.Tally {
-	// A monotonic read may have seen the stamp, so only certainty allows a higher one.
+// broadcastWrite sends a write attempt to all replicas and returns a tally for each pending item. If the
+// attempt fails because replicas reject its layout as outdated, broadcastWrite fetches the newer layout and
+// resends the same rows, with the same timestamp, to that layout's live replica sets.
+func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []int) []*quorum.Tally {
+	// A monotonic read may have returned this timestamp, so a retry with a higher one is allowed only if the
+	// attempt has definitely failed.
 	monotonic := ConsistencyOf(ctx) == Monotonic
 	for {
 		tallies := make([]*quorum.Tally, len(pending))
 		for n, i := range pending {
-			tallies[n] = quorum.NewTally(a.view, a.Items[i].voted())
+			tallies[n] = quorum.NewTally(a.view, a.Items[i].isVoted())
 			if monotonic {
 				tallies[n].Certain()
 			}
-			if a.Speculative != nil { // the caller wants to know whether nothing happened
+			if a.Speculative != nil { // the caller must be able to distinguish a definite failure
 				tallies[n].Exact()
 			}
 		}
 		targets, view, req := a.view.Targets(), a.view, a.req
-		send := t.sending(a, len(targets))
+		send := t.senderFor(a, len(targets))
 		round := quorum.Start(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
 			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 				resp, err := send(ctx, to, req)
@@ -335,29 +346,30 @@ func (t *Tables) broadcast(ctx context.Context, a *attempt, pending []int) []*qu
 				}
 				return resp, err
 			})
-		// After a silence, no replica is waited for that could only confirm that the stamp was superseded.
+		// After the hedge delay, stop waiting for replicas that could only confirm that the write was
+		// superseded.
 		for reply := range round.Gather(ctx, t.topology.HedgeDelay(targets), tallies...) {
-			t.count(reply, tallies)
+			t.tallyReply(reply, tallies)
 		}
 		round.Detach(req.size())
-		if acked(tallies) || !t.replan(ctx, a, tallies[0].Failures()) {
+		if allAcked(tallies) || !t.replanAttempt(ctx, a, tallies[0].Failures()) {
 			return tallies
 		}
 	}
 }
 
-// sending returns the function that sends an attempt to one of its replicas.
-func (t *Tables) sending(a *attempt, replicas int) func(context.Context, rt.NodeID,
+// senderFor returns the function that sends a write attempt to one replica, speculatively if requested.
+func (t *Tables) senderFor(a *writeAttempt, replicas int) func(context.Context, rt.NodeID,
 	*writeRequest) (*writeResponse, error) {
 	if a.Speculative != nil {
-		return t.speculate(a.Speculative, replicas).send
+		return t.startSpeculation(a.Speculative, replicas).sendToReplica
 	}
 	return func(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
 		return methodWrite.Call(ctx, t.endpoint, to, req)
 	}
 }
 
-func acked(tallies []*quorum.Tally) bool {
+func allAcked(tallies []*quorum.Tally) bool {
 	for _, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {
 			return false
@@ -366,11 +378,11 @@ func acked(tallies []*quorum.Tally) bool {
 	return true
 }
 
-// replan plans an attempt again with the layout of a replica that refused it. It reports whether the plan
-// changed.
-func (t *Tables) replan(ctx context.Context, a *attempt, fails []quorum.Failure) bool {
-	current := func() (migration.View, error) { return t.viewOf(a.Write) }
-	if !quorum.Learn(ctx, t.topology, fails, quorum.Replanned(a.view.Plan(), current)) {
+// replanAttempt fetches the newer layout from a replica that rejected the attempt, and updates the attempt to
+// use it. It reports whether the plan changed.
+func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quorum.Failure) bool {
+	current := func() (migration.View, error) { return t.viewOfWrite(a.Write) }
+	if !quorum.RefreshLayout(ctx, t.topology, fails, quorum.PlanChanged(a.view.Plan(), current)) {
 		return false
 	}
 	view, err := current()
@@ -380,19 +392,19 @@ func (t *Tables) replan(ctx context.Context, a *attempt, fails []quorum.Failure)
 	again := *a.req
 	if again.Plan = view.Plan(); again.Plan.Anchor != a.req.Plan.Anchor {
 		again.VoteAgain = true
-		a.final = ConsistencyOf(ctx) == Monotonic
+		a.stampFixed = ConsistencyOf(ctx) == Monotonic
 	}
-	a.view, a.req, a.earlier = view, &again, true
+	a.view, a.req, a.isRetry = view, &again, true
 	t.env.Sometimes("write planned again with a newer layout", true)
 	return true
 }
 
-// count adds a replica's answers to the tallies of the items.
-func (t *Tables) count(reply quorum.Reply[*writeResponse], tallies []*quorum.Tally) {
+// tallyReply adds a replica's answer for each item to that item's tally.
+func (t *Tables) tallyReply(reply quorum.Reply[*writeResponse], tallies []*quorum.Tally) {
 	for n, tally := range tallies {
 		answer := answerOf(reply, n)
-		if answer.Head > t.clock.Horizon() { // no stamp of a retry would be valid
-			answer = quorum.Answer{Vote: quorum.Failed, Err: t.Suspect(reply.Node, hlc.ErrAhead)}
+		if answer.Head > t.clock.Horizon() { // a retry above this timestamp would be rejected
+			answer = quorum.Answer{Vote: quorum.Failed, Err: t.ReportFutureStamp(reply.Node, hlc.ErrAhead)}
 		}
 		t.env.Sometimes("a replica answered too old", answer.Vote == quorum.TooOld)
 		t.env.Sometimes("a replica answered superseded", answer.Vote == quorum.Superseded)
@@ -400,14 +412,14 @@ func (t *Tables) count(reply quorum.Reply[*writeResponse], tallies []*quorum.Tal
 	}
 }
 
-// certain reports whether a call that failed with err did nothing, and never will.
-func certain(err error) bool {
+// isDefiniteFailure reports whether an RPC that failed with err had no effect on the replica and never will.
+func isDefiniteFailure(err error) bool {
 	return errors.Is(err, rpc.ErrUnsent) || errors.Is(err, replica.ErrFull) ||
 		errors.Is(err, migration.ErrOldLayout) || errors.Is(err, ErrPrecondition)
 }
 
 func answerOf(reply quorum.Reply[*writeResponse], n int) quorum.Answer {
-	if reply.Err != nil && certain(reply.Err) {
+	if reply.Err != nil && isDefiniteFailure(reply.Err) {
 		return quorum.Answer{Vote: quorum.Refused, Err: reply.Err}
 	}
 	if reply.Err != nil {
@@ -418,25 +430,25 @@ func answerOf(reply quorum.Reply[*writeResponse], n int) quorum.Answer {
 			replica.ErrMalformedRow)}
 	}
 	a := reply.Value.Answers[n]
-	answer := quorum.Answer{Vote: a.Vote.vote(), Head: a.Head}
+	answer := quorum.Answer{Vote: a.Vote.toVote(), Head: a.Head}
 	if answer.Vote == quorum.Refused {
 		answer.Err = &replica.Refusal{Code: a.Code, Msg: a.Msg}
 	}
 	return answer
 }
 
-// writeError explains an unacknowledged write: by the refusal if replicas refused it, else by the missed
-// quorum or deadline.
-func (t *Tables) writeError(a attempt, tally *quorum.Tally) error {
+// writeError returns the error of an unacknowledged write: the refusal if a replica refused it, and otherwise
+// a quorum error.
+func (t *Tables) writeError(a writeAttempt, tally *quorum.Tally) error {
 	for _, f := range tally.Failures() {
 		var refusal *replica.Refusal
 		if errors.As(f.Err, &refusal) {
 			return refusal
 		}
 	}
-	t.quorum.Missed("write")
-	err := tally.Missed(a.Subject, t.topology.Describe, a.earlier)
-	if err.Of == 0 { // enough replicas answered, but after the deadline
+	t.quorum.CountFailure("write")
+	err := tally.QuorumError(a.Subject, t.topology.Describe, a.isRetry)
+	if err.Of == 0 { // a quorum answered, but after the deadline
 		err.Causes = append(err.Causes, quorum.Cause{Node: "this node", Err: context.DeadlineExceeded})
 	}
 	return err

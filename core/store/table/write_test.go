@@ -10,7 +10,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A refused item changes nothing, and the others of its batch are applied.
+// A refused item has no effect, and the other items of its batch are applied.
 func TestRefusedItems(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	n := c.nodes[0]
@@ -52,13 +52,14 @@ func TestRefusedItems(t *testing.T) {
 	}
 }
 
-// A quorum has a newer stamp than a write. The write is retried with a stamp above it, and can be read back.
+// A quorum holds a newer timestamp than a write. The write is retried with a higher timestamp and can be read
+// back.
 func TestWriteExceedsNewerStamp(t *testing.T) {
 	c := newTestCluster(t, 2, false)
 	c.warm()
 	ahead := uint64(0)
 	c.do(c.nodes[0], func(context.Context) {
-		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).Add(hlc.SkewMax / 2))
+		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).AddVersion(hlc.SkewMax / 2))
 	})
 	for _, n := range c.nodes[:2] {
 		c.have(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
@@ -95,7 +96,7 @@ func TestFetchRepairs(t *testing.T) {
 			return
 		}
 		defer f.Close()
-		for f.More(ctx) {
+		for f.AwaitReply(ctx) {
 		}
 		if m, ok, err := Joined(f, n.marks, []byte("k")); !ok || err != nil || m.Stamp != 7 {
 			t.Errorf("%+v, %v, %v", m, ok, err)
@@ -104,7 +105,7 @@ func TestFetchRepairs(t *testing.T) {
 	if trips != 1 {
 		t.Errorf("%d round trips", trips)
 	}
-	if err := c.Sched.Run(stragglerTime); err != nil {
+	if err := c.Sched.Run(lateReplyTimeout); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.nodes {

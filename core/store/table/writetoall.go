@@ -11,13 +11,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// WriteToAll writes rows of global tables to a write quorum of the voters, and to a write quorum of every
-// live set of *every* partition. It is for rows that a replica of any partition must know before it accepts
-// other writes. It waits for almost all nodes, so use it rarely.
+// WriteToAll writes rows of global tables to a write quorum of the voters, and also to a write quorum of
+// every live replica set of every partition. It is meant for rows that must be visible to the replicas of any
+// partition before they accept further writes. It waits for almost all nodes, so it should be used sparingly.
 //
-// Errors: *quorum.Error for the first partition that misses its quorum. Any node may have the rows then.
+// Errors: *quorum.Error for the first partition that misses its quorum. Any node may then have stored the
+// rows.
 func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.Row) error {
-	return t.planned(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.Failure, error) {
+	return t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.Failure, error) {
 		return t.writeToAll(ctx, global, subject, rows)
 	})
 }
@@ -46,8 +47,8 @@ func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject 
 	round.Detach(req.size())
 	for i, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {
-			t.quorum.Missed("write")
-			return tally.Failures(), tally.Missed(names[i], t.topology.Describe, false)
+			t.quorum.CountFailure("write")
+			return tally.Failures(), tally.QuorumError(names[i], t.topology.Describe, false)
 		}
 	}
 	return nil, nil

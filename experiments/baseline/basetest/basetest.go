@@ -1,6 +1,6 @@
-// Package basetest has the tests that every baseline must pass. Its histories are linearizable under faults,
-// and its mutants are caught. A seed reproduces its run, and each operation takes the round trips of its
-// design.
+// Package basetest provides the conformance tests for the baseline stores. They check that histories are
+// linearizable under faults, that mutants are detected, that a seed reproduces its run, and that each
+// operation takes the number of round trips that its design predicts.
 package basetest
 
 import (
@@ -17,7 +17,7 @@ import (
 	"granary/sim/sched"
 )
 
-// Preset returns a topology.
+// Preset returns the named preset topology, or fails the test.
 func Preset(t *testing.T, name string) netsim.Topology {
 	t.Helper()
 	topology, err := netsim.Preset(name)
@@ -27,8 +27,9 @@ func Preset(t *testing.T, name string) netsim.Topology {
 	return topology
 }
 
-// Start starts a world without jitter, so that time counts round trips. The world stops when the test ends.
-func Start(t *testing.T, open site.Open, mutants ...string) *site.World {
+// StartWorld starts a simulation without jitter, so that every latency is a multiple of the round-trip time.
+// The simulation stops when the test ends.
+func StartWorld(t *testing.T, open site.Open, mutants ...string) *site.World {
 	t.Helper()
 	w, err := site.New(sched.Options{Seed: 1, Mutants: mutants}, Preset(t, "3dc-100ms-flat"), open)
 	if err != nil {
@@ -38,21 +39,22 @@ func Start(t *testing.T, open site.Open, mutants ...string) *site.World {
 	return w
 }
 
-// plan returns a run with faults of all kinds.
-func plan(t *testing.T) linear.Plan {
+// faultPlan returns a workload with both crashes and network partitions.
+func faultPlan(t *testing.T) linear.Plan {
 	return linear.Plan{Topology: Preset(t, "3dc-100ms"), Clients: 5, Requests: 40, Keys: 3,
-		Limit: 5 * time.Second, Crashes: true, Cuts: true}
+		Timeout: 5 * time.Second, Crashes: true, Partitions: true}
 }
 
-// Linearizable runs the plan with faults under that many seeds, and once without faults. Without faults every
-// request must be answered; with faults, most of them.
-func Linearizable(t *testing.T, open site.Open, seeds uint64) {
+// CheckLinearizable checks the histories of the given number of seeds for linearizability. Seed 0 runs
+// without faults, and all of its requests must succeed. The other seeds inject faults, and most of their
+// requests must succeed.
+func CheckLinearizable(t *testing.T, open site.Open, seeds uint64) {
 	t.Helper()
 	for seed := range seeds {
-		p := plan(t)
-		p.Crashes, p.Cuts = seed != 0, seed != 0
-		r := run(t, seed, p, open)
-		if bad := linear.Judge(r.History); bad != nil {
+		p := faultPlan(t)
+		p.Crashes, p.Partitions = seed != 0, seed != 0
+		r := runPlan(t, seed, p, open)
+		if bad := linear.CheckHistory(r.History); bad != nil {
 			t.Errorf("seed %d: not linearizable: %q", seed, bad)
 		}
 		if seed == 0 && r.Failed > 0 || seed > 0 && (r.Faults == 0 || r.Answered < 2*r.Failed) {
@@ -61,23 +63,24 @@ func Linearizable(t *testing.T, open site.Open, seeds uint64) {
 	}
 }
 
-// Caught runs the plan with a mutant until a history is not linearizable. It fails the test if none of that
-// many seeds shows one.
-func Caught(t *testing.T, open site.Open, mutant string, seeds uint64) {
+// CheckMutantCaught runs the workload with a mutant enabled, and fails the test unless one of the given
+// number of seeds produces a non-linearizable history.
+func CheckMutantCaught(t *testing.T, open site.Open, mutant string, seeds uint64) {
 	t.Helper()
 	for seed := range seeds {
-		if linear.Judge(run(t, seed, plan(t), open, mutant).History) != nil {
+		if linear.CheckHistory(runPlan(t, seed, faultPlan(t), open, mutant).History) != nil {
 			return
 		}
 	}
 	t.Errorf("mutant %q: not caught in %d runs", mutant, seeds)
 }
 
-// OneRun runs one seed twice, and another seed once.
-func OneRun(t *testing.T, open site.Open) {
+// CheckDeterministic checks that two runs with the same seed are identical and that a different seed produces
+// a different run.
+func CheckDeterministic(t *testing.T, open site.Open) {
 	t.Helper()
-	p := plan(t)
-	a, b, other := run(t, 7, p, open), run(t, 7, p, open), run(t, 8, p, open)
+	p := faultPlan(t)
+	a, b, other := runPlan(t, 7, p, open), runPlan(t, 7, p, open), runPlan(t, 8, p, open)
 	if !reflect.DeepEqual(a, b) {
 		t.Errorf("two runs of a seed differ:\n%+v\n%+v", a, b)
 	}
@@ -86,7 +89,7 @@ func OneRun(t *testing.T, open site.Open) {
 	}
 }
 
-func run(t *testing.T, seed uint64, p linear.Plan, open site.Open, mutants ...string) *linear.Result {
+func runPlan(t *testing.T, seed uint64, p linear.Plan, open site.Open, mutants ...string) *linear.Result {
 	t.Helper()
 	r, err := linear.Run(sched.Options{Seed: seed, Mutants: mutants}, p, open)
 	if err != nil {
@@ -95,49 +98,50 @@ func run(t *testing.T, seed uint64, p linear.Plan, open site.Open, mutants ...st
 	return r
 }
 
-// Rounds is the number of round trips of each request.
-type Rounds struct{ Buckets, List, Get, Put, Remove int }
+// RoundTrips is the expected number of round trips for each operation.
+type RoundTrips struct{ Buckets, List, Get, Put, Remove int }
 
-// WantRounds measures the requests of a client at a site, after connections are open and a leader is elected.
-// A request fails the test if its latency differs from its round trips by a millisecond or more.
-func WantRounds(t *testing.T, open site.Open, at int, want Rounds) {
+// CheckRoundTrips measures the latency of each operation for a client in the given zone, after connections
+// have been opened and a leader has been elected. The test fails if a latency differs from the expected round
+// trips by a millisecond or more.
+func CheckRoundTrips(t *testing.T, open site.Open, zone int, want RoundTrips) {
 	t.Helper()
-	w := Start(t, open)
+	w := StartWorld(t, open)
 	key, value := "key", []byte("value")
 	measured := false
-	took := func(what string, rounds int, f func(ctx context.Context, s site.Store) error) {
+	checkLatency := func(what string, rounds int, f func(ctx context.Context, s site.Store) error) {
 		start := w.Sched.Now()
-		if err := w.On(at, site.Deadline, f); err != nil {
+		if err := w.RunOnNode(zone, site.Deadline, f); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 		off := w.Sched.Now() - start - time.Duration(rounds)*100*time.Millisecond
 		if measured && off.Abs() > time.Millisecond {
-			t.Errorf("%s of a client at site %d took %v more than %d rounds", what, at, off, rounds)
+			t.Errorf("%s of a client at site %d took %v more than %d rounds", what, zone, off, rounds)
 		}
 	}
-	same := func(what string, got []byte) {
+	checkValue := func(what string, got []byte) {
 		if !bytes.Equal(got, value) {
 			t.Errorf("%s: got %q, want %q", what, got, value)
 		}
 	}
 	requests := func() {
 		for _, key = range []string{site.BucketsKey, "key"} {
-			took("Put", want.Put, func(ctx context.Context, s site.Store) error {
+			checkLatency("Put", want.Put, func(ctx context.Context, s site.Store) error {
 				return s.Put(ctx, key, value)
 			})
 		}
-		took("Get", want.Get, func(ctx context.Context, s site.Store) error {
+		checkLatency("Get", want.Get, func(ctx context.Context, s site.Store) error {
 			got, err := s.Get(ctx, key)
-			same("Get", got)
+			checkValue("Get", got)
 			return err
 		})
-		took("Buckets", want.Buckets, func(ctx context.Context, s site.Store) error {
+		checkLatency("Buckets", want.Buckets, func(ctx context.Context, s site.Store) error {
 			got, err := s.Buckets(ctx)
-			same("Buckets", got)
+			checkValue("Buckets", got)
 			return err
 		})
 		list := func(keys ...string) {
-			took("List", want.List, func(ctx context.Context, s site.Store) error {
+			checkLatency("List", want.List, func(ctx context.Context, s site.Store) error {
 				got, err := s.List(ctx)
 				if !slices.Equal(got, keys) {
 					t.Errorf("the listing has %q, want %q", got, keys)
@@ -146,7 +150,7 @@ func WantRounds(t *testing.T, open site.Open, at int, want Rounds) {
 			})
 		}
 		list(key)
-		took("Remove", want.Remove, func(ctx context.Context, s site.Store) error {
+		checkLatency("Remove", want.Remove, func(ctx context.Context, s site.Store) error {
 			return s.Remove(ctx, key)
 		})
 		list()

@@ -1,14 +1,14 @@
-// Package fourround is the baseline with the simplest protocol: a quorum store whose PUT takes four steps,
-// each at a majority.
+// Package fourround implements the baseline with the simplest protocol: a quorum store whose PUT takes four
+// sequential rounds, each acknowledged by a majority.
 //
-//  1. read the newest version of the key;
-//  2. announce the new one, so that its value has an owner;
-//  3. store the value;
-//  4. store the row that makes it visible.
+//  1. Read the latest version of the key.
+//  2. Announce the new version, so that its value has an owner.
+//  3. Store the value.
+//  4. Store the row that makes the value visible.
 //
-// A GET takes one round for the row; the nearest replica then sends the value of a large object. A removal
-// takes two rounds: one reads the version, one stores the row of the removal. A listing takes one round, and
-// so does the list of buckets. Package replica says why this is linearizable.
+// A GET reads the row in one round and then fetches a large value from the nearest replica. A removal takes
+// two rounds, one to read the version and one to store the tombstone. Listing keys or buckets takes one
+// round. Package replica explains why the protocol is linearizable.
 package fourround
 
 import (
@@ -18,15 +18,15 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// store reads as replica.Node does.
+// store implements site.Store. It inherits its read operations from replica.Node.
 type store struct{ *replica.Node }
 
-// Open is a site.Open.
+// Open creates the store of a node. It is a site.Open.
 func Open(n *site.Node) (site.Store, error) { return &store{replica.New(n)}, nil }
 
 // Put implements site.Store.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
-	row, err := s.next(ctx, key)
+	row, err := s.nextRow(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -42,15 +42,15 @@ func (s *store) Put(ctx context.Context, key string, value []byte) error {
 
 // Remove implements site.Store.
 func (s *store) Remove(ctx context.Context, key string) error {
-	row, err := s.next(ctx, key)
+	row, err := s.nextRow(ctx, key)
 	if err != nil {
 		return err
 	}
 	return s.Store(ctx, replica.Store{Row: row, Commit: true})
 }
 
-// next returns a row for a key, with a higher version than any that a majority has.
-func (s *store) next(ctx context.Context, key string) (replica.Row, error) {
+// nextRow returns a row for key whose version is higher than any version found at a majority.
+func (s *store) nextRow(ctx context.Context, key string) (replica.Row, error) {
 	row, err := s.Head(ctx, key)
-	return replica.Row{Key: key, Version: s.Next(row.Version.Counter)}, err
+	return replica.Row{Key: key, Version: s.NextVersion(row.Version.Counter)}, err
 }

@@ -6,10 +6,10 @@ import (
 	"granary/experiments/baseline/basetest"
 )
 
-func TestLinearizable(t *testing.T) { basetest.Linearizable(t, Open, 20) }
+func TestLinearizable(t *testing.T) { basetest.CheckLinearizable(t, Open, 20) }
 
-func TestOneRun(t *testing.T) { basetest.OneRun(t, Open) }
+func TestDeterministic(t *testing.T) { basetest.CheckDeterministic(t, Open) }
 
-func TestRounds(t *testing.T) {
-	basetest.WantRounds(t, Open, 0, basetest.Rounds{Buckets: 1, List: 1, Get: 1, Put: 4, Remove: 2})
+func TestRoundTrips(t *testing.T) {
+	basetest.CheckRoundTrips(t, Open, 0, basetest.RoundTrips{Buckets: 1, List: 1, Get: 1, Put: 4, Remove: 2})
 }

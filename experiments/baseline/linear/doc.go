@@ -1,7 +1,7 @@
-// Package linear lets clients work on a baseline while its network and its nodes fail. Porcupine then judges
-// whether the history is linearizable: whether each request can have taken effect at one moment between its
-// start and its end, so that every read returns the last write. granary promises less for objects; stores
-// with a leader or with locks are chosen for this promise.
+// Package linear runs clients against a baseline store while injecting network and node faults, and checks
+// the resulting history with Porcupine. A history is linearizable if every request can be assigned an instant
+// between its start and its end such that each read returns the latest write. granary gives a weaker
+// guarantee for objects; linearizability is the reason to choose a leader-based or lock-based store.
 //
 // A failed write may take effect at any time after its start, or never.
 package linear

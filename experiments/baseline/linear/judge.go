@@ -8,10 +8,10 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Kind is what a request does.
+// Kind is the type of an operation.
 type Kind uint8
 
-// The kinds of requests.
+// The operation types.
 const (
 	Get Kind = iota
 	Put
@@ -23,35 +23,35 @@ type Op struct {
 	Client     int
 	Kind       Kind
 	Key        string
-	Value      uint64        // written or read; 0: absent. Each write of a history has its own value
-	Start, End time.Duration // End 0: a write without an answer
+	Value      uint64        // value written or read, unique per write; 0 means that the key is absent
+	Start, End time.Duration // End is 0 for a write that received no response
 }
 
-// Judge returns the keys, in order of appearance, whose requests are not linearizable.
-func Judge(history []Op) []string {
+// CheckHistory returns the keys whose operations are not linearizable, in order of first appearance.
+func CheckHistory(history []Op) []string {
 	var keys, bad []string
-	of := map[string][]porcupine.Operation{}
+	byKey := map[string][]porcupine.Operation{}
 	for _, op := range history {
-		if of[op.Key] == nil {
+		if byKey[op.Key] == nil {
 			keys = append(keys, op.Key)
 		}
 		end := int64(op.End)
 		if op.End == 0 {
 			end = math.MaxInt64
 		}
-		of[op.Key] = append(of[op.Key], porcupine.Operation{ClientId: op.Client, Input: op, Output: op.Value,
+		byKey[op.Key] = append(byKey[op.Key], porcupine.Operation{ClientId: op.Client, Input: op, Output: op.Value,
 			Call: int64(op.Start), Return: end})
 	}
 	for _, key := range keys {
-		if !porcupine.CheckOperations(register, of[key]) {
+		if !porcupine.CheckOperations(registerModel, byKey[key]) {
 			bad = append(bad, key)
 		}
 	}
 	return bad
 }
 
-// register is the sequential model of a key: its state is the value.
-var register = porcupine.Model{
+// registerModel is the sequential specification of a single key. Its state is the key's value.
+var registerModel = porcupine.Model{
 	Init: func() any { return uint64(0) },
 	Step: func(state, input, _ any) (bool, any) {
 		switch op := input.(Op); op.Kind {

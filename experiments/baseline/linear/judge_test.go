@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestJudge(t *testing.T) {
+func TestCheckHistory(t *testing.T) {
 	op := func(k Kind, value uint64, start, end time.Duration) Op {
 		return Op{Kind: k, Key: "k", Value: value, Start: start, End: end}
 	}
@@ -32,13 +32,13 @@ func TestJudge(t *testing.T) {
 		for i := range c.history {
 			c.history[i].Client = i
 		}
-		if got := Judge(c.history) == nil; got != c.good {
+		if got := CheckHistory(c.history) == nil; got != c.good {
 			t.Errorf("%s: linearizable %v, want %v", c.name, got, c.good)
 		}
 	}
 	other := op(Get, 7, 1, 2)
 	other.Key = "other"
-	got := Judge([]Op{op(Put, 1, 1, 2), other, op(Get, 1, 3, 4)})
+	got := CheckHistory([]Op{op(Put, 1, 1, 2), other, op(Get, 1, 3, 4)})
 	if d := cmp.Diff([]string{"other"}, got); d != "" {
 		t.Errorf("keys (-want +got):\n%s", d)
 	}

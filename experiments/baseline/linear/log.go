@@ -9,18 +9,18 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// Log is the history that clients saw. The zero Log is empty.
+// Log records the history observed by clients. The zero Log is empty and ready to use.
 type Log struct {
 	History          []Op
-	Answered, Failed int // requests
+	Answered, Failed int // request counts
 }
 
-// Request sends a request to the store at a site, waits for limit at most, and records and returns the
-// result. It fills in the times of op, and the value that a Get read. A site without a running node gets no
-// request.
-func (l *Log) Request(w *site.World, at int, limit time.Duration, op Op) Op {
+// Request sends op to the store in the given zone, waits up to timeout, and records and returns the result.
+// It fills in the start and end times of op and, for a Get, the value read. No request is sent if the zone's
+// node is down.
+func (l *Log) Request(w *site.World, zone int, timeout time.Duration, op Op) Op {
 	op.Start = w.Sched.Now()
-	err := w.On(at, limit, func(ctx context.Context, s site.Store) error {
+	err := w.RunOnNode(zone, timeout, func(ctx context.Context, s site.Store) error {
 		switch op.Kind {
 		case Put:
 			return s.Put(ctx, op.Key, strconv.AppendUint(nil, op.Value, 10))
@@ -41,7 +41,7 @@ func (l *Log) Request(w *site.World, at int, limit time.Duration, op Op) Op {
 		l.Answered++
 	default:
 		l.Failed++
-		if op.Kind == Get { // a failed read says nothing
+		if op.Kind == Get { // a failed read does not constrain the history
 			return op
 		}
 	}

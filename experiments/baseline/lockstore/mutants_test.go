@@ -9,6 +9,6 @@ import (
 )
 
 func TestMutantsAreCaught(t *testing.T) {
-	basetest.Caught(t, Open, "lockstore/write without lock", 20)
-	basetest.Caught(t, Open, "replica/read of one", 20)
+	basetest.CheckMutantCaught(t, Open, "lockstore/write without lock", 20)
+	basetest.CheckMutantCaught(t, Open, "replica/read of one", 20)
 }

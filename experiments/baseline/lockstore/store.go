@@ -7,22 +7,22 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// store lists keys as replica.Node does, without a lock.
+// store implements site.Store. It inherits listing from replica.Node, which takes no lock.
 type store struct {
 	*replica.Node
-	locks table
+	locks lockTable
 }
 
-// Open is a site.Open.
+// Open creates the store of a node. It is a site.Open.
 func Open(n *site.Node) (site.Store, error) {
-	s := &store{Node: replica.New(n), locks: table{env: n.Env, held: map[string][]lock{}}}
-	s.handle()
+	s := &store{Node: replica.New(n), locks: lockTable{env: n.Env, held: map[string][]lock{}}}
+	s.registerHandlers()
 	return s, nil
 }
 
-// Get implements site.Store: the lock, then the read.
+// Get implements site.Store. It reads the key under a read lock.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
-	_, unlock, err := s.lock(ctx, key, false)
+	_, unlock, err := s.lockQuorum(ctx, key, false)
 	if err != nil {
 		return nil, err
 	}
@@ -30,23 +30,23 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	return s.Node.Get(ctx, key)
 }
 
-// Put implements site.Store: the lock, then the value with its row.
+// Put implements site.Store. It stores the value together with its row under a write lock.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	row := replica.Row{Key: key, Live: true, Bytes: len(value)}
-	return s.write(ctx, replica.Store{Row: row, Value: value})
+	return s.writeLocked(ctx, replica.Store{Row: row, Value: value})
 }
 
-// Remove implements site.Store, as Put does.
+// Remove implements site.Store. It stores a tombstone under a write lock.
 func (s *store) Remove(ctx context.Context, key string) error {
-	return s.write(ctx, replica.Store{Row: replica.Row{Key: key}})
+	return s.writeLocked(ctx, replica.Store{Row: replica.Row{Key: key}})
 }
 
-func (s *store) write(ctx context.Context, r replica.Store) error {
-	counter, unlock, err := s.lock(ctx, r.Row.Key, true)
+func (s *store) writeLocked(ctx context.Context, r replica.Store) error {
+	counter, unlock, err := s.lockQuorum(ctx, r.Row.Key, true)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	r.Row.Version, r.Commit = s.Next(counter), true
+	r.Row.Version, r.Commit = s.NextVersion(counter), true
 	return s.Node.Store(ctx, r)
 }

@@ -7,7 +7,7 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// verb is what a command does.
+// verb is the operation of a command.
 type verb uint8
 
 const (
@@ -20,42 +20,45 @@ const (
 	unlock
 )
 
-func (v verb) writes() bool { return v == put || v == remove || v.locks() }
+func (v verb) isWrite() bool { return v == put || v == remove || v.isLockOp() }
 
-func (v verb) locks() bool { return v >= tryLock }
+func (v verb) isLockOp() bool { return v >= tryLock }
 
-// command is a request. The log holds the commands that write.
+// command is a client request. Only commands that modify state are appended to the log.
 type command struct {
-	ID    uint64 `cbor:"1,keyasint"` // drawn by the member that got the request
+	ID    uint64 `cbor:"1,keyasint"` // chosen at random by the member that received the request
 	Verb  verb   `cbor:"2,keyasint"`
 	Key   string `cbor:"3,keyasint,omitempty"`
 	Value []byte `cbor:"4,keyasint,omitempty"`
-	// Holder is the request that took the lock which unlock releases.
+	// Holder is, for unlock, the ID of the request that acquired the lock.
 	Holder uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-// answer is the leader's answer.
-type answer struct {
-	// Refused: this member is not the leader, or no longer; ask the next one.
-	Refused bool     `cbor:"1,keyasint,omitempty"`
-	Absent  bool     `cbor:"2,keyasint,omitempty"`
-	Value   []byte   `cbor:"3,keyasint,omitempty"`
-	Keys    []string `cbor:"4,keyasint,omitempty"`
-	// Holder is the request if it took the lock, else 0.
+// response is the leader's reply to a command.
+type response struct {
+	// NotLeader is set if the member is not, or is no longer, the leader. The caller retries at the next
+	// leader.
+	NotLeader bool     `cbor:"1,keyasint,omitempty"`
+	Absent    bool     `cbor:"2,keyasint,omitempty"`
+	Value     []byte   `cbor:"3,keyasint,omitempty"`
+	Keys      []string `cbor:"4,keyasint,omitempty"`
+	// Holder is the ID of the request if it acquired the lock, and 0 otherwise.
 	Holder uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-// state is the result of applying the log, entry by entry. It lives in memory: a member that starts applies
-// its log again.
-type state struct {
+// stateMachine is the key-value state built by applying the log. It is kept in memory only, so a restarted
+// member replays its log.
+type stateMachine struct {
 	values map[string][]byte
-	done   map[uint64]bool // requests that took effect; never removed, since a run is short
+	done   map[uint64]bool // IDs of applied requests; never pruned, because runs are short
 }
 
-func newState() *state { return &state{values: map[string][]byte{}, done: map[uint64]bool{}} }
+func newStateMachine() *stateMachine {
+	return &stateMachine{values: map[string][]byte{}, done: map[uint64]bool{}}
+}
 
-// apply carries out an entry's command.
-func (s *state) apply(c command) {
+// apply executes a committed put or remove, unless the same request has already been applied.
+func (s *stateMachine) apply(c command) {
 	if s.done[c.ID] {
 		return
 	}
@@ -67,12 +70,12 @@ func (s *state) apply(c command) {
 	}
 }
 
-// read answers get and list.
-func (s *state) read(c *command) *answer {
+// read executes a get or list command.
+func (s *stateMachine) read(c *command) *response {
 	if c.Verb == list {
 		keys := slices.Sorted(maps.Keys(s.values))
-		return &answer{Keys: slices.DeleteFunc(keys, func(k string) bool { return k == site.BucketsKey })}
+		return &response{Keys: slices.DeleteFunc(keys, func(k string) bool { return k == site.BucketsKey })}
 	}
 	value, ok := s.values[c.Key]
-	return &answer{Absent: !ok, Value: value}
+	return &response{Absent: !ok, Value: value}
 }

@@ -5,40 +5,42 @@ import (
 	"slices"
 )
 
-// Locker is the lock service of a member, beside its store. Every [site.Store] of this package is one. Its
-// methods are called as those of the store.
+// Locker is the lock service of a member. Every [site.Store] created by this package implements it, and its
+// methods follow the same calling rules as the store's.
 type Locker interface {
-	// Lock takes a lock and returns the id that Unlock needs. If another client has the lock, it waits in a
-	// queue, or returns 0 if wait is false.
+	// Lock acquires the named lock and returns the ID to pass to Unlock. If another client holds the lock,
+	// Lock waits in a queue, or returns 0 if wait is false.
 	Lock(ctx context.Context, name string, wait bool) (id uint64, err error)
 	Unlock(ctx context.Context, name string, id uint64) error
 }
 
-// locks is the result of applying the commands for locks. A request has one outcome, however often it is in
-// the log.
-type locks struct {
-	queues map[string][]uint64 // the request that has each lock, and those that wait for it, in order
-	done   map[uint64]bool     // requests that were applied; true: refused
+// lockTable is the lock state built by applying the log. A request has a single outcome, even if it appears
+// in the log several times.
+type lockTable struct {
+	queues map[string][]uint64 // per lock: the ID of the holder, followed by the waiting requests in order
+	done   map[uint64]bool     // IDs of applied requests; true if the lock was refused
 }
 
-func newLocks() *locks { return &locks{queues: map[string][]uint64{}, done: map[uint64]bool{}} }
+func newLockTable() *lockTable {
+	return &lockTable{queues: map[string][]uint64{}, done: map[uint64]bool{}}
+}
 
-// apply carries out an entry's command, and calls settle for each request that has its outcome now.
-func (l *locks) apply(c command, settle func(id uint64, a *answer)) {
+// apply executes a committed lock command and calls respond for each request that it completes.
+func (l *lockTable) apply(c command, respond func(id uint64, a *response)) {
 	queue := l.queues[c.Key]
-	refused, again := l.done[c.ID]
+	refused, duplicate := l.done[c.ID]
 	if c.Verb == unlock {
 		l.done[c.ID] = false
 		if i := slices.Index(queue, c.Holder); i >= 0 {
 			queue = slices.Delete(queue, i, i+1)
 			if l.queues[c.Key] = queue; i == 0 && len(queue) > 0 {
-				settle(queue[0], &answer{Holder: queue[0]})
+				respond(queue[0], &response{Holder: queue[0]})
 			}
 		}
-		settle(c.ID, &answer{})
+		respond(c.ID, &response{})
 		return
 	}
-	if !again {
+	if !duplicate {
 		if refused = c.Verb == tryLock && len(queue) > 0; !refused {
 			queue = append(queue, c.ID)
 			l.queues[c.Key] = queue
@@ -47,9 +49,9 @@ func (l *locks) apply(c command, settle func(id uint64, a *answer)) {
 	}
 	switch {
 	case refused:
-		settle(c.ID, &answer{})
-	case slices.Index(queue, c.ID) <= 0: // it has the lock, or had it
-		settle(c.ID, &answer{Holder: c.ID})
+		respond(c.ID, &response{})
+	case slices.Index(queue, c.ID) <= 0: // the request holds the lock, or has already released it
+		respond(c.ID, &response{Holder: c.ID})
 	}
 }
 
@@ -59,7 +61,7 @@ func (s *store) Lock(ctx context.Context, name string, wait bool) (id uint64, er
 	if wait {
 		c.Verb = lock
 	}
-	a, err := s.do(ctx, c)
+	a, err := s.submitCommand(ctx, c)
 	if err != nil {
 		return 0, err
 	}
@@ -68,6 +70,6 @@ func (s *store) Lock(ctx context.Context, name string, wait bool) (id uint64, er
 
 // Unlock implements Locker.
 func (s *store) Unlock(ctx context.Context, name string, id uint64) error {
-	_, err := s.do(ctx, command{Verb: unlock, Key: name, Holder: id})
+	_, err := s.submitCommand(ctx, command{Verb: unlock, Key: name, Holder: id})
 	return err
 }

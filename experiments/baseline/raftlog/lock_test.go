@@ -10,7 +10,7 @@ import (
 
 // TestLocks applies entries, some of them twice. Each answer is "request: holder".
 func TestLocks(t *testing.T) {
-	l := newLocks()
+	l := newLockTable()
 	for _, step := range []struct {
 		name string
 		c    command
@@ -31,7 +31,7 @@ func TestLocks(t *testing.T) {
 		{"free once more", command{ID: 16, Verb: lock}, "16: 16"},
 	} {
 		var got []string
-		l.apply(step.c, func(id uint64, a *answer) { got = append(got, fmt.Sprintf("%d: %d", id, a.Holder)) })
+		l.apply(step.c, func(id uint64, a *response) { got = append(got, fmt.Sprintf("%d: %d", id, a.Holder)) })
 		if d := cmp.Diff(step.want, strings.Join(got, " ")); d != "" {
 			t.Errorf("%s (-want +got):\n%s", step.name, d)
 		}

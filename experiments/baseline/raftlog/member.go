@@ -17,79 +17,83 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// The settings of etcd.
+// The timing settings match etcd's.
 const (
-	tick          = 100 * time.Millisecond // one heartbeat
+	tickInterval  = 100 * time.Millisecond // the heartbeat interval
 	electionTicks = 10
 )
 
 // inboxMax bounds the inbox of a member's task.
 const inboxMax = 4096
 
-// member is one replica of the log. One task owns it and takes its work from inbox. There are two exceptions:
-// requests read lead and change tries, and messages change flying, each between two waits of their tasks.
+// member is one replica of the Raft log. It is owned by a single task, which takes its work from inbox. There
+// are two exceptions: request tasks read lead and modify attempts, and message tasks modify inFlight, in both
+// cases without blocking in between.
 type member struct {
-	n       *site.Node
-	raw     *raft.RawNode
-	log     *raft.MemoryStorage
-	inbox   *rt.Queue[func()]
-	state   *state
-	locks   *locks
-	applied uint64
-	silence silence
-	lead    uint64 // the leader, as far as this member knows; 0: none
-	// asked are the requests that wait here, at the leader, by id. Each attempt at a read has its own id,
-	// since a repeated read is another read.
-	asked  map[uint64]*rt.Future[*answer]
-	reads  map[uint64]*command
-	due    []raft.ReadState // confirmed, but the log is not yet applied up to their index
-	reader uint64           // last id given to a read
-	tries  []*try
-	flying []int // messages on their way, by member
+	n        *site.Node
+	raw      *raft.RawNode
+	log      *raft.MemoryStorage
+	inbox    *rt.Queue[func()]
+	state    *stateMachine
+	locks    *lockTable
+	applied  uint64
+	election electionTimer
+	lead     uint64 // ID of the last known leader; 0 if there is none
+	// pending holds the requests that await a response from this leader, by ID. Every attempt at a read has
+	// its own ID, because a retried read is a new read.
+	pending        map[uint64]*rt.Future[*response]
+	reads          map[uint64]*command
+	confirmedReads []raft.ReadState // reads whose index is confirmed but not yet applied
+	lastReadID     uint64           // last id given to a read
+	attempts       []*attempt
+	inFlight       []int // number of messages in flight to each member
 }
 
-// Open is a site.Open. In a new log, the member of the first site stands for election at once.
+// Open starts a Raft member on a node. It is a site.Open. With a new log, the member in the first zone
+// campaigns immediately.
 func Open(n *site.Node) (site.Store, error) {
 	log, fresh, err := openLog(n)
 	if err != nil {
 		return nil, err
 	}
-	m := &member{n: n, log: log, inbox: rt.NewQueue[func()](n.Env, inboxMax), state: newState(),
-		locks: newLocks(), asked: map[uint64]*rt.Future[*answer]{}, reads: map[uint64]*command{},
-		flying: make([]int, len(n.Members))}
-	m.silence.reset(n.Env)
+	m := &member{n: n, log: log, inbox: rt.NewQueue[func()](n.Env, inboxMax), state: newStateMachine(),
+		locks: newLockTable(), pending: map[uint64]*rt.Future[*response]{}, reads: map[uint64]*command{},
+		inFlight: make([]int, len(n.Members))}
+	m.election.reset(n.Env)
 	m.raw, err = raft.NewRawNode(&raft.Config{
 		ID: uint64(n.Self() + 1), ElectionTick: electionTicks, HeartbeatTick: 1, Storage: log,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true,
-		Logger: quiet{},
+		Logger: quietLogger{},
 	})
 	if err != nil {
 		return nil, err
 	}
-	m.handle()
+	m.registerHandlers()
 	n.Go("raft", m.run)
-	n.Go("raft clock", m.clock)
+	n.Go("raft clock", m.runTicker)
 	if fresh && n.Self() == 0 {
 		m.inbox.TryPut(m.campaign)
 	}
 	return &store{m}, nil
 }
 
-// clock calls tick periodically, with a random phase: members do not start at the same moment.
-func (m *member) clock(ctx context.Context) error {
-	wait := time.Duration(m.n.Env.Rand("raft").Int64N(int64(tick)))
+// runTicker queues a tick every tickInterval. The phase is random, because real members do not start at the
+// same instant.
+func (m *member) runTicker(ctx context.Context) error {
+	wait := time.Duration(m.n.Env.Rand("raft").Int64N(int64(tickInterval)))
 	for {
 		if err := m.n.Env.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		wait = tick
+		wait = tickInterval
 		if err := m.inbox.Put(ctx, m.tick); err != nil {
 			return err
 		}
 	}
 }
 
-// openLog returns the log on the node's disk. A new log begins after an entry that made all sites members.
+// openLog returns the log stored on the node's disk. A new log starts from a snapshot in which the nodes of
+// all zones are voters.
 func openLog(n *site.Node) (log *raft.MemoryStorage, fresh bool, err error) {
 	if n.Disk.Content != nil {
 		return n.Disk.Content.(*raft.MemoryStorage), false, nil
@@ -109,7 +113,7 @@ func openLog(n *site.Node) (log *raft.MemoryStorage, fresh bool, err error) {
 		Vote: new(uint64(0))})
 }
 
-// run handles the inbox in order, and after each message carries out what the library asks for.
+// run executes the inbox in order, and processes the library's Ready state after each item.
 func (m *member) run(ctx context.Context) error {
 	for {
 		f, err := m.inbox.Get(ctx)
@@ -118,7 +122,7 @@ func (m *member) run(ctx context.Context) error {
 		}
 		f()
 		for m.raw.HasReady() {
-			if err := m.ready(); err != nil {
+			if err := m.handleReady(); err != nil {
 				rt.Break("raft member %s: %v", m.n.Name, err)
 			}
 		}
@@ -126,8 +130,8 @@ func (m *member) run(ctx context.Context) error {
 	}
 }
 
-// ready carries out what the library asks for, in its order: persist, send, apply.
-func (m *member) ready() error {
+// handleReady processes one raft.Ready in the required order: persist, send, apply.
+func (m *member) handleReady() error {
 	r := m.raw.Ready()
 	if r.HardState != nil && !raft.IsEmptyHardState(r.HardState) {
 		if err := m.log.SetHardState(r.HardState); err != nil {
@@ -138,25 +142,25 @@ func (m *member) ready() error {
 		return err
 	}
 	for _, msg := range r.Messages {
-		if err := m.send(msg); err != nil {
+		if err := m.sendMessage(msg); err != nil {
 			return err
 		}
 	}
 	for _, e := range r.CommittedEntries {
-		if err := m.apply(e); err != nil {
+		if err := m.applyEntry(e); err != nil {
 			return err
 		}
 	}
-	m.due = append(m.due, r.ReadStates...)
+	m.confirmedReads = append(m.confirmedReads, r.ReadStates...)
 	if r.SoftState != nil {
-		m.follow(r.SoftState.Lead)
+		m.setLeader(r.SoftState.Lead)
 	}
 	m.raw.Advance(r)
 	return nil
 }
 
-// apply carries out a committed entry, and answers the request that waits for it at this member.
-func (m *member) apply(e *raftpb.Entry) error {
+// applyEntry applies a committed entry and completes the request that waits for it at this member.
+func (m *member) applyEntry(e *raftpb.Entry) error {
 	m.applied = e.GetIndex()
 	if len(e.GetData()) == 0 { // the first entry of a new leader
 		return nil
@@ -165,73 +169,74 @@ func (m *member) apply(e *raftpb.Entry) error {
 	if err := codec.Unmarshal(e.GetData(), &c); err != nil {
 		return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 	}
-	if c.Verb.locks() {
-		m.locks.apply(c, m.settle)
+	if c.Verb.isLockOp() {
+		m.locks.apply(c, m.respondTo)
 		return nil
 	}
 	m.state.apply(c)
-	m.settle(c.ID, &answer{})
+	m.respondTo(c.ID, &response{})
 	return nil
 }
 
-// settle answers a request that waits at this member.
-func (m *member) settle(id uint64, a *answer) {
-	if f := m.asked[id]; f != nil {
-		delete(m.asked, id)
+// respondTo completes the pending request with the given ID, if there is one.
+func (m *member) respondTo(id uint64, a *response) {
+	if f := m.pending[id]; f != nil {
+		delete(m.pending, id)
 		f.Set(a, nil)
 	}
 }
 
-// answerReads answers the reads whose index is applied.
+// answerReads completes the reads whose read index has been applied.
 func (m *member) answerReads() {
-	for len(m.due) > 0 && m.due[0].Index <= m.applied {
-		id := binary.BigEndian.Uint64(m.due[0].RequestCtx)
-		m.due = m.due[1:]
+	for len(m.confirmedReads) > 0 && m.confirmedReads[0].Index <= m.applied {
+		id := binary.BigEndian.Uint64(m.confirmedReads[0].RequestCtx)
+		m.confirmedReads = m.confirmedReads[1:]
 		if c := m.reads[id]; c != nil {
 			delete(m.reads, id)
-			m.settle(id, m.state.read(c))
+			m.respondTo(id, m.state.read(c))
 		}
 	}
 }
 
-// follow records the current leader. Requests to the previous one are sent again.
-func (m *member) follow(lead uint64) {
+// setLeader records the current leader. Requests to the previous leader are cancelled so that they are
+// retried.
+func (m *member) setLeader(lead uint64) {
 	if lead == m.lead {
 		return
 	}
 	m.lead = lead
-	for _, id := range slices.Sorted(maps.Keys(m.asked)) {
-		m.settle(id, &answer{Refused: true})
+	for _, id := range slices.Sorted(maps.Keys(m.pending)) {
+		m.respondTo(id, &response{NotLeader: true})
 	}
 	clear(m.reads)
-	for _, t := range m.tries {
+	for _, t := range m.attempts {
 		t.cancel()
 	}
-	m.tries = nil
+	m.attempts = nil
 }
 
-// message is a message of the library on its way.
+// message carries an encoded raftpb.Message between members.
 type message struct {
 	Bytes []byte `cbor:"1,keyasint"`
 }
 
-// send sends a message in the background; it may get lost.
-func (m *member) send(msg *raftpb.Message) error {
+// sendMessage sends a Raft message in the background. Delivery is not guaranteed.
+func (m *member) sendMessage(msg *raftpb.Message) error {
 	bytes, err := proto.Marshal(msg)
 	if err != nil {
 		return err
 	}
 	to := int(msg.GetTo() - 1)
-	if m.flying[to] >= flyingMax {
+	if m.inFlight[to] >= inFlightMax {
 		m.raw.ReportUnreachable(msg.GetTo())
 		return nil
 	}
-	m.flying[to]++
+	m.inFlight[to]++
 	m.n.Go("raft message", func(ctx context.Context) error {
-		ctx, cancel := m.n.Env.WithTimeout(ctx, messageLife)
+		ctx, cancel := m.n.Env.WithTimeout(ctx, messageTimeout)
 		defer cancel()
-		_, err := stepBy(len(bytes)).Call(ctx, m.n.Endpoint, m.n.Members[to], &message{Bytes: bytes})
-		m.flying[to]--
+		_, err := stepMethodFor(len(bytes)).Call(ctx, m.n.Endpoint, m.n.Members[to], &message{Bytes: bytes})
+		m.inFlight[to]--
 		if err != nil {
 			m.inbox.TryPut(func() { m.raw.ReportUnreachable(uint64(to + 1)) })
 		}
@@ -240,17 +245,17 @@ func (m *member) send(msg *raftpb.Message) error {
 	return nil
 }
 
-// step hands a message of another member to the library.
+// step passes a message from another member to the Raft library.
 func (m *member) step(msg *raftpb.Message) {
 	term := m.raw.BasicStatus().GetTerm()
 	switch msg.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		if msg.GetTerm() >= term {
-			m.silence.reset(m.n.Env)
+			m.election.reset(m.n.Env)
 		}
 	case raftpb.MsgVote:
 		if msg.GetTerm() > term {
-			m.silence.reset(m.n.Env)
+			m.election.reset(m.n.Env)
 		}
 	}
 	// The library refuses only messages that are outdated.

@@ -9,6 +9,6 @@ import (
 )
 
 func TestMutantsAreCaught(t *testing.T) {
-	basetest.Caught(t, Open, "raftlog/local read", 20)
-	basetest.Caught(t, Open, "raftlog/apply twice", 60)
+	basetest.CheckMutantCaught(t, Open, "raftlog/local read", 20)
+	basetest.CheckMutantCaught(t, Open, "raftlog/apply twice", 60)
 }

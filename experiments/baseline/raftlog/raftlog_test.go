@@ -11,22 +11,22 @@ import (
 	"granary/sim/sched"
 )
 
-func TestLinearizable(t *testing.T) { basetest.Linearizable(t, Open, 20) }
+func TestLinearizable(t *testing.T) { basetest.CheckLinearizable(t, Open, 20) }
 
-func TestOneRun(t *testing.T) { basetest.OneRun(t, Open) }
+func TestDeterministic(t *testing.T) { basetest.CheckDeterministic(t, Open) }
 
-func TestRounds(t *testing.T) {
-	basetest.WantRounds(t, Open, 0, basetest.Rounds{Buckets: 1, List: 1, Get: 1, Put: 1, Remove: 1})
-	basetest.WantRounds(t, Open, 1, basetest.Rounds{Buckets: 2, List: 2, Get: 2, Put: 2, Remove: 2})
+func TestRoundTrips(t *testing.T) {
+	basetest.CheckRoundTrips(t, Open, 0, basetest.RoundTrips{Buckets: 1, List: 1, Get: 1, Put: 1, Remove: 1})
+	basetest.CheckRoundTrips(t, Open, 1, basetest.RoundTrips{Buckets: 2, List: 2, Get: 2, Put: 2, Remove: 2})
 }
 
-// A leader that is cut off does not know that another one was elected. The heartbeats of ReadIndex show it.
-// Without them its clients would read values that were overwritten elsewhere.
-func TestReadsOfALeaderCutOff(t *testing.T) {
+// A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
+// without them its clients would read overwritten values.
+func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
 	for _, mutant := range sched.Variants("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock
-			if linear.Judge(cutOff(t, seed, mutant)) != nil {
+			if linear.CheckHistory(cutOff(t, seed, mutant)) != nil {
 				stale++
 			}
 		}
@@ -51,7 +51,7 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 		if err := w.Env.Sleep(ctx, time.Duration(seed)*17*time.Millisecond); err != nil {
 			return err
 		}
-		if err := w.Net.Model().Isolate(w.Sites[0].Zone); err != nil {
+		if err := w.Net.Model().Isolate(w.Hosts[0].Zone); err != nil {
 			return err
 		}
 		end := w.Sched.Now() + 3*time.Second
@@ -75,24 +75,24 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 	return log.History
 }
 
-// When the leader crashes, another one is elected within the longest time-out and two rounds of votes.
-// Acknowledged writes are still there, also after all members have restarted.
+// After the leader crashes, a new one is elected within the maximum election timeout plus two voting rounds.
+// Acknowledged writes survive, even a restart of all members.
 func TestElection(t *testing.T) {
-	w := basetest.Start(t, Open)
+	w := basetest.StartWorld(t, Open)
 	var log linear.Log
 	err := w.Do(time.Hour, func(ctx context.Context) error {
 		log.Request(w, 0, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
 		w.Crash(0)
 		start := w.Sched.Now()
 		got := log.Request(w, 1, site.Deadline, linear.Op{Kind: linear.Get, Key: "k"})
-		waited, most := w.Sched.Now()-start, 2*electionTicks*tick+time.Second
-		if got.Value != 1 || waited < electionTicks*tick-tick || waited > most {
+		waited, most := w.Sched.Now()-start, 2*electionTicks*tickInterval+time.Second
+		if got.Value != 1 || waited < electionTicks*tickInterval-tickInterval || waited > most {
 			t.Errorf("read %d after %v, want 1 within %v", got.Value, waited, most)
 		}
 		log.Request(w, 2, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 2})
 		w.Crash(1)
 		w.Crash(2)
-		for i := range w.Sites {
+		for i := range w.Hosts {
 			w.Boot(i)
 		}
 		if err := w.Env.Sleep(ctx, time.Second); err != nil {

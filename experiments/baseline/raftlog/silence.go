@@ -6,52 +6,52 @@ import (
 	"granary/core/rt"
 )
 
-// silence counts the ticks since a member last heard of a leader. It replaces the library's election timer,
-// whose time-outs come from crypto/rand. The library's own clock runs only in leaders, where it sends
-// heartbeats and counts the answers.
-type silence struct {
-	ticks  int
-	enough int // ticks before an election: electionTicks to twice as many, drawn again each time
+// electionTimer counts the ticks since a member last heard from a leader. It replaces the library's timer,
+// whose timeouts come from crypto/rand. The library is ticked only on the leader, where it sends heartbeats
+// and counts the responses.
+type electionTimer struct {
+	ticks        int
+	timeoutTicks int // ticks before an election; redrawn on each reset, between electionTicks and twice that
 }
 
-func (s *silence) reset(env rt.Env) {
-	s.ticks, s.enough = 0, electionTicks+env.Rand("raft").IntN(electionTicks)
+func (s *electionTimer) reset(env rt.Env) {
+	s.ticks, s.timeoutTicks = 0, electionTicks+env.Rand("raft").IntN(electionTicks)
 }
 
-// tick is called periodically.
+// tick advances the library's clock on the leader, and the election timer on other members.
 func (m *member) tick() {
 	if m.raw.BasicStatus().RaftState == raft.StateLeader {
-		m.silence.reset(m.n.Env)
+		m.election.reset(m.n.Env)
 		m.raw.Tick()
 		return
 	}
-	m.silence.ticks++
-	if m.silence.ticks == electionTicks {
+	m.election.ticks++
+	if m.election.ticks == electionTicks {
 		_ = m.raw.ForgetLeader() // from now on this member grants pre-votes
 	}
-	if m.silence.ticks >= m.silence.enough {
+	if m.election.ticks >= m.election.timeoutTicks {
 		m.campaign()
 	}
 }
 
 func (m *member) campaign() {
-	m.silence.reset(m.n.Env)
+	m.election.reset(m.n.Env)
 	_ = m.raw.Campaign()
 }
 
-// quiet is a raft.Logger that drops everything but fatal errors, which end the member.
-type quiet struct{}
+// quietLogger is a raft.Logger that discards all messages except fatal errors, which stop the member.
+type quietLogger struct{}
 
-func (quiet) Debug(...any)            {}
-func (quiet) Debugf(string, ...any)   {}
-func (quiet) Error(...any)            {}
-func (quiet) Errorf(string, ...any)   {}
-func (quiet) Info(...any)             {}
-func (quiet) Infof(string, ...any)    {}
-func (quiet) Warning(...any)          {}
-func (quiet) Warningf(string, ...any) {}
+func (quietLogger) Debug(...any)            {}
+func (quietLogger) Debugf(string, ...any)   {}
+func (quietLogger) Error(...any)            {}
+func (quietLogger) Errorf(string, ...any)   {}
+func (quietLogger) Info(...any)             {}
+func (quietLogger) Infof(string, ...any)    {}
+func (quietLogger) Warning(...any)          {}
+func (quietLogger) Warningf(string, ...any) {}
 
-func (quiet) Fatal(v ...any)                 { rt.Break("raft: %v", v) }
-func (quiet) Fatalf(format string, v ...any) { rt.Break("raft: "+format, v...) }
-func (quiet) Panic(v ...any)                 { rt.Break("raft: %v", v) }
-func (quiet) Panicf(format string, v ...any) { rt.Break("raft: "+format, v...) }
+func (quietLogger) Fatal(v ...any)                 { rt.Break("raft: %v", v) }
+func (quietLogger) Fatalf(format string, v ...any) { rt.Break("raft: "+format, v...) }
+func (quietLogger) Panic(v ...any)                 { rt.Break("raft: %v", v) }
+func (quietLogger) Panicf(format string, v ...any) { rt.Break("raft: "+format, v...) }

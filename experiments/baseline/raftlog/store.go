@@ -17,60 +17,62 @@ import (
 )
 
 const (
-	// largeBytes is the size from which messages have their own connection, so that they delay no heartbeat.
-	largeBytes  = 32 << 10
-	flyingMax   = 256 // messages on their way to one member
-	messageLife = 5 * time.Second
-	// askAgain is the pause of a request that found no leader, or one that did not know yet that it leads.
-	askAgain = 10 * time.Millisecond
+	// largeBytes is the size above which messages use a separate connection, so that they do not delay
+	// heartbeats.
+	largeBytes     = 32 << 10
+	inFlightMax    = 256 // maximum number of messages in flight to one member
+	messageTimeout = 5 * time.Second
+	// retryInterval is the pause before retrying a request that found no leader, or reached a member that was
+	// not yet aware of its leadership.
+	retryInterval = 10 * time.Millisecond
 )
 
-type nothing struct{}
+type empty struct{}
 
 var (
-	methodStep      = rpc.NewMethod[message, nothing]("raftlog.step", rpc.Meta)
-	methodStepLarge = rpc.NewMethod[message, nothing]("raftlog.step-large", rpc.Bulk)
-	methodDo        = rpc.NewMethod[command, answer]("raftlog.do", rpc.Meta)
-	methodDoLarge   = rpc.NewMethod[command, answer]("raftlog.do-large", rpc.Bulk)
+	methodStep      = rpc.NewMethod[message, empty]("raftlog.step", rpc.Meta)
+	methodStepLarge = rpc.NewMethod[message, empty]("raftlog.step-large", rpc.Bulk)
+	methodDo        = rpc.NewMethod[command, response]("raftlog.do", rpc.Meta)
+	methodDoLarge   = rpc.NewMethod[command, response]("raftlog.do-large", rpc.Bulk)
 )
 
-func stepBy(size int) rpc.Method[message, nothing] {
+func stepMethodFor(size int) rpc.Method[message, empty] {
 	if size > largeBytes {
 		return methodStepLarge
 	}
 	return methodStep
 }
 
-// doBy returns the method for a request. Requests with large answers use the same connection as large
-// requests.
-func doBy(c *command) rpc.Method[command, answer] {
+// commandMethodFor returns the RPC method for a command. Commands with potentially large responses share the
+// connection of large requests.
+func commandMethodFor(c *command) rpc.Method[command, response] {
 	if c.Verb == get || len(c.Value) > largeBytes {
 		return methodDoLarge
 	}
 	return methodDo
 }
 
-// handle registers the member's handlers.
-func (m *member) handle() {
-	step := func(ctx context.Context, _ rt.NodeID, in *message) (*nothing, error) {
+// registerHandlers registers the member's handlers.
+func (m *member) registerHandlers() {
+	step := func(ctx context.Context, _ rt.NodeID, in *message) (*empty, error) {
 		msg := new(raftpb.Message)
 		if err := proto.Unmarshal(in.Bytes, msg); err != nil {
 			return nil, err
 		}
-		return &nothing{}, m.inbox.Put(ctx, func() { m.step(msg) })
+		return &empty{}, m.inbox.Put(ctx, func() { m.step(msg) })
 	}
-	do := func(ctx context.Context, _ rt.NodeID, c *command) (*answer, error) { return m.serve(ctx, c) }
+	do := func(ctx context.Context, _ rt.NodeID, c *command) (*response, error) { return m.serveCommand(ctx, c) }
 	rpc.Handle(m.n.Endpoint, methodStep, step)
 	rpc.Handle(m.n.Endpoint, methodStepLarge, step)
 	rpc.Handle(m.n.Endpoint, methodDo, do)
 	rpc.Handle(m.n.Endpoint, methodDoLarge, do)
 }
 
-// serve answers a request if this member leads.
-func (m *member) serve(ctx context.Context, c *command) (*answer, error) {
-	f := rt.NewFuture[*answer](m.n.Env)
-	take := func() { m.read(c, f) }
-	if c.Verb.writes() {
+// serveCommand executes a command if this member is the leader, and responds with NotLeader otherwise.
+func (m *member) serveCommand(ctx context.Context, c *command) (*response, error) {
+	f := rt.NewFuture[*response](m.n.Env)
+	take := func() { m.startRead(c, f) }
+	if c.Verb.isWrite() {
 		data, err := codec.Marshal(c)
 		if err != nil {
 			return nil, err
@@ -79,7 +81,7 @@ func (m *member) serve(ctx context.Context, c *command) (*answer, error) {
 	}
 	err := m.inbox.Put(ctx, func() {
 		if m.raw.BasicStatus().RaftState != raft.StateLeader {
-			f.Set(&answer{Refused: true}, nil)
+			f.Set(&response{NotLeader: true}, nil)
 			return
 		}
 		take()
@@ -90,55 +92,56 @@ func (m *member) serve(ctx context.Context, c *command) (*answer, error) {
 	return f.Get(ctx)
 }
 
-// propose appends a write to the log. If the same request already waits here, its answer was lost, and the
-// new attempt replaces it.
-func (m *member) propose(id uint64, data []byte, f *rt.Future[*answer]) {
-	m.settle(id, &answer{Refused: true})
-	m.asked[id] = f
+// propose appends a write to the log. If the same request is already pending, its response can no longer be
+// delivered, and the new attempt replaces it.
+func (m *member) propose(id uint64, data []byte, f *rt.Future[*response]) {
+	m.respondTo(id, &response{NotLeader: true})
+	m.pending[id] = f
 	if err := m.raw.Propose(data); err != nil {
-		m.settle(id, &answer{Refused: true})
+		m.respondTo(id, &response{NotLeader: true})
 	}
 }
 
-// read asks for a read index: the log up to it contains every write that was acknowledged before.
-func (m *member) read(c *command, f *rt.Future[*answer]) {
-	m.reader++
-	id := m.reader<<1 | 1 // ids of requests are even
-	m.asked[id], m.reads[id] = f, c
+// startRead requests a read index. The log up to that index contains every write acknowledged before the read
+// began.
+func (m *member) startRead(c *command, f *rt.Future[*response]) {
+	m.lastReadID++
+	id := m.lastReadID<<1 | 1 // read IDs are odd, and client request IDs are even
+	m.pending[id], m.reads[id] = f, c
 	m.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, id))
 }
 
-// store is the client's view of a member.
+// store implements site.Store and Locker on top of a member.
 type store struct{ m *member }
 
-// try is a running attempt at a request to a leader.
-type try struct{ cancel context.CancelFunc }
+// attempt is a request in flight to the leader.
+type attempt struct{ cancel context.CancelFunc }
 
-// do sends a request to the leader, and again to the next one if the leader changes meanwhile.
-func (s *store) do(ctx context.Context, c command) (*answer, error) {
+// submitCommand sends a command to the leader, and resends it to the new leader if leadership changes.
+func (s *store) submitCommand(ctx context.Context, c command) (*response, error) {
 	m := s.m
 	c.ID = m.n.Env.Rand("request").Uint64() &^ 1
 	for {
 		if m.lead != 0 {
-			a, err := m.ask(ctx, &c)
-			if err == nil && !a.Refused {
+			a, err := m.callLeader(ctx, &c)
+			if err == nil && !a.NotLeader {
 				return a, nil
 			}
 		}
-		if err := m.n.Env.Sleep(ctx, askAgain); err != nil {
+		if err := m.n.Env.Sleep(ctx, retryInterval); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// ask sends one request to the current leader, and cancels it when the leader changes.
-func (m *member) ask(ctx context.Context, c *command) (*answer, error) {
+// callLeader sends one request to the current leader, and cancels it when the leader changes.
+func (m *member) callLeader(ctx context.Context, c *command) (*response, error) {
 	ctx, cancel := m.n.Env.WithCancel(ctx)
 	defer cancel()
-	t := &try{cancel}
-	m.tries = append(m.tries, t)
-	defer func() { m.tries = slices.DeleteFunc(m.tries, func(x *try) bool { return x == t }) }()
-	return doBy(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
+	t := &attempt{cancel}
+	m.attempts = append(m.attempts, t)
+	defer func() { m.attempts = slices.DeleteFunc(m.attempts, func(x *attempt) bool { return x == t }) }()
+	return commandMethodFor(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
 }
 
 // Buckets implements site.Store.
@@ -146,7 +149,7 @@ func (s *store) Buckets(ctx context.Context) ([]byte, error) { return s.Get(ctx,
 
 // List implements site.Store.
 func (s *store) List(ctx context.Context) ([]string, error) {
-	a, err := s.do(ctx, command{Verb: list})
+	a, err := s.submitCommand(ctx, command{Verb: list})
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +158,7 @@ func (s *store) List(ctx context.Context) ([]string, error) {
 
 // Get implements site.Store.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
-	a, err := s.do(ctx, command{Verb: get, Key: key})
+	a, err := s.submitCommand(ctx, command{Verb: get, Key: key})
 	switch {
 	case err != nil:
 		return nil, err
@@ -167,12 +170,12 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 
 // Put implements site.Store.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
-	_, err := s.do(ctx, command{Verb: put, Key: key, Value: value})
+	_, err := s.submitCommand(ctx, command{Verb: put, Key: key, Value: value})
 	return err
 }
 
 // Remove implements site.Store.
 func (s *store) Remove(ctx context.Context, key string) error {
-	_, err := s.do(ctx, command{Verb: remove, Key: key})
+	_, err := s.submitCommand(ctx, command{Verb: remove, Key: key})
 	return err
 }

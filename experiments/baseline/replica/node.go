@@ -14,99 +14,101 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// Node is a replica, and also a coordinator of all replicas.
+// Node acts both as a replica and as a coordinator for requests to all replicas.
 type Node struct {
 	*site.Node
-	shelf *shelf
+	storage *storage
 }
 
-// head is a replica's answer about a key.
-type head struct {
+// headResponse is a replica's current row for a key, with the value if it is small.
+type headResponse struct {
 	Row   Row    `cbor:"1,keyasint"`
 	Value []byte `cbor:"2,keyasint,omitempty"` // nil if the value is large, or not stored here
 }
 
-type keyed struct {
+type keyRequest struct {
 	Key string `cbor:"1,keyasint"`
 }
 
-type value struct {
+type valueResponse struct {
 	Held  bool   `cbor:"1,keyasint,omitempty"`
 	Bytes []byte `cbor:"2,keyasint,omitempty"`
 }
 
-type rows struct {
+type rowsResponse struct {
 	Rows []Row `cbor:"1,keyasint"`
 }
 
-type nothing struct{}
+type empty struct{}
 
 var (
-	methodHead       = rpc.NewMethod[keyed, head]("replica.head", rpc.Meta)
-	methodValue      = rpc.NewMethod[valueOf, value]("replica.value", rpc.Bulk)
-	methodStore      = rpc.NewMethod[Store, nothing]("replica.store", rpc.Meta)
-	methodStoreLarge = rpc.NewMethod[Store, nothing]("replica.store-large", rpc.Bulk)
-	methodRows       = rpc.NewMethod[nothing, rows]("replica.rows", rpc.Meta)
+	methodHead       = rpc.NewMethod[keyRequest, headResponse]("replica.head", rpc.Meta)
+	methodValue      = rpc.NewMethod[valueID, valueResponse]("replica.value", rpc.Bulk)
+	methodStore      = rpc.NewMethod[Store, empty]("replica.store", rpc.Meta)
+	methodStoreLarge = rpc.NewMethod[Store, empty]("replica.store-large", rpc.Bulk)
+	methodRows       = rpc.NewMethod[empty, rowsResponse]("replica.rows", rpc.Meta)
 )
 
 // New creates the node and registers the handlers of its replica.
 func New(n *site.Node) *Node {
-	x := &Node{Node: n, shelf: shelfOf(n)}
+	x := &Node{Node: n, storage: loadStorage(n)}
 	ep := n.Endpoint
-	store := func(_ context.Context, _ rt.NodeID, r *Store) (*nothing, error) {
-		x.shelf.store(r)
-		return &nothing{}, nil
+	store := func(_ context.Context, _ rt.NodeID, r *Store) (*empty, error) {
+		x.storage.applyStore(r)
+		return &empty{}, nil
 	}
 	rpc.Handle(ep, methodStore, store)
 	rpc.Handle(ep, methodStoreLarge, store)
-	rpc.Handle(ep, methodHead, func(_ context.Context, _ rt.NodeID, r *keyed) (*head, error) {
-		h := &head{Row: x.Held(r.Key)}
+	rpc.Handle(ep, methodHead, func(_ context.Context, _ rt.NodeID, r *keyRequest) (*headResponse, error) {
+		h := &headResponse{Row: x.LocalRow(r.Key)}
 		if h.Row.Bytes <= inlineMax {
-			h.Value = x.shelf.values[valueOf{r.Key, h.Row.Version}]
+			h.Value = x.storage.values[valueID{r.Key, h.Row.Version}]
 		}
 		return h, nil
 	})
-	rpc.Handle(ep, methodValue, func(_ context.Context, _ rt.NodeID, r *valueOf) (*value, error) {
-		bytes, ok := x.shelf.values[*r]
-		return &value{Held: ok, Bytes: bytes}, nil
+	rpc.Handle(ep, methodValue, func(_ context.Context, _ rt.NodeID, r *valueID) (*valueResponse, error) {
+		bytes, ok := x.storage.values[*r]
+		return &valueResponse{Held: ok, Bytes: bytes}, nil
 	})
-	rpc.Handle(ep, methodRows, func(context.Context, rt.NodeID, *nothing) (*rows, error) {
-		list := &rows{}
-		for _, key := range slices.Sorted(maps.Keys(x.shelf.rows)) {
-			list.Rows = append(list.Rows, x.shelf.rows[key])
+	rpc.Handle(ep, methodRows, func(context.Context, rt.NodeID, *empty) (*rowsResponse, error) {
+		list := &rowsResponse{}
+		for _, key := range slices.Sorted(maps.Keys(x.storage.rows)) {
+			list.Rows = append(list.Rows, x.storage.rows[key])
 		}
 		return list, nil
 	})
 	return x
 }
 
-// Held returns the row in the node's own replica.
-func (x *Node) Held(key string) Row { return x.shelf.rows[key] }
+// LocalRow returns the row that the local replica stores for key.
+func (x *Node) LocalRow(key string) Row { return x.storage.rows[key] }
 
-// Next returns a version with a higher counter than the given one. No other writer uses it.
-func (x *Node) Next(counter uint64) Version {
+// NextVersion returns a unique version whose counter is higher than the given one.
+func (x *Node) NextVersion(counter uint64) Version {
 	return Version{Counter: counter + 1, Writer: x.Env.Rand("versions").Uint64()}
 }
 
-// callMax bounds one call to a replica.
-const callMax = time.Minute
+// callTimeout is the timeout of one call to a replica.
+const callTimeout = time.Minute
 
 // ErrQuorum means that too few replicas answered.
 var ErrQuorum = errors.New("no quorum")
 
-// Ask calls every member and returns the first need successful answers. Outstanding calls go on if keep is
-// set, and are cancelled otherwise. Calls that change a replica must go on. Errors: ErrQuorum with its
-// causes, as soon as need answers are impossible; those of the context.
-func Ask[R any](ctx context.Context, n *site.Node, need int, keep bool,
+// CallQuorum calls every member and returns the first need successful replies. If detach is set, the
+// remaining calls continue in the background, as calls that modify a replica must; otherwise they are
+// cancelled.
+//
+// Errors: ErrQuorum, wrapping its causes, as soon as need replies are impossible; the context's error.
+func CallQuorum[R any](ctx context.Context, n *site.Node, need int, detach bool,
 	call func(ctx context.Context, to rt.NodeID) (R, error)) ([]quorum.Reply[R], error) {
-	round := quorum.Start(n.Engine, n.Members, 0, callMax, call)
-	if keep {
+	round := quorum.Start(n.Engine, n.Members, 0, callTimeout, call)
+	if detach {
 		defer round.Detach(0)
 	} else {
 		defer round.Close()
 	}
 	var good []quorum.Reply[R]
-	var faults []error
+	var errs []error
 	for len(good) < need {
 		reply, err := round.Next(ctx, 0)
 		switch {
@@ -116,21 +118,22 @@ func Ask[R any](ctx context.Context, n *site.Node, need int, keep bool,
 			good = append(good, reply)
 			continue
 		}
-		if faults = append(faults, reply.Err); len(faults) > len(n.Members)-need {
+		if errs = append(errs, reply.Err); len(errs) > len(n.Members)-need {
 			return nil, fmt.Errorf("%w: %d of %d answers needed: %w", ErrQuorum, need, len(n.Members),
-				errors.Join(faults...))
+				errors.Join(errs...))
 		}
 	}
 	return good, nil
 }
 
-// Store stores r at a majority, and at the others in the background.
+// Store sends r to all replicas and returns once a majority has acknowledged it. The other calls continue in
+// the background.
 func (x *Node) Store(ctx context.Context, r Store) error {
 	method := methodStore
 	if len(r.Value) > inlineMax {
 		method = methodStoreLarge
 	}
-	_, err := Ask(ctx, x.Node, x.Majority(), true, func(ctx context.Context, to rt.NodeID) (*nothing, error) {
+	_, err := CallQuorum(ctx, x.Node, x.Majority(), true, func(ctx context.Context, to rt.NodeID) (*empty, error) {
 		return method.Call(ctx, x.Endpoint, to, &r)
 	})
 	return err
@@ -138,29 +141,29 @@ func (x *Node) Store(ctx context.Context, r Store) error {
 
 // Head returns the newest row of a key at a majority.
 func (x *Node) Head(ctx context.Context, key string) (Row, error) {
-	f, err := x.find(ctx, key)
+	f, err := x.readQuorum(ctx, key)
 	return f.row, err
 }
 
-// found is the result of a read at a majority.
-type found struct {
-	row   Row
-	value []byte
-	held  bool // a majority has the row
+// quorumRead is the result of reading a key from a majority.
+type quorumRead struct {
+	row        Row
+	value      []byte
+	onMajority bool // a majority has the row
 }
 
-func (x *Node) find(ctx context.Context, key string) (found, error) {
+func (x *Node) readQuorum(ctx context.Context, key string) (quorumRead, error) {
 	need := x.Majority()
-	heads, err := Ask(ctx, x.Node, need, false, func(ctx context.Context, to rt.NodeID) (*head, error) {
-		return methodHead.Call(ctx, x.Endpoint, to, &keyed{key})
+	heads, err := CallQuorum(ctx, x.Node, need, false, func(ctx context.Context, to rt.NodeID) (*headResponse, error) {
+		return methodHead.Call(ctx, x.Endpoint, to, &keyRequest{key})
 	})
 	if err != nil {
-		return found{}, err
+		return quorumRead{}, err
 	}
-	best := found{held: true}
+	best := quorumRead{onMajority: true}
 	for i, h := range heads {
 		order := h.Value.Row.Version.Compare(best.row.Version)
-		best.held = best.held && (i == 0 || order == 0)
+		best.onMajority = best.onMajority && (i == 0 || order == 0)
 		if order > 0 {
 			best.row, best.value = h.Value.Row, nil
 		}
@@ -171,25 +174,27 @@ func (x *Node) find(ctx context.Context, key string) (found, error) {
 	return best, nil
 }
 
-// errGone is returned by fetch for a value that no replica has any more.
-var errGone = errors.New("the value has been replaced")
+// errReplaced is returned by fetchValue when all replicas have discarded the value for a newer one.
+var errReplaced = errors.New("the value has been replaced")
 
-// Get reads a key. It takes one round, and another one unless a majority already has the row. A large value
-// comes from the node's own replica, or from the first other one that has it. Errors: site.ErrAbsent; as Ask.
+// Get reads a key in one round, plus a write-back round unless a majority already has the row. A large value
+// is fetched from the local replica, or else from the first other replica that has it.
+//
+// Errors: site.ErrAbsent; the errors of CallQuorum.
 func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 	for {
-		f, err := x.find(ctx, key)
+		f, err := x.readQuorum(ctx, key)
 		if err != nil {
 			return nil, err
 		}
 		if f.row.Live && f.value == nil {
-			if f.value, err = x.fetch(ctx, f.row); errors.Is(err, errGone) {
+			if f.value, err = x.fetchValue(ctx, f.row); errors.Is(err, errReplaced) {
 				continue
 			} else if err != nil {
 				return nil, err
 			}
 		}
-		if !f.held {
+		if !f.onMajority {
 			if err := x.Store(ctx, Store{Row: f.row, Value: f.value, Commit: true}); err != nil {
 				return nil, err
 			}
@@ -201,17 +206,17 @@ func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 	}
 }
 
-// fetch returns the value of a row.
-func (x *Node) fetch(ctx context.Context, row Row) ([]byte, error) {
-	name := valueOf{row.Key, row.Version}
+// fetchValue retrieves the value of a row, trying the local replica first.
+func (x *Node) fetchValue(ctx context.Context, row Row) ([]byte, error) {
+	name := valueID{row.Key, row.Version}
 	self := x.Self()
 	order := slices.Concat([]rt.NodeID{x.Members[self]}, x.Members[:self], x.Members[self+1:])
-	round := quorum.Start(x.Engine, order, 1, callMax,
-		func(ctx context.Context, to rt.NodeID) (*value, error) {
+	round := quorum.Start(x.Engine, order, 1, callTimeout,
+		func(ctx context.Context, to rt.NodeID) (*valueResponse, error) {
 			return methodValue.Call(ctx, x.Endpoint, to, &name)
 		})
 	defer round.Close()
-	failed := error(errGone)
+	failed := error(errReplaced)
 	for {
 		reply, err := round.Next(ctx, 0)
 		switch {
@@ -224,7 +229,7 @@ func (x *Node) fetch(ctx context.Context, row Row) ([]byte, error) {
 		case reply.Value.Held:
 			return reply.Value.Bytes, nil
 		}
-		round.More()
+		round.CallNext()
 	}
 }
 
@@ -233,9 +238,9 @@ func (x *Node) Buckets(ctx context.Context) ([]byte, error) { return x.Get(ctx, 
 
 // List implements site.Store, in one round.
 func (x *Node) List(ctx context.Context) ([]string, error) {
-	lists, err := Ask(ctx, x.Node, x.Majority(), false,
-		func(ctx context.Context, to rt.NodeID) (*rows, error) {
-			return methodRows.Call(ctx, x.Endpoint, to, &nothing{})
+	lists, err := CallQuorum(ctx, x.Node, x.Majority(), false,
+		func(ctx context.Context, to rt.NodeID) (*rowsResponse, error) {
+			return methodRows.Call(ctx, x.Endpoint, to, &empty{})
 		})
 	if err != nil {
 		return nil, err

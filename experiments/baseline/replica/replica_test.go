@@ -17,30 +17,31 @@ import (
 type writer struct{ *Node }
 
 func (s *writer) Put(ctx context.Context, key string, value []byte) error {
-	row := Row{Key: key, Version: s.Next(s.Held(key).Version.Counter), Live: true, Bytes: len(value)}
+	row := Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter), Live: true, Bytes: len(value)}
 	return s.Store(ctx, Store{Row: row, Value: value, Commit: true})
 }
 
 func (s *writer) Remove(ctx context.Context, key string) error {
-	return s.Store(ctx, Store{Row: Row{Key: key, Version: s.Next(s.Held(key).Version.Counter)}, Commit: true})
+	return s.Store(ctx, Store{Row: Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter)},
+		Commit: true})
 }
 
 func open(n *site.Node) (site.Store, error) { return &writer{New(n)}, nil }
 
-// A write has reached one replica only. A first reader asks that replica and returns the write. A later
-// reader, who asks the two others, must return it too.
+// A write has reached only one replica, and a first reader returns it from there. A later reader that
+// contacts the other two replicas must return it too.
 func TestWriteBack(t *testing.T) {
 	for _, mutant := range sched.Variants("replica/no write-back") {
 		history := halfWritten(t, mutant)
-		if bad := linear.Judge(history) != nil; bad != (mutant != "") {
+		if bad := linear.CheckHistory(history) != nil; bad != (mutant != "") {
 			t.Errorf("mutant %q: linearizable: %v:\n%+v", mutant, !bad, history)
 		}
 	}
 }
 
 func halfWritten(t *testing.T, mutant string) []linear.Op {
-	w := basetest.Start(t, open, mutant)
-	zone := func(i int) string { return w.Sites[i].Zone }
+	w := basetest.StartWorld(t, open, mutant)
+	zone := func(i int) string { return w.Hosts[i].Zone }
 	var log linear.Log
 	read := func(at int) linear.Op {
 		return log.Request(w, at, site.Deadline, linear.Op{Client: at, Kind: linear.Get, Key: "k"})
@@ -89,11 +90,11 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// A shelf keeps the newest row in whatever order rows arrive, and only the values of that row and of
-// announced ones.
-func TestShelf(t *testing.T) {
+// A replica keeps the newest row regardless of arrival order, and retains only the values of that row and of
+// announced versions.
+func TestStorageKeepsNewestRow(t *testing.T) {
 	row := func(counter uint64) Row { return Row{Key: "k", Version: Version{Counter: counter}, Live: true} }
-	s := &shelf{rows: map[string]Row{}, values: map[valueOf][]byte{}, announced: map[valueOf]bool{}}
+	s := &storage{rows: map[string]Row{}, values: map[valueID][]byte{}, announced: map[valueID]bool{}}
 	for _, r := range []Store{
 		{Row: row(2), Announce: true},
 		{Row: row(2), Value: []byte("two")},
@@ -104,13 +105,13 @@ func TestShelf(t *testing.T) {
 		{Row: row(4), Value: []byte("four")},
 		{Row: row(3), Value: []byte("three"), Commit: true},
 	} {
-		s.store(&r)
+		s.applyStore(&r)
 	}
-	want := &shelf{rows: map[string]Row{"k": row(3)},
-		values: map[valueOf][]byte{
+	want := &storage{rows: map[string]Row{"k": row(3)},
+		values: map[valueID][]byte{
 			{"k", Version{Counter: 3}}: []byte("three"), {"k", Version{Counter: 4}}: []byte("four")},
-		announced: map[valueOf]bool{{"k", Version{Counter: 4}}: true}}
-	if d := cmp.Diff(want, s, cmp.AllowUnexported(shelf{}, valueOf{})); d != "" {
+		announced: map[valueID]bool{{"k", Version{Counter: 4}}: true}}
+	if d := cmp.Diff(want, s, cmp.AllowUnexported(storage{}, valueID{})); d != "" {
 		t.Errorf("shelf (-want +got):\n%s", d)
 	}
 }

@@ -17,53 +17,53 @@ func (v Version) Compare(o Version) int {
 	return cmp.Or(cmp.Compare(v.Counter, o.Counter), cmp.Compare(v.Writer, o.Writer))
 }
 
-// Row is what a replica stores about a key. The zero row belongs to a key that was never written.
+// Row is the metadata that a replica stores for a key. The zero Row represents a key that was never written.
 type Row struct {
 	Key     string  `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint"`
-	Live    bool    `cbor:"3,keyasint,omitempty"` // false: removed
+	Live    bool    `cbor:"3,keyasint,omitempty"` // false for a tombstone
 	Bytes   int     `cbor:"4,keyasint,omitempty"`
 }
 
 // inlineMax is the largest value, in bytes, that is sent together with its row.
 const inlineMax = 32 << 10
 
-// Store asks a replica to store something.
+// Store is a request to a replica to announce a version, store its value or commit its row.
 type Store struct {
 	Row Row `cbor:"1,keyasint"`
-	// Announce says that the row will follow. Commit makes the row the current one of its key, if it is
-	// newer.
+	// Announce registers a version whose row will be committed later. Commit makes the row current for its
+	// key, if it is newer than the stored row.
 	Announce bool `cbor:"2,keyasint,omitempty"`
 	Commit   bool `cbor:"3,keyasint,omitempty"`
 	// Value is stored for the row's version, unless it is nil.
 	Value []byte `cbor:"4,keyasint,omitempty"`
 }
 
-// valueOf identifies a value.
-type valueOf struct {
+// valueID identifies a value by key and version.
+type valueID struct {
 	Key     string  `cbor:"1,keyasint"`
 	Version Version `cbor:"2,keyasint"`
 }
 
-// shelf is the store of one replica.
-type shelf struct {
+// storage is the persistent state of one replica.
+type storage struct {
 	rows      map[string]Row
-	values    map[valueOf][]byte
-	announced map[valueOf]bool
+	values    map[valueID][]byte
+	announced map[valueID]bool
 }
 
-// shelfOf returns the shelf on a node's disk.
-func shelfOf(n *site.Node) *shelf {
+// loadStorage returns the storage on a node's disk, creating it on first use.
+func loadStorage(n *site.Node) *storage {
 	if n.Disk.Content == nil {
-		n.Disk.Content = &shelf{rows: map[string]Row{}, values: map[valueOf][]byte{},
-			announced: map[valueOf]bool{}}
+		n.Disk.Content = &storage{rows: map[string]Row{}, values: map[valueID][]byte{},
+			announced: map[valueID]bool{}}
 	}
-	return n.Disk.Content.(*shelf)
+	return n.Disk.Content.(*storage)
 }
 
-// store carries out a request. It drops the value of a row that has been replaced.
-func (s *shelf) store(r *Store) {
-	name, held := valueOf{r.Row.Key, r.Row.Version}, s.rows[r.Row.Key]
+// applyStore executes a Store request and discards the value of any row that has been replaced.
+func (s *storage) applyStore(r *Store) {
+	name, held := valueID{r.Row.Key, r.Row.Version}, s.rows[r.Row.Key]
 	newer := r.Row.Version.Compare(held.Version)
 	if newer < 0 {
 		delete(s.values, name)
@@ -77,7 +77,7 @@ func (s *shelf) store(r *Store) {
 		s.values[name] = r.Value
 	}
 	if r.Commit && newer > 0 {
-		delete(s.values, valueOf{held.Key, held.Version})
+		delete(s.values, valueID{held.Key, held.Version})
 		delete(s.announced, name)
 		s.rows[r.Row.Key] = r.Row
 	}

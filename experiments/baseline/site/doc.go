@@ -1,9 +1,9 @@
-// Package site is the simulated world of the baselines: three replicas, one in each site of a simulated
-// network. They talk over core/lib/rpc, and may crash and restart.
+// Package site provides the simulation in which the baseline stores run: three replicas, one in each zone of
+// a simulated network. The replicas communicate over core/lib/rpc, and may crash and restart.
 //
-// A baseline provides an [Open], which makes a [Store] from a [Node] before the node's endpoint starts. A
-// [World] runs the nodes. Clients reach the store of their own site through [World.On], so that latency is
-// only the communication between replicas.
+// A baseline supplies an [Open] function, which creates a [Store] from a [Node] before the node's endpoint
+// starts. A [World] runs the nodes. Clients call the store in their own zone through [World.RunOnNode], so
+// the measured latency consists only of communication between replicas.
 //
-// Disks and processors take no time here, in favour of the baselines.
+// Disk I/O and computation take no simulated time, which favours the baselines.
 package site

@@ -11,33 +11,34 @@ import (
 	"granary/sim/sched"
 )
 
-// BucketsKey is the key of a store's list of buckets. Listings leave it out.
+// BucketsKey is the key under which a store keeps its bucket list. It is excluded from listings.
 const BucketsKey = "\x00buckets"
 
 // ErrAbsent is returned by Get for a key that does not exist.
 var ErrAbsent = errors.New("no such key")
 
-// Store is the interface of every baseline: one bucket, and the list of buckets. Its methods are called by
-// tasks of the node, and end with their context. After an error other than ErrAbsent, a write may take
-// effect, now or later.
+// Store is the interface that every baseline implements: a single bucket, plus the bucket list. Its methods
+// must be called from tasks of the node, and return when their context ends. After any error other than
+// ErrAbsent, a write may still take effect, immediately or later.
 type Store interface {
 	Buckets(ctx context.Context) ([]byte, error)
 	List(ctx context.Context) ([]string, error) // sorted
 	Get(ctx context.Context, key string) ([]byte, error)
 	Put(ctx context.Context, key string, value []byte) error // value must not change afterwards
-	Remove(ctx context.Context, key string) error            // absent keys may be removed
+	Remove(ctx context.Context, key string) error            // removing an absent key is not an error
 }
 
-// Open makes the store of a node, in a task of the node: it registers handlers and starts background tasks.
+// Open creates the store of a node, registering its RPC handlers and starting its background tasks. It runs
+// in a task of the node.
 type Open func(n *Node) (Store, error)
 
-// Node is one incarnation of a site's node.
+// Node is one incarnation of a zone's node, from boot to crash.
 type Node struct {
 	Name     string
 	Env      *sched.Env
 	Endpoint *rpc.Endpoint
 	Engine   *quorum.Engine
-	Members  []rt.NodeID // the nodes of all sites, including this one, in the order of the sites
+	Members  []rt.NodeID // the nodes of all zones, including this one, in zone order
 	Disk     *Disk
 	group    *rt.Group
 }
@@ -56,12 +57,12 @@ func (n *Node) Self() int {
 // Go starts a task of the node.
 func (n *Node) Go(name string, f func(ctx context.Context) error) { n.group.Go(name, f) }
 
-// Majority is the size of a quorum.
+// Majority returns the number of nodes in a quorum.
 func (n *Node) Majority() int { return len(n.Members)/2 + 1 }
 
-// Disk is the state that survives a crash of the node: every change, since a change takes no time. The store
-// defines its content; it is nil at first.
+// Disk is the state that survives a node crash. Writes are instantaneous, so no change is ever lost. Content
+// is defined by the store and is initially nil.
 type Disk struct{ Content any }
 
-// Deadline bounds a request, also one of a granary client.
+// Deadline is the client request timeout, for the baselines and for granary alike.
 const Deadline = 10 * time.Second

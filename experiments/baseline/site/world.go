@@ -16,27 +16,27 @@ import (
 	"granary/sim/sched"
 )
 
-// World is a network in which the first machine of every site runs a node of a baseline.
+// World is a simulated network in which the first machine of every zone runs a baseline node.
 type World struct {
 	Sched *sched.Sched
 	Net   *net.Net
 	// Env is the environment of clients and of the fault injector.
 	Env   *sched.Env
-	Sites []*Site
+	Hosts []*Host
 	open  Open
 }
 
-// Site is the place of one node.
-type Site struct {
+// Host is the machine that runs a zone's node. It persists across crashes.
+type Host struct {
 	Name, Zone string
 	Disk       Disk
 	id         rpc.Identity
 	addr       string
-	env        *sched.Env // of the current or last incarnation
+	env        *sched.Env // environment of the current or most recent incarnation
 	store      Store      // nil while the node is down
 }
 
-// New starts a node in every site of the topology. The caller must stop the world's Sched.
+// New starts a node in every zone of the topology. The caller must stop the returned World's Sched.
 func New(o sched.Options, t netsim.Topology, open Open) (*World, error) {
 	s := sched.New(o)
 	model, err := netsim.NewModel(t)
@@ -52,24 +52,24 @@ func New(o sched.Options, t netsim.Topology, open Open) (*World, error) {
 	for _, n := range t.Nodes {
 		if !zones[n.Zone] {
 			zones[n.Zone] = true
-			x := &Site{Name: n.Name, Zone: n.Zone, addr: n.Addr()}
+			x := &Host{Name: n.Name, Zone: n.Zone, addr: n.Addr()}
 			binary.BigEndian.PutUint64(x.id.Seed[:], uint64(len(zones)))
-			w.Sites = append(w.Sites, x)
+			w.Hosts = append(w.Hosts, x)
 		}
 	}
-	for i := range w.Sites {
+	for i := range w.Hosts {
 		w.Boot(i)
 	}
 	return w, w.Sched.Run(0)
 }
 
-// Boot starts the node of a site that is down.
+// Boot starts the node in zone i, which must be down.
 func (w *World) Boot(i int) {
-	x := w.Sites[i]
+	x := w.Hosts[i]
 	env := w.Sched.NewEnv(net.PeerOf(x.id), x.Name)
 	x.env = env
 	env.Go("boot", func() {
-		store, err := w.start(x, env)
+		store, err := w.startNode(x, env)
 		if err != nil {
 			w.Sched.Fail(fmt.Errorf("start of %s: %w", x.Name, err))
 			return
@@ -78,7 +78,7 @@ func (w *World) Boot(i int) {
 	})
 }
 
-func (w *World) start(x *Site, env *sched.Env) (Store, error) {
+func (w *World) startNode(x *Host, env *sched.Env) (Store, error) {
 	transport, err := w.Net.NewTransport(env, x.Name, x.id)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (w *World) start(x *Site, env *sched.Env) (Store, error) {
 	n := &Node{Name: x.Name, Env: env, Disk: &x.Disk, group: rt.NewGroup(env, env.Background())}
 	n.Engine = quorum.New(env, n.group)
 	routes := map[rt.NodeID]rpc.Route{}
-	for _, y := range w.Sites {
+	for _, y := range w.Hosts {
 		id := net.PeerOf(y.id)
 		n.Members = append(n.Members, id)
 		routes[id] = rpc.Route{Addr: y.addr}
@@ -103,65 +103,66 @@ func (w *World) start(x *Site, env *sched.Env) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	rpc.Handle(n.Endpoint, methodGreet, func(context.Context, rt.NodeID, *nothing) (*nothing, error) {
-		return &nothing{}, nil
+	rpc.Handle(n.Endpoint, methodGreet, func(context.Context, rt.NodeID, *empty) (*empty, error) {
+		return &empty{}, nil
 	})
 	n.Endpoint.Start()
 	for _, id := range n.Members {
-		n.Go("greet", func(ctx context.Context) error { return n.greet(ctx, id) })
+		n.Go("greet", func(ctx context.Context) error { return n.keepAlive(ctx, id) })
 	}
 	return store, nil
 }
 
-type nothing struct{}
+type empty struct{}
 
-var methodGreet = rpc.NewMethod[nothing, nothing]("site.greet", rpc.Meta)
+var methodGreet = rpc.NewMethod[empty, empty]("site.greet", rpc.Meta)
 
-// greet calls a member every second, so that a connection to it is already open when it is needed.
-func (n *Node) greet(ctx context.Context, to rt.NodeID) error {
+// keepAlive calls a member every second, so that a connection to it is already open when a request needs it.
+func (n *Node) keepAlive(ctx context.Context, to rt.NodeID) error {
 	for {
 		// An unreachable member is called again a second later.
-		_, _ = methodGreet.Call(ctx, n.Endpoint, to, &nothing{})
+		_, _ = methodGreet.Call(ctx, n.Endpoint, to, &empty{})
 		if err := n.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
 }
 
-// Crash ends the node of a site at once.
+// Crash kills the node in zone i immediately.
 func (w *World) Crash(i int) {
-	w.Sites[i].store = nil
-	w.Sites[i].env.Kill()
+	w.Hosts[i].store = nil
+	w.Hosts[i].env.Kill()
 }
 
-// Down reports whether a site has no node that serves.
-func (w *World) Down(i int) bool { return w.Sites[i].store == nil }
+// IsDown reports whether the node in zone i is not serving requests.
+func (w *World) IsDown(i int) bool { return w.Hosts[i].store == nil }
 
-// ErrDown is returned by On for a site without a node.
+// ErrDown is returned by RunOnNode when the zone's node is down.
 var ErrDown = errors.New("the site's node is down")
 
-// On runs f at the node of a site, as a client that waits for limit at most. Errors: ErrDown;
-// context.DeadlineExceeded, also when the node crashes meanwhile; those of f.
-func (w *World) On(i int, limit time.Duration, f func(ctx context.Context, s Store) error) error {
-	x := w.Sites[i]
+// RunOnNode runs f on the node in zone i, on behalf of a client that waits up to timeout.
+//
+// Errors: ErrDown; context.DeadlineExceeded, also if the node crashes during the call; the error of f.
+func (w *World) RunOnNode(i int, timeout time.Duration, f func(ctx context.Context, s Store) error) error {
+	x := w.Hosts[i]
 	if x.store == nil {
 		return ErrDown
 	}
 	store, env := x.store, x.env
 	answer := rt.NewFuture[struct{}](w.Env)
 	env.Go("request", func() {
-		ctx, cancel := env.WithTimeout(env.Background(), limit)
+		ctx, cancel := env.WithTimeout(env.Background(), timeout)
 		defer cancel()
 		answer.Set(struct{}{}, f(ctx, store))
 	})
-	ctx, cancel := w.Env.WithTimeout(w.Env.Background(), limit)
+	ctx, cancel := w.Env.WithTimeout(w.Env.Background(), timeout)
 	defer cancel()
 	_, err := answer.Get(ctx)
 	return err
 }
 
-// Do runs f as a task outside the nodes, and the world until f has returned, for at most limit of virtual
-// time.
+// Do runs f as a task outside the nodes, and advances the simulation until f returns or limit of virtual time
+// has passed.
 func (w *World) Do(limit time.Duration, f func(ctx context.Context) error) error {
 	done := false
 	var result error

@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// loads are the least and the greatest load average of the machine, over a minute, while it was measured.
-type loads struct{ least, most float64 }
+// loadRange is the range of the machine's one-minute load average during the measurements.
+type loadRange struct{ min, max float64 }
 
-// look takes in the load of this moment.
-func (l *loads) look() error {
+// sampleLoad reads the current load average and extends the range to include it.
+func (l *loadRange) sampleLoad() error {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
 		return err
@@ -20,10 +20,10 @@ func (l *loads) look() error {
 	if _, err := fmt.Sscan(string(text), &now); err != nil {
 		return fmt.Errorf("/proc/loadavg: %w", err)
 	}
-	if l.most == 0 {
-		l.least = now
+	if l.max == 0 {
+		l.min = now
 	}
-	l.least, l.most = min(l.least, now), max(l.most, now)
+	l.min, l.max = min(l.min, now), max(l.max, now)
 	fmt.Printf("load average %.1f\n", now)
 	return nil
 }

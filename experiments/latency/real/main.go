@@ -1,11 +1,10 @@
 //go:build linux
 
-// Command real measures the latency of requests to real granary processes. They run on this machine, on a
-// network of namespaces (netsim/wan) that has three sites with round trips of 100 ms. It puts the rows into
-// the experiment's data, and the table into README.md beside it. It needs root.
+// Command real measures the request latency of real granary processes. They run on the local machine, in
+// network namespaces (netsim/wan) that emulate three zones with 100 ms round trips. The command adds its rows
+// to the experiment's data and updates the table in README.md. It must run as root.
 //
-// Nothing is left behind, however the command ends: the network and the nodes are child processes that end
-// with it.
+// The network and the nodes are child processes that exit with the command, however it ends.
 package main
 
 import (
@@ -25,22 +24,22 @@ import (
 	"granary/netsim/wan"
 )
 
-// run is the state of one run of the command.
+// run holds the options and results of one invocation.
 type run struct {
 	granary, wan string // paths of the binaries
-	count        int    // requests of each operation
-	restCount    int    // of each operation after a rest
-	bigCount     int    // of each operation on the largest objects
-	rest         time.Duration
-	attempts     int // at a measurement, if the network was not exact
+	count        int    // requests per operation
+	idleCount    int    // requests per operation in the measurements with idle periods
+	bigCount     int    // requests per operation on the largest objects
+	idle         time.Duration
+	attempts     int // maximum attempts per measurement when the network emulation is inaccurate
 	congestion   string
-	queue        time.Duration // longest wait for a link; packets that would wait longer are dropped
+	queue        time.Duration // maximum queueing delay of a link; packets that would wait longer are dropped
 	resyncSpeed  int           // MiB/s
 	only         string
 	keep         bool
 	rows         []s3lat.Row
-	inexact      []string // measurements that were left out
-	loads        loads
+	discarded    []string // names of measurements discarded because the emulation was inaccurate
+	loads        loadRange
 }
 
 func main() {
@@ -55,9 +54,9 @@ func realMain() (err error) {
 	flag.StringVar(&r.granary, "granary", "bin/granary", "path of the `binary`")
 	flag.StringVar(&r.wan, "wan", "bin/wan", "path of the `binary`")
 	flag.IntVar(&r.count, "n", 100, "requests of each operation")
-	flag.IntVar(&r.restCount, "rest-n", 5, "requests of each operation after a rest")
+	flag.IntVar(&r.idleCount, "rest-n", 5, "requests of each operation after a rest")
 	flag.IntVar(&r.bigCount, "big-n", 5, "requests of each operation on objects of 64 MiB")
-	flag.DurationVar(&r.rest, "rest", 10*time.Second, "before each of those")
+	flag.DurationVar(&r.idle, "rest", 10*time.Second, "before each of those")
 	flag.IntVar(&r.attempts, "attempts", 3, "attempts at a measurement, if the network is not exact")
 	flag.StringVar(&r.congestion, "congestion", "",
 		"TCP congestion control `name`, which a namespace must be allowed to choose: rows apart")
@@ -67,7 +66,7 @@ func realMain() (err error) {
 	flag.BoolVar(&r.keep, "keep", false, "keep data folders and logs")
 	out := flag.String("out", "experiments/latency", "the `folder` of the experiment; empty: only print")
 	flag.Parse()
-	if err := wan.Check(); err != nil {
+	if err := wan.CheckPrivileges(); err != nil {
 		return err
 	}
 	for _, path := range []*string{&r.granary, &r.wan} {
@@ -77,37 +76,37 @@ func realMain() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	err = r.all(ctx)
+	err = r.runScenarios(ctx)
 	fmt.Print(s3lat.Table(r.rows))
 	if *out != "" && len(r.rows) > 0 {
 		// Measurements that were complete before a failure are published.
-		err = errors.Join(err, r.publish(*out))
+		err = errors.Join(err, r.publishResults(*out))
 	}
-	if len(r.inexact) > 0 {
+	if len(r.discarded) > 0 {
 		err = errors.Join(err, fmt.Errorf("left out, for the network was not exact because the machine is "+
-			"too busy: %s", strings.Join(r.inexact, "; ")))
+			"too busy: %s", strings.Join(r.discarded, "; ")))
 	}
 	return err
 }
 
-// all plays every selected scene.
-func (r *run) all(ctx context.Context) error {
-	for _, s := range scenes(r) {
-		s.measures = slices.DeleteFunc(s.measures, func(m measure) bool {
-			return !strings.Contains(s.named(m), r.only)
+// runScenarios runs every scenario that has a measurement selected by -only.
+func (r *run) runScenarios(ctx context.Context) error {
+	for _, s := range allScenarios(r) {
+		s.measurements = slices.DeleteFunc(s.measurements, func(m measurement) bool {
+			return !strings.Contains(s.measurementName(m), r.only)
 		})
-		if len(s.measures) == 0 {
+		if len(s.measurements) == 0 {
 			continue
 		}
-		if err := r.play(ctx, s); err != nil {
+		if err := r.runScenario(ctx, s); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
 	return nil
 }
 
-// play starts the network and the cluster of a scene, measures, and stops both.
-func (r *run) play(ctx context.Context, s scene) (err error) {
+// runScenario starts the network and cluster of a scenario, runs its measurements, and stops both.
+func (r *run) runScenario(ctx context.Context, s scenario) (err error) {
 	folder, err := os.MkdirTemp("", "granary-latency-")
 	if err != nil {
 		return err
@@ -119,16 +118,16 @@ func (r *run) play(ctx context.Context, s scene) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(folder))
 	}()
-	w, err := r.build(ctx, s, folder)
+	w, err := r.startWorld(ctx, s, folder)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	for _, m := range s.measures {
+	for _, m := range s.measurements {
 		if s.resync {
-			err = r.duringResync(ctx, w, m, func() error { return r.measure(ctx, w, m) })
+			err = r.duringResync(ctx, w, m, func() error { return r.measureWithRetries(ctx, w, m) })
 		} else {
-			err = r.measure(ctx, w, m)
+			err = r.measureWithRetries(ctx, w, m)
 		}
 		if err != nil {
 			return err

@@ -15,14 +15,15 @@ import (
 	"granary/bench/s3lat"
 )
 
-// The table of README.md lies between these lines.
+// These markers enclose the generated table in README.md.
 const (
 	tableBegins = "<!-- latency-real writes from here -->\n"
 	tableEnds   = "<!-- to here -->\n"
 )
 
-// publish puts the rows into the experiment's data, and the table of all real rows there into README.md.
-func (r *run) publish(folder string) error {
+// publishResults merges the rows into the experiment's data.csv, and regenerates the table in README.md from
+// all real-process rows in that file.
+func (r *run) publishResults(folder string) error {
 	data, readme := filepath.Join(folder, "data.csv"), filepath.Join(folder, "real", "README.md")
 	if err := s3lat.UpdateCSV(data, r.rows, nil); err != nil {
 		return err
@@ -44,15 +45,15 @@ func (r *run) publish(folder string) error {
 	if err != nil {
 		return err
 	}
-	fresh, err := between(string(text), report(append(rows, simulated...), r.loads))
+	fresh, err := replaceTable(string(text), formatReport(append(rows, simulated...), r.loads))
 	if err != nil {
 		return fmt.Errorf("%s: %w", readme, err)
 	}
 	return os.WriteFile(readme, []byte(fresh), 0o644)
 }
 
-// between returns text with the lines between the marks replaced.
-func between(text, table string) (string, error) {
+// replaceTable returns text with the lines between the table markers replaced by table.
+func replaceTable(text, table string) (string, error) {
 	head, rest, found := strings.Cut(text, tableBegins)
 	_, tail, ended := strings.Cut(rest, tableEnds)
 	if !found || !ended {
@@ -62,7 +63,7 @@ func between(text, table string) (string, error) {
 	return head + tableBegins + table + tableEnds + tail, nil
 }
 
-// simulatedLarge returns the simulator's rows of the largest objects, which are in a file of their own.
+// simulatedLarge reads the simulator's results for the largest objects, which are stored in a separate file.
 func simulatedLarge(name string) ([]s3lat.Row, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -75,7 +76,7 @@ func simulatedLarge(name string) ([]s3lat.Row, error) {
 	operations := map[string]s3lat.Operation{"GET": s3lat.GetObject, "PUT": s3lat.PutObject}
 	var rows []s3lat.Row
 	for _, l := range lines {
-		if l[0] != "100" { // ms of round trip
+		if l[0] != "100" { // round-trip time in ms
 			continue
 		}
 		rate, err := strconv.ParseFloat(l[4], 64)
@@ -83,7 +84,7 @@ func simulatedLarge(name string) ([]s3lat.Row, error) {
 			return nil, fmt.Errorf("%s: mean rate %q: %w", name, l[4], err)
 		}
 		rows = append(rows, s3lat.Row{Mean: time.Duration(large * 8 / rate * float64(time.Microsecond)),
-			Bar: s3lat.Bar{World: s3lat.Simulated, System: "granary", Topology: "200mbit", Size: large,
+			RowKey: s3lat.RowKey{World: s3lat.Simulated, System: "granary", Topology: "200mbit", Size: large,
 				Operation: operations[l[1]]}})
 	}
 	if len(rows) != len(operations) {
@@ -92,41 +93,42 @@ func simulatedLarge(name string) ([]s3lat.Row, error) {
 	return rows, nil
 }
 
-// aim is the upper limit of a latency: over is relative to the row's bound, least is absolute.
-type aim struct {
-	over  float64
-	least time.Duration
+// target is an upper limit on mean latency, either as a ratio to the row's lower bound or as an absolute
+// duration.
+type target struct {
+	ratio    float64
+	absolute time.Duration
 }
 
-// aimOf returns the aim of a row, or the zero aim if there is none.
-func aimOf(b s3lat.Bar) aim {
+// targetFor returns the latency target of a row, or the zero target if it has none.
+func targetFor(b s3lat.RowKey) target {
 	switch {
 	case b.Size == large:
-		return aim{over: 1 / 0.8} // 80 % of the link
+		return target{ratio: 1 / 0.8} // 80 % of the link's bandwidth
 	case b.Operation == s3lat.ListBuckets:
-		return aim{least: 3 * time.Millisecond}
+		return target{absolute: 3 * time.Millisecond}
 	case b.Size == small && (b.Operation == s3lat.GetObject || b.Operation == s3lat.PutObject ||
 		b.Operation == s3lat.ListObjects || b.Operation == s3lat.RemoveObject),
 		b.Operation == s3lat.GetFirstByte:
-		return aim{over: 1.10}
-	case b.Operation == s3lat.PutLastByte && b.Size == middle:
-		return aim{least: 220 * time.Millisecond}
+		return target{ratio: 1.10}
+	case b.Operation == s3lat.PutLastByte && b.Size == medium:
+		return target{absolute: 220 * time.Millisecond}
 	}
-	return aim{}
+	return target{}
 }
 
-// report returns a table of all real rows of granary, next to the simulator's.
-func report(rows []s3lat.Row, l loads) string {
-	simulated := map[s3lat.Bar]time.Duration{}
+// formatReport returns a Markdown table of granary's real-process results next to the simulated ones.
+func formatReport(rows []s3lat.Row, l loadRange) string {
+	simulated := map[s3lat.RowKey]time.Duration{}
 	for _, row := range rows {
 		if row.World == s3lat.Simulated {
-			b := row.Bar
+			b := row.RowKey
 			b.World = s3lat.Real
 			simulated[b] = row.Mean
 		}
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "Load averages of the machine were between %.1f and %.1f.\n\n", l.least, l.most)
+	fmt.Fprintf(&text, "Load averages of the machine were between %.1f and %.1f.\n\n", l.min, l.max)
 	text.WriteString("| request | object, rest | count | mean, ms (median, least to greatest) | over its " +
 		"bound | aim | simulated, ms | difference |\n|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
@@ -137,22 +139,22 @@ func report(rows []s3lat.Row, l loads) string {
 		if row.Bound > 0 {
 			over = fmt.Sprintf("%.2f", row.OverBound())
 		}
-		object := sizeOf(row.Size)
+		object := formatSize(row.Size)
 		if row.Idle > 0 {
 			object += fmt.Sprintf(", %v", row.Idle)
 		}
-		if _, stress, ok := strings.Cut(row.Topology, withStress); ok {
+		if _, stress, ok := strings.Cut(row.Topology, stressSeparator); ok {
 			object += ", " + stress
 		}
 		fmt.Fprintf(&text, "| %s | %s | %d | %.1f (%.1f, %.1f to %.1f) | %s | %s | %s |\n", row.Operation,
 			object, row.Count, millis(row.Mean), millis(row.P50), millis(row.Min), millis(row.Max), over,
-			aimOf(row.Bar).verdict(row), agreement(row.Mean, simulated[row.Bar]))
+			targetFor(row.RowKey).formatFor(row), formatComparison(row.Mean, simulated[row.RowKey]))
 	}
 	return text.String()
 }
 
-func sizeOf(bytes int64) string {
-	if bytes >= middle {
+func formatSize(bytes int64) string {
+	if bytes >= medium {
 		return fmt.Sprintf("%d MiB", bytes>>20)
 	}
 	return fmt.Sprintf("%d B", bytes)
@@ -160,14 +162,14 @@ func sizeOf(bytes int64) string {
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// verdict returns the aim, in bold if the row missed it.
-func (a aim) verdict(row s3lat.Row) string {
+// formatFor returns the target as Markdown, in bold if the row missed it.
+func (a target) formatFor(row s3lat.Row) string {
 	text, missed := "", false
 	switch {
-	case a.over > 0:
-		text, missed = fmt.Sprintf("%.2f", a.over), row.OverBound() > a.over
-	case a.least > 0:
-		text, missed = fmt.Sprint(a.least), row.Mean > a.least
+	case a.ratio > 0:
+		text, missed = fmt.Sprintf("%.2f", a.ratio), row.OverBound() > a.ratio
+	case a.absolute > 0:
+		text, missed = fmt.Sprint(a.absolute), row.Mean > a.absolute
 	}
 	if missed {
 		text = "**" + text + "**"
@@ -175,11 +177,11 @@ func (a aim) verdict(row s3lat.Row) string {
 	return text
 }
 
-// agreement returns the simulator's mean, and the difference of the real one. The difference is bold if it
-// exceeds a tenth, or 5 ms if that is more.
-func agreement(real, simulated time.Duration) string {
+// formatComparison returns two table cells: the simulated mean and the real mean's difference from it. The
+// difference is bold if it exceeds both 10 % and 5 ms.
+func formatComparison(real, simulated time.Duration) string {
 	if simulated == 0 {
-		return "|" // one of the two is missing
+		return "|" // no simulated result: two empty cells
 	}
 	diff := real - simulated
 	text := fmt.Sprintf("%+.1f ms", millis(diff))

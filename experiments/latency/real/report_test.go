@@ -12,11 +12,11 @@ import (
 	"granary/bench/s3lat"
 )
 
-// The table compares every row with its aim and with the simulator's.
+// The table compares every row with its target and with the simulated result.
 func TestReport(t *testing.T) {
 	const ms = time.Millisecond
 	row := func(world string, op s3lat.Operation, size int64, mean, bound time.Duration) s3lat.Row {
-		b := s3lat.Bar{World: world, System: "granary", Topology: "t", Operation: op, Size: size}
+		b := s3lat.RowKey{World: world, System: "granary", Topology: "t", Operation: op, Size: size}
 		return s3lat.Summarize(b, []time.Duration{mean}, 100*ms, bound)
 	}
 	for name, tt := range map[string]struct {
@@ -27,25 +27,25 @@ func TestReport(t *testing.T) {
 			row("sim", s3lat.GetObject, small, 96*ms, 0), "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
 		"slow": {row("real", s3lat.GetObject, small, 107*ms, 95*ms),
 			row("sim", s3lat.GetObject, small, 96*ms, 0), "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
-		"absolute": {row("real", s3lat.PutLastByte, middle, 221*ms, 190*ms),
-			row("sim", s3lat.PutLastByte, middle, 215*ms, 0), "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
+		"absolute": {row("real", s3lat.PutLastByte, medium, 221*ms, 190*ms),
+			row("sim", s3lat.PutLastByte, medium, 215*ms, 0), "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
 		"no bound": {row("real", s3lat.ListBuckets, small, ms, 0), row("sim", s3lat.ListBuckets, small, 0, 0),
 			"|  | 3ms | | |"},
-		"no aim": {row("real", s3lat.GetObject, middle, 100*ms, 95*ms),
-			row("sim", s3lat.GetObject, middle, 100*ms, 0), "| 1.05 |  | 100.0 | +0.0 ms |"},
+		"no aim": {row("real", s3lat.GetObject, medium, 100*ms, 95*ms),
+			row("sim", s3lat.GetObject, medium, 100*ms, 0), "| 1.05 |  | 100.0 | +0.0 ms |"},
 		"large": {row("real", s3lat.PutObject, large, 4000*ms, 3000*ms),
 			row("sim", s3lat.PutObject, large, 3000*ms, 0),
 			"| 1.33 | **1.25** | 3000.0 | **+1000.0 ms** |"},
 	} {
-		got := report([]s3lat.Row{tt.real, tt.sim}, loads{1, 2})
+		got := formatReport([]s3lat.Row{tt.real, tt.sim}, loadRange{1, 2})
 		if !strings.Contains(got, tt.want) {
 			t.Errorf("%s: want %q in\n%s", name, tt.want, got)
 		}
 	}
 }
 
-// publish changes the rows in the data and the table between the marks of the page, and nothing else. The
-// committed files have the form that it needs.
+// publishResults changes only the rows in the data file and the marked table in README.md, and the committed
+// files have the format that it expects.
 func TestPublish(t *testing.T) {
 	folder := t.TempDir()
 	if err := os.Mkdir(filepath.Join(folder, "real"), 0o755); err != nil {
@@ -63,12 +63,12 @@ func TestPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	bar := s3lat.Bar{World: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
+	bar := s3lat.RowKey{World: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
 		Size: large}
 	row := s3lat.Summarize(bar, []time.Duration{4321 * time.Millisecond}, 0, time.Second)
 	r := &run{rows: []s3lat.Row{row}}
 	for range 2 { // the second time changes nothing
-		if err := r.publish(folder); err != nil {
+		if err := r.publishResults(folder); err != nil {
 			t.Fatal(err)
 		}
 		page := read(filepath.Join(folder, "real", "README.md"))
@@ -82,7 +82,7 @@ func TestPublish(t *testing.T) {
 			t.Errorf("the row is not once in the data")
 		}
 	}
-	if _, err := between("a page without marks", ""); err == nil {
+	if _, err := replaceTable("a page without marks", ""); err == nil {
 		t.Error("a page without marks was taken")
 	}
 }

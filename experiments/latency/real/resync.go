@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// resyncSpare is how much longer a resync should last than the round trips of a measurement.
-	resyncSpare = 15 * time.Second
-	// resyncWait bounds the wait for the next block of a resync.
-	resyncWait = 20 * time.Second
-	// fillSize is the size of the objects whose blocks are lost, and fillClients upload them at once.
+	// resyncMargin is the time by which a resync should outlast the round trips of a measurement.
+	resyncMargin = 15 * time.Second
+	// resyncTimeout is the maximum wait for a resync to fetch its next block.
+	resyncTimeout = 20 * time.Second
+	// fillSize is the size of the objects uploaded for the resync, and fillClients is the number of
+	// concurrent uploaders.
 	fillSize    = 16 << 20
 	fillClients = 3
 )
 
-// duringResync runs f while the node of a measurement fetches all its blocks from the far sites. Requests and
-// blocks then share its connections. It fails unless blocks come both before and after f.
-func (r *run) duringResync(ctx context.Context, w *world, m measure, f func() error) error {
-	round, err := s3lat.SiteRound(w.topology, m.node)
+// duringResync runs f while the measured node fetches all its blocks from remote zones, so that requests and
+// blocks share its connections. It returns an error unless blocks arrive both before and after f.
+func (r *run) duringResync(ctx context.Context, w *world, m measurement, f func() error) error {
+	round, err := s3lat.NearestZoneRTT(w.topology, m.node)
 	if err != nil {
 		return err
 	}
-	lasts := time.Duration((m.plan.Count+m.plan.Warm)*len(s3lat.Whole))*round + resyncSpare
-	const nodesPerSite = 2 // they share the site's copy
-	if err := w.fill(ctx, m.node, nodesPerSite*int(lasts.Seconds())*r.resyncSpeed<<20); err != nil {
+	lasts := time.Duration((m.plan.Count+m.plan.WarmUp)*len(s3lat.WholeRequests))*round + resyncMargin
+	const nodesPerSite = 2 // the nodes share their zone's replica of the data
+	if err := w.uploadData(ctx, m.node, nodesPerSite*int(lasts.Seconds())*r.resyncSpeed<<20); err != nil {
 		return err
 	}
 	n := w.cluster.Nodes[slices.IndexFunc(w.cluster.Nodes, func(n *cluster.Node) bool {
@@ -45,7 +46,7 @@ func (r *run) duringResync(ctx context.Context, w *world, m measure, f func() er
 	if err := w.cluster.WaitConnected(ctx); err != nil {
 		return err
 	}
-	before, err := nextBlock(ctx, n)
+	before, err := awaitNextBlock(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -53,18 +54,18 @@ func (r *run) duringResync(ctx context.Context, w *world, m measure, f func() er
 	if err := f(); err != nil {
 		return err
 	}
-	after, err := nextBlock(ctx, n)
+	after, err := awaitNextBlock(ctx, n)
 	fmt.Printf("%s fetched %d MiB in %.0f s\n", n.Name, after-before, time.Since(began).Seconds())
 	return err
 }
 
-// fill uploads at least so many bytes.
-func (w *world) fill(ctx context.Context, node string, bytes int) error {
+// uploadData uploads at least the given number of bytes through a node.
+func (w *world) uploadData(ctx context.Context, node string, bytes int) error {
 	var wait sync.WaitGroup
 	errs := make([]error, fillClients)
 	for c := range fillClients {
 		wait.Go(func() {
-			store, err := w.store(node, fmt.Sprint("fill-", c))
+			store, err := w.dialStore(node, fmt.Sprint("fill-", c))
 			if err == nil {
 				_, err = store.MakeBucket(ctx)
 			}
@@ -78,7 +79,7 @@ func (w *world) fill(ctx context.Context, node string, bytes int) error {
 	return errors.Join(errs...)
 }
 
-// replaceDisk starts a node again with an empty disk for blocks.
+// replaceDisk restarts a node with an empty block directory.
 func (r *run) replaceDisk(ctx context.Context, n *cluster.Node) error {
 	if err := n.ReplaceDisk(ctx, n.Data+"-new-disk"); err != nil {
 		return err
@@ -87,13 +88,13 @@ func (r *run) replaceDisk(ctx context.Context, n *cluster.Node) error {
 	return err
 }
 
-// nextBlock waits until a node has fetched one more block, and returns how many it has fetched.
-func nextBlock(ctx context.Context, n *cluster.Node) (now int64, err error) {
+// awaitNextBlock waits until a node has fetched one more block, and returns how many it has fetched.
+func awaitNextBlock(ctx context.Context, n *cluster.Node) (now int64, err error) {
 	before, err := n.BlocksResynced(ctx)
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, resyncWait)
+	ctx, cancel := context.WithTimeout(ctx, resyncTimeout)
 	defer cancel()
 	err = cluster.Poll(ctx, 250*time.Millisecond, func() (err error) {
 		if now, err = n.BlocksResynced(ctx); err == nil && now == before {

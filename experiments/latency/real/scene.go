@@ -10,34 +10,34 @@ import (
 	"granary/bench/s3lat"
 )
 
-// scene is a cluster on a network, with its measurements.
-type scene struct {
-	name     string
-	topology string // preset or file
-	gateway  string // the node that stores nothing, if there is one
-	system   string // in the data
-	sysctl   map[string]string
-	stress   string // what disturbs the requests, as the data and the table name it; empty: nothing
-	resync   bool   // the measured node has lost its blocks
-	measures []measure
+// scenario describes a cluster, its network and the measurements to run on it.
+type scenario struct {
+	name         string
+	topology     string // preset or file
+	gateway      string // name of the gateway node, if any
+	system       string // system name in data.csv
+	sysctl       map[string]string
+	stress       string // label of the disturbance in the data and the table; empty if there is none
+	resync       bool   // the measured node has lost its blocks
+	measurements []measurement
 }
 
-// withStress stands between the name of a topology and a stress, in the data.
-const withStress = " with "
+// stressSeparator separates the topology name from the stress label in data.csv.
+const stressSeparator = " with "
 
-// measure is one plan at one node.
-type measure struct {
+// measurement is one s3lat plan run against one node.
+type measurement struct {
 	node string
 	plan s3lat.Plan
-	// rate is that of the link that the objects must pass, or 0. If it is set, the bound is the bytes divided
-	// by the rate, and only whole requests are reported.
+	// rate is the bandwidth of the link that objects must cross, or 0. If it is set, the lower bound is the
+	// object size divided by rate, and only whole-request latencies are reported.
 	rate int64 // bit/s
 }
 
-// named returns the name of a measurement, as it is printed and as -only selects it.
-func (s scene) named(m measure) string {
+// measurementName returns the name that is printed for a measurement and matched by -only.
+func (s scenario) measurementName(m measurement) string {
 	size := fmt.Sprintf("%d B", m.plan.Size)
-	if m.plan.Size >= middle {
+	if m.plan.Size >= medium {
 		size = fmt.Sprintf("%d MiB", m.plan.Size>>20)
 	}
 	if m.plan.Idle > 0 {
@@ -46,26 +46,26 @@ func (s scene) named(m measure) string {
 	return fmt.Sprintf("%s, %s at %s", s.name, size, m.node)
 }
 
-// Congestion controls of the measurements. The simulator has reno, and every namespace may choose it. Cubic,
-// the default of today's Linux, begins with the same window, also after a rest. On a full link reno recovers
-// too slowly from an overflowing queue, so that scene uses the machine's own default.
+// TCP congestion controls used by the measurements. The simulator models Reno, and every namespace may select
+// it. Cubic, the current Linux default, starts with the same window, also after an idle period. On a
+// saturated link Reno recovers too slowly from queue overflows, so that scenario uses the host's default.
 const (
-	reno = "reno"
-	own  = ""
+	reno        = "reno"
+	hostDefault = ""
 )
 
-// hosts returns the settings of an untuned Linux host, so that the data do not depend on those of this
-// machine. There is one exception: a window leaves as one train, as in the simulator, and not in trains of
-// two segments. On the network this makes no difference. But seven hosts share the processors here, and each
-// train costs them some 50 µs.
-func hosts(congestion string) map[string]string {
+// hostSysctls returns the TCP settings of an untuned Linux host, so that results do not depend on the local
+// configuration. The one exception is that a window is sent as a single packet train, as in the simulator,
+// instead of in trains of two segments. This makes no difference on the network, but seven hosts share the
+// processors here and each train costs about 50 µs.
+func hostSysctls(congestion string) map[string]string {
 	settings := map[string]string{
 		"net.ipv4.tcp_slow_start_after_idle": "1",
 		"net.ipv4.tcp_rmem":                  "4096 131072 6291456",
 		"net.ipv4.tcp_wmem":                  "4096 16384 4194304",
 		"net.ipv4.tcp_min_tso_segs":          "10",
 	}
-	if congestion != own {
+	if congestion != hostDefault {
 		settings["net.ipv4.tcp_congestion_control"] = congestion
 	}
 	return settings
@@ -73,47 +73,47 @@ func hosts(congestion string) map[string]string {
 
 const (
 	small  = 256
-	middle = 1 << 20
+	medium = 1 << 20
 	large  = 64 << 20
 
-	linkRate = 200e6 // bit/s, of the topology 200mbit
+	linkRate = 200e6 // link bandwidth of the 200mbit topology, in bit/s
 )
 
-// scenes returns all scenes.
-func scenes(r *run) []scene {
+// allScenarios returns the scenarios of the experiment, configured from the options in r.
+func allScenarios(r *run) []scenario {
 	plan := func(size int64, count, warm int, idle time.Duration, ops ...s3lat.Operation) s3lat.Plan {
-		return s3lat.Plan{Count: count, Warm: warm, Size: size, Idle: idle, Operations: ops}
+		return s3lat.Plan{Count: count, WarmUp: warm, Size: size, Idle: idle, Operations: ops}
 	}
-	all, moving := s3lat.Whole, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
-	system, near, long := "granary", reno, own
+	all, moving := s3lat.WholeRequests, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
+	system, near, long := "granary", reno, hostDefault
 	if r.congestion != "" {
 		system, near, long = system+", "+r.congestion, r.congestion, r.congestion
 	}
-	stressed := []measure{{node: "a1", plan: plan(small, r.count, 3, 0, all...)}}
-	return []scene{{
-		name: "three sites", topology: "3dc-100ms", system: system, sysctl: hosts(near),
-		measures: []measure{
+	stressed := []measurement{{node: "a1", plan: plan(small, r.count, 3, 0, all...)}}
+	return []scenario{{
+		name: "three sites", topology: "3dc-100ms", system: system, sysctl: hostSysctls(near),
+		measurements: []measurement{
 			{node: "a1", plan: plan(small, r.count, 10, 0, all...)},
 			{node: "a1", plan: plan(small, r.count, 10, 0, s3lat.ReplaceObject)},
-			{node: "a1", plan: plan(middle, r.count, 20, 0, all...)},
-			{node: "a1", plan: plan(small, r.restCount, 0, r.rest, moving...)},
-			{node: "a1", plan: plan(middle, r.restCount, 0, r.rest, moving...)},
+			{node: "a1", plan: plan(medium, r.count, 20, 0, all...)},
+			{node: "a1", plan: plan(small, r.idleCount, 0, r.idle, moving...)},
+			{node: "a1", plan: plan(medium, r.idleCount, 0, r.idle, moving...)},
 		},
 	}, {
 		name: "long links", topology: "experiments/latency/200mbit.toml", gateway: "d1", system: system,
-		sysctl: hosts(long),
-		measures: []measure{
+		sysctl: hostSysctls(long),
+		measurements: []measurement{
 			{node: "a1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.PutObject)},
 			{node: "d1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.GetObject)},
 		},
 	}, {
 		name: "stress: loss", stress: "1 % loss", topology: "experiments/latency/lossy.toml", system: system,
-		sysctl: hosts(near), measures: slices.Clone(stressed),
+		sysctl: hostSysctls(near), measurements: slices.Clone(stressed),
 	}, {
 		name: "stress: resync", stress: "resync", topology: "3dc-100ms", system: system, resync: true,
-		sysctl: hosts(near), measures: slices.Clone(stressed),
+		sysctl: hostSysctls(near), measurements: slices.Clone(stressed),
 	}, {
 		name: "stress: long links, resync", stress: "resync on long links", gateway: "d1", resync: true,
-		topology: "experiments/latency/200mbit.toml", system: system, sysctl: hosts(long), measures: stressed,
+		topology: "experiments/latency/200mbit.toml", system: system, sysctl: hostSysctls(long), measurements: stressed,
 	}}
 }

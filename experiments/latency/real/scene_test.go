@@ -13,11 +13,11 @@ import (
 	"granary/netsim"
 )
 
-// Every scene is valid: its topology exists, its nodes are in it, and its plans are valid.
-func TestScenes(t *testing.T) {
-	r := &run{count: 1, restCount: 1, bigCount: 1, rest: time.Second}
+// Every scenario names an existing topology, uses only nodes of that topology, and has valid plans.
+func TestScenariosAreValid(t *testing.T) {
+	r := &run{count: 1, idleCount: 1, bigCount: 1, idle: time.Second}
 	names := map[string]bool{}
-	for _, s := range scenes(r) {
+	for _, s := range allScenarios(r) {
 		if names[s.name] {
 			t.Errorf("two scenes are named %q", s.name)
 		}
@@ -34,7 +34,7 @@ func TestScenes(t *testing.T) {
 		if s.gateway != "" && !has(s.gateway) {
 			t.Errorf("%s: no node %q", s.name, s.gateway)
 		}
-		for _, m := range s.measures {
+		for _, m := range s.measurements {
 			if err := m.plan.Validate(); err != nil || !has(m.node) {
 				t.Errorf("%s: at %q: %v", s.name, m.node, err)
 			}
@@ -48,10 +48,10 @@ func TestScenes(t *testing.T) {
 func TestThroughput(t *testing.T) {
 	var rows []s3lat.Row
 	for _, op := range s3lat.Operations {
-		b := s3lat.Bar{Operation: op, Size: large}
+		b := s3lat.RowKey{Operation: op, Size: large}
 		rows = append(rows, s3lat.Summarize(b, []time.Duration{4 * time.Second}, 0, time.Second))
 	}
-	got := throughput(rows, linkRate)
+	got := throughputRows(rows, linkRate)
 	if len(got) != 2 || got[0].Operation != s3lat.GetObject || got[1].Operation != s3lat.PutObject {
 		t.Fatalf("%d rows are left: %+v", len(got), got)
 	}

@@ -18,13 +18,13 @@ import (
 	"granary/netsim/wan"
 )
 
-// world is a cluster on a network.
+// world is a running cluster together with its emulated network.
 type world struct {
 	topology netsim.Topology
-	router   *exec.Cmd // nil: not started
+	router   *exec.Cmd // nil until started
 	network  *wan.Client
 	cluster  *cluster.Cluster
-	scene    scene
+	scenario scenario
 }
 
 // Ports of every node in its namespace.
@@ -33,9 +33,9 @@ const (
 	peersPort = "3901"
 )
 
-// build starts the network of a scene, and a cluster on it whose data are in folder.
-func (r *run) build(ctx context.Context, s scene, folder string) (_ *world, err error) {
-	w := &world{scene: s}
+// startWorld starts the network of a scenario and a cluster on it, with data directories under folder.
+func (r *run) startWorld(ctx context.Context, s scenario, folder string) (_ *world, err error) {
+	w := &world{scenario: s}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, w.close())
@@ -45,33 +45,33 @@ func (r *run) build(ctx context.Context, s scene, folder string) (_ *world, err 
 		return nil, err
 	}
 	name := fmt.Sprint("latency-", os.Getpid())
-	if err := w.route(r.wan, name, r.queue); err != nil {
+	if err := w.startRouter(r.wan, name, r.queue); err != nil {
 		return nil, err
 	}
-	nodes, err := w.network.Places()
+	nodes, err := w.network.Nodes()
 	if err != nil {
 		return nil, err
 	}
-	var places []cluster.Place
+	var places []cluster.NodeSpec
 	for _, p := range nodes {
-		places = append(places, cluster.Place{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:" + s3Port,
+		places = append(places, cluster.NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:" + s3Port,
 			Peers: net.JoinHostPort(p.Addr.String(), peersPort), Gateway: p.Name == s.gateway,
 			Prefix: []string{r.wan, "exec", "-name", name, p.Name, "--"}})
 	}
-	w.cluster, err = cluster.At(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
+	w.cluster, err = cluster.StartAt(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
 	if err != nil {
 		return nil, err
 	}
 	return w, w.cluster.WaitStable(ctx)
 }
 
-// route starts the network as a child process that ends with this one, and waits until it is up.
-func (w *world) route(binary, name string, queue time.Duration) error {
+// startRouter starts the network as a child process that ends with this one, and waits until it is up.
+func (w *world) startRouter(binary, name string, queue time.Duration) error {
 	args := []string{"up", "-wait", "-name", name, "-queue", queue.String()}
-	for setting, value := range w.scene.sysctl {
+	for setting, value := range w.scenario.sysctl {
 		args = append(args, "-sysctl", setting+"="+value)
 	}
-	w.router = exec.Command(binary, append(args, w.scene.topology)...)
+	w.router = exec.Command(binary, append(args, w.scenario.topology)...)
 	w.router.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	w.router.Stderr = os.Stderr
 	if err := w.router.Start(); err != nil {
@@ -104,8 +104,8 @@ func (w *world) close() error {
 	return errors.Join(errs...)
 }
 
-// store returns a client that runs on a node.
-func (w *world) store(node, bucket string) (*s3lat.S3, error) {
+// dialStore returns an S3 client that connects from inside the node's network namespace.
+func (w *world) dialStore(node, bucket string) (*s3lat.S3, error) {
 	return s3lat.DialS3(s3lat.Endpoint{URL: "http://127.0.0.1:" + s3Port, Region: cluster.Region,
 		Key: w.cluster.Key.ID, Secret: w.cluster.Key.Secret, Bucket: bucket,
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
@@ -118,12 +118,13 @@ func (w *world) store(node, bucket string) (*s3lat.S3, error) {
 		}})
 }
 
-// measure carries out one plan in its own bucket, and again if the network was not exact meanwhile.
-func (r *run) measure(ctx context.Context, w *world, m measure) error {
-	name := w.scene.named(m)
+// measureWithRetries runs one measurement, and repeats it if the network emulation was inaccurate during the
+// attempt.
+func (r *run) measureWithRetries(ctx context.Context, w *world, m measurement) error {
+	name := w.scenario.measurementName(m)
 	for range r.attempts {
 		fmt.Printf("%s: %d × %v\n", name, m.plan.Count, m.plan.Operations)
-		rows, exact, err := r.attempt(ctx, w, m)
+		rows, exact, err := r.measureOnce(ctx, w, m)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -134,12 +135,12 @@ func (r *run) measure(ctx context.Context, w *world, m measure) error {
 		}
 		fmt.Println("The machine was too busy: this does not count.")
 	}
-	r.inexact = append(r.inexact, name)
+	r.discarded = append(r.discarded, name)
 	return nil
 }
 
-func (r *run) attempt(ctx context.Context, w *world, m measure) (rows []s3lat.Row, exact bool, err error) {
-	store, err := w.store(m.node, "bench")
+func (r *run) measureOnce(ctx context.Context, w *world, m measurement) (rows []s3lat.Row, exact bool, err error) {
+	store, err := w.dialStore(m.node, "bench")
 	if err != nil {
 		return nil, false, err
 	}
@@ -149,40 +150,41 @@ func (r *run) attempt(ctx context.Context, w *world, m measure) (rows []s3lat.Ro
 	if _, err := w.network.Stats(true); err != nil {
 		return nil, false, err
 	}
-	if err := r.loads.look(); err != nil {
+	if err := r.loads.sampleLoad(); err != nil {
 		return nil, false, err
 	}
 	times, err := s3lat.Measure(ctx, store, s3lat.RealSleep, m.plan)
 	if err != nil {
 		return nil, false, err
 	}
-	if err := r.loads.look(); err != nil {
+	if err := r.loads.sampleLoad(); err != nil {
 		return nil, false, err
 	}
-	if exact, err = w.exact(m); err != nil {
+	if exact, err = w.checkNetworkAccuracy(m); err != nil {
 		return nil, false, err
 	}
-	round, err := s3lat.SiteRound(w.topology, m.node)
+	round, err := s3lat.NearestZoneRTT(w.topology, m.node)
 	if err != nil {
 		return nil, false, err
 	}
-	quorum, err := s3lat.Bound(w.topology, m.node, 2)
+	quorum, err := s3lat.QuorumBound(w.topology, m.node, 2)
 	if err != nil {
 		return nil, false, err
 	}
-	like := s3lat.Bar{World: s3lat.Real, System: w.scene.system, Topology: w.topology.Name}
-	if w.scene.stress != "" {
-		like.Topology += withStress + w.scene.stress
+	like := s3lat.RowKey{World: s3lat.Real, System: w.scenario.system, Topology: w.topology.Name}
+	if w.scenario.stress != "" {
+		like.Topology += stressSeparator + w.scenario.stress
 	}
 	rows = times.Rows(like, m.plan, round, quorum)
 	if m.rate > 0 {
-		rows = throughput(rows, m.rate)
+		rows = throughputRows(rows, m.rate)
 	}
 	return rows, exact, nil
 }
 
-// throughput keeps the whole requests. Their bound is the transmission time of their bytes on a link.
-func throughput(rows []s3lat.Row, rate int64) []s3lat.Row {
+// throughputRows keeps only the whole-request GET and PUT rows, and sets their lower bound to the object's
+// transmission time at the given rate.
+func throughputRows(rows []s3lat.Row, rate int64) []s3lat.Row {
 	var whole []s3lat.Row
 	for _, row := range rows {
 		if row.Operation == s3lat.GetObject || row.Operation == s3lat.PutObject {
@@ -193,16 +195,18 @@ func throughput(rows []s3lat.Row, rate int64) []s3lat.Row {
 	return whole
 }
 
-// lateMax bounds the 99th percentile of packet lateness for a measurement of small objects to count. The
-// packets of a block come as a burst, in which the last ones wait until the machine has delivered the first.
-const lateMax = 500 * time.Microsecond
+// latenessMax is the highest 99th percentile of packet lateness at which a measurement of small objects is
+// accepted. It does not apply to blocks, which arrive as a burst whose last packets wait until the machine
+// has delivered the first.
+const latenessMax = 500 * time.Microsecond
 
-// exact prints how exact the network was during a measurement, and reports whether that is enough.
-func (w *world) exact(m measure) (bool, error) {
+// checkNetworkAccuracy prints the emulator's timing statistics for a measurement and reports whether they are
+// acceptable.
+func (w *world) checkNetworkAccuracy(m measurement) (bool, error) {
 	stats, err := w.network.Stats(true)
 	if err != nil {
 		return false, err
 	}
 	fmt.Println(stats)
-	return m.plan.Size > small || w.scene.resync || stats.Errors.Quantile(990) <= lateMax, nil
+	return m.plan.Size > small || w.scenario.resync || stats.Errors.Quantile(990) <= latenessMax, nil
 }

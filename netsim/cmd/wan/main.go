@@ -1,18 +1,19 @@
 //go:build linux
 
-// Command wan runs a network of sites on this machine, for unmodified processes, in real time. It needs root.
+// Command wan emulates a wide-area network on this machine, in real time, for unmodified processes. It
+// requires root.
 //
-//	wan up TOPOLOGY [-queue 100ms] [-seed 1] [-wait]     a netsim preset or a file
-//	wan nodes                                            names, zones and addresses
-//	wan exec NODE -- PROGRAM ARGUMENTS                   run it at a node
-//	wan cut A B; wan heal A B                            nodes, zones or '*', both ways
-//	wan set FROM TO delay=80ms loss=1%                   of two zones or two nodes, one way
-//	wan stats [-reset]                                   packets, and how exact their timing was
-//	wan down
+//	wan up TOPOLOGY [-queue 100ms] [-seed 1] [-wait]     start a netsim preset or topology file
+//	wan nodes                                            list names, zones and addresses
+//	wan exec NODE -- PROGRAM ARGUMENTS                   run a program on a node
+//	wan cut A B; wan heal A B                            nodes, zones or '*', in both directions
+//	wan set FROM TO delay=80ms loss=1%                   two zones or two nodes, in one direction
+//	wan stats [-reset]                                   packet counts and timing accuracy
+//	wan down                                             stop the network
 //
-// All commands but up take -name, if several networks are up. The name is that of the topology, unless up got
-// another one. Up runs in the background, or, with -wait, in the foreground until it is interrupted. However
-// it ends, it leaves nothing behind.
+// If several networks are up, select one with -name. A network is named after its topology unless up was
+// given -name. up runs in the background or, with -wait, in the foreground until interrupted. It leaves no
+// state behind, even if it is killed.
 package main
 
 import (
@@ -49,13 +50,13 @@ func main() {
 	}
 }
 
-// command is a command line, of up or about a network that is up.
+// command holds the parsed arguments and flags of a wan subcommand.
 type command struct {
-	args  []string // without flags
+	args  []string // positional arguments
 	name  string
 	queue time.Duration
 	seed  uint64
-	// sysctl are arguments key=value.
+	// sysctl holds the key=value arguments of -sysctl.
 	sysctl []string
 	wait   bool
 	reset  bool
@@ -80,7 +81,7 @@ func run(verb string, args []string) error {
 	case "stats":
 		flags.BoolVar(&c.reset, "reset", false, "reset the counters")
 	}
-	// Flags may stand before and after the other arguments, up to "--".
+	// Flags may appear before or after positional arguments, up to "--".
 	for len(args) > 0 {
 		flags.Parse(args)
 		if args = flags.Args(); len(args) == 0 {
@@ -93,13 +94,13 @@ func run(verb string, args []string) error {
 		c.args, args = append(c.args, args[0]), args[1:]
 	}
 	if verb == "up" {
-		return c.up()
+		return c.startNetwork()
 	}
-	return c.ask(verb)
+	return c.runClientCommand(verb)
 }
 
-// up makes a network, in a process of its own unless -wait is given.
-func (c *command) up() error {
+// startNetwork implements wan up. It runs the network in a separate process unless -wait is given.
+func (c *command) startNetwork() error {
 	if len(c.args) != 1 {
 		return errors.New(usage + strings.Join(netsim.Presets(), " "))
 	}
@@ -111,15 +112,14 @@ func (c *command) up() error {
 		c.name = topology.Name
 	}
 	if !c.wait {
-		return c.background()
+		return c.startInBackground()
 	}
-	sysctl, err := pairs(c.sysctl)
+	sysctl, err := parseSettings(c.sysctl)
 	if err != nil {
 		return err
 	}
-	// Two things could delay the router: garbage collection, and a thread that the machine has suspended
-	// while it held a processor of the runtime. So there is hardly any collection, and there are spare
-	// processors.
+	// The router could be delayed by garbage collection, or by a thread that the OS suspends while it holds
+	// one of the runtime's processors. So collect rarely and provide spare processors.
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(2 * wan.BufferMax)
 	runtime.GOMAXPROCS(16)
@@ -133,8 +133,8 @@ func (c *command) up() error {
 	return errors.Join(err, n.Close())
 }
 
-// background starts this program again with -wait, and returns when the network is up.
-func (c *command) background() error {
+// startInBackground re-executes this program with -wait, and returns once the network is up.
+func (c *command) startInBackground() error {
 	if _, err := wan.Connect(c.name); err == nil {
 		return fmt.Errorf("%s: %w: end it with wan down", c.name, wan.ErrUp)
 	}
@@ -148,8 +148,8 @@ func (c *command) background() error {
 	}
 	cmd := exec.Command(self, append(args, c.args[0])...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (c *command) background() error {
 	for {
 		select {
 		case err := <-ended:
-			return fmt.Errorf("%s: %w", strings.TrimPrefix(strings.TrimSpace(said.String()), "wan: "), err)
+			return fmt.Errorf("%s: %w", strings.TrimPrefix(strings.TrimSpace(stderr.String()), "wan: "), err)
 		case <-time.After(5 * time.Millisecond):
 		}
 		if n, err := wan.Connect(c.name); err == nil {
@@ -167,15 +167,15 @@ func (c *command) background() error {
 	}
 }
 
-// ask carries out a command on a network that is up.
-func (c *command) ask(verb string) error {
+// runClientCommand executes a subcommand against a running network.
+func (c *command) runClientCommand(verb string) error {
 	want := map[string]int{"nodes": 0, "cut": 2, "heal": 2, "stats": 0, "down": 0}
 	if n, ok := want[verb]; ok && len(c.args) != n {
 		return fmt.Errorf("wan %s takes %d names, not %q", verb, n, c.args)
 	}
 	if c.name == "" {
 		var err error
-		if c.name, err = wan.Only(); err != nil {
+		if c.name, err = wan.DefaultName(); err != nil {
 			return err
 		}
 	}
@@ -195,7 +195,7 @@ func (c *command) ask(verb string) error {
 	case "down":
 		return n.Down()
 	case "set":
-		return set(n, c.args)
+		return setPath(n, c.args)
 	case "exec":
 		node, argv := c.args[0], c.args[1:]
 		if len(argv) > 0 && argv[0] == "--" {
@@ -209,19 +209,19 @@ func (c *command) ask(verb string) error {
 	return fmt.Errorf("unknown command %q\n%s%s", verb, usage, strings.Join(netsim.Presets(), " "))
 }
 
-func set(n *wan.Client, args []string) error {
+func setPath(n *wan.Client, args []string) error {
 	if len(args) < 3 {
 		return errors.New("wan set FROM TO delay=… jitter=… loss=… bandwidth=…")
 	}
-	settings, err := pairs(args[2:])
+	settings, err := parseSettings(args[2:])
 	if err != nil {
 		return err
 	}
 	return n.Set(args[0], args[1], settings)
 }
 
-// pairs parses arguments of the form setting=value.
-func pairs(args []string) (map[string]string, error) {
+// parseSettings parses arguments of the form setting=value.
+func parseSettings(args []string) (map[string]string, error) {
 	settings := map[string]string{}
 	for _, text := range args {
 		setting, value, found := strings.Cut(text, "=")
@@ -234,13 +234,13 @@ func pairs(args []string) (map[string]string, error) {
 }
 
 func printNodes(n *wan.Client) error {
-	places, err := n.Places()
+	nodes, err := n.Nodes()
 	if err != nil {
 		return err
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "node\tzone\taddress")
-	for _, p := range places {
+	for _, p := range nodes {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", p.Name, p.Zone, p.Addr)
 	}
 	return w.Flush()

@@ -1,5 +1,5 @@
-// Command plots draws the figures of the given folders and of those below them, and prints their names. The
-// files figures.toml describe them: see package plots.
+// Command plots renders the figures in the given directories and their subdirectories, and prints the names
+// of the files written. The figures are described by figures.toml files; see package plots.
 package main
 
 import (

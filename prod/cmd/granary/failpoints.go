@@ -16,15 +16,15 @@ import (
 	"granary/prod/point"
 )
 
-// With failpoints built in, a file can make the program kill itself. Its name is that of the data folder in
-// the environment, with the suffix .die-at. The program reads and removes it at its start, and whenever
-// SIGUSR1 arrives.
+// In a build with failpoints, a control file can make the program kill itself. The file's path is
+// $GRANARY_DATA_FOLDER with the suffix .die-at. The program reads and removes it at startup and on each
+// SIGUSR1.
 //
-// The line "diskfs/sync-after 3" means: send SIGKILL when that point is passed for the third time from now
-// on. bench/crash writes the file.
+// For example, the line "diskfs/sync-after 3" sends SIGKILL when that failpoint is next reached for the third
+// time. bench/crash writes this file.
 //
-// A file with the suffix .slow-syncs is read in the same way. It holds a duration such as "5s", by which
-// every sync is delayed from then on; "0s" ends that. Each of the two files cancels the effect of the other.
+// A file with the suffix .slow-syncs is read in the same way. It contains a duration such as "5s", by which
+// every later sync is delayed; "0s" removes the delay. Each of the two files cancels the effect of the other.
 func init() {
 	if len(os.Args) < 2 || os.Args[1] != "server" && os.Args[1] != "init" && os.Args[1] != "join" {
 		return
@@ -32,17 +32,17 @@ func init() {
 	fmt.Fprintln(os.Stderr, "failpoints are built in: this binary is for tests")
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGUSR1)
-	dieAt()
+	armKillPoint()
 	slowDownSyncs()
 	go func() {
 		for range signals {
-			dieAt()
+			armKillPoint()
 			slowDownSyncs()
 		}
 	}()
 }
 
-func dieAt() {
+func armKillPoint() {
 	path := os.Getenv("GRANARY_DATA_FOLDER") + ".die-at"
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -59,7 +59,7 @@ func dieAt() {
 	err = failpoint.EnableCall(point.Every, func(at string) {
 		if at == name && passed.Add(1) == pass {
 			syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			select {} // until it takes effect
+			select {} // block until the signal arrives
 		}
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func dieAt() {
 	}
 }
 
-// syncPoints are the points that directly precede a sync of metadata or blocks.
+// syncPoints lists the failpoints that directly precede a sync of metadata or blocks.
 var syncPoints = []string{"wal/written", "bolt/commit-before", "diskfs/sync-before", "diskfs/folder-before"}
 
 func slowDownSyncs() {
@@ -85,7 +85,7 @@ func slowDownSyncs() {
 		})
 	}
 	if err == nil {
-		err = os.Remove(path) // which confirms it to the writer
+		err = os.Remove(path) // removing the file acknowledges it to the writer
 	}
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", path, err)

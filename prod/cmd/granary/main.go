@@ -1,4 +1,4 @@
-// Command granary is the store: its server and the commands that manage it.
+// Command granary is the object store's server and its administration CLI.
 package main
 
 import (
@@ -11,6 +11,6 @@ import (
 )
 
 func main() {
-	os.Exit(cli.Main(context.Background(), cli.World{Args: os.Args[1:], Program: os.Args[0],
+	os.Exit(cli.Main(context.Background(), cli.Invocation{Args: os.Args[1:], Program: os.Args[0],
 		Env: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}))
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestModules reads which modules are in the program. Package failpoint would open a port without a login if
-// the environment says so.
+// TestModules checks the modules linked into the program. Package failpoint must be absent, because an
+// environment variable makes it open an unauthenticated port.
 func TestModules(t *testing.T) {
 	built, ok := debug.ReadBuildInfo()
 	if !ok || len(built.Deps) < 5 {

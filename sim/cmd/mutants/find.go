@@ -14,18 +14,18 @@ import (
 	"strings"
 )
 
-// find returns the tests that enable a mutant, and their packages.
+// findTests returns the tests that enable any of the mutants, and their packages.
 //
-// Errors: a mutant that no test names.
-func find(mutants []string) (tests, packages []string, err error) {
+// Errors: a mutant that no test refers to.
+func findTests(mutants []string) (tests, packages []string, err error) {
 	named := map[string]bool{}
-	byFolder := map[string][]*ast.File{}
+	byDir := map[string][]*ast.File{}
 	err = filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		byFolder[filepath.Dir(path)] = append(byFolder[filepath.Dir(path)], file)
+		byDir[filepath.Dir(path)] = append(byDir[filepath.Dir(path)], file)
 		return err
 	})
 	if err != nil {
@@ -45,9 +45,9 @@ func find(mutants []string) (tests, packages []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	for folder, files := range byFolder {
-		if found := testsOf(files, mutants, named); len(found) > 0 {
-			tests, packages = append(tests, found...), append(packages, "./"+folder)
+	for dir, files := range byDir {
+		if found := testsUsingMutants(files, mutants, named); len(found) > 0 {
+			tests, packages = append(tests, found...), append(packages, "./"+dir)
 		}
 	}
 	for _, m := range mutants {
@@ -60,14 +60,14 @@ func find(mutants []string) (tests, packages []string, err error) {
 	return slices.Compact(tests), packages, nil
 }
 
-// testsOf returns the tests of a package that use the name of a mutant, directly or through other
-// declarations. It adds the mutants that it finds to named.
-func testsOf(files []*ast.File, mutants []string, named map[string]bool) (tests []string) {
+// testsUsingMutants returns a package's tests that mention a mutant's name, directly or through other
+// declarations. It adds the mutants it finds to named.
+func testsUsingMutants(files []*ast.File, mutants []string, named map[string]bool) (tests []string) {
 	uses := map[string][]string{} // identifiers, by the declaration that uses them
 	names := map[string]bool{}    // declarations that name a mutant
 	for _, file := range files {
 		for _, decl := range file.Decls {
-			for _, name := range declared(decl) {
+			for _, name := range declaredNames(decl) {
 				ast.Inspect(decl, func(n ast.Node) bool {
 					switch n := n.(type) {
 					case *ast.Ident:
@@ -84,15 +84,15 @@ func testsOf(files []*ast.File, mutants []string, named map[string]bool) (tests 
 		}
 	}
 	for name := range uses {
-		if strings.HasPrefix(name, "Test") && leads(name, uses, names, map[string]bool{}) {
+		if strings.HasPrefix(name, "Test") && reachesTarget(name, uses, names, map[string]bool{}) {
 			tests = append(tests, name)
 		}
 	}
 	return tests
 }
 
-// declared returns the names of a declaration's functions, methods, variables and constants.
-func declared(decl ast.Decl) (names []string) {
+// declaredNames returns the names of a declaration's functions, methods, variables and constants.
+func declaredNames(decl ast.Decl) (names []string) {
 	switch d := decl.(type) {
 	case *ast.FuncDecl:
 		return []string{d.Name.Name}
@@ -108,13 +108,13 @@ func declared(decl ast.Decl) (names []string) {
 	return names
 }
 
-// leads reports whether a declaration is one of the targets, or uses one, directly or indirectly.
-func leads(name string, uses map[string][]string, targets, seen map[string]bool) bool {
+// reachesTarget reports whether a declaration is one of the targets or transitively refers to one.
+func reachesTarget(name string, uses map[string][]string, targets, seen map[string]bool) bool {
 	if targets[name] || seen[name] {
 		return targets[name]
 	}
 	seen[name] = true
 	return slices.ContainsFunc(uses[name], func(next string) bool {
-		return leads(next, uses, targets, seen)
+		return reachesTarget(next, uses, targets, seen)
 	})
 }

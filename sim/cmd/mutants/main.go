@@ -1,11 +1,12 @@
-// Command mutants breaks protocol steps on purpose, and runs the tests that must fail then.
+// Command mutants runs mutation tests: it injects deliberate bugs into protocol steps and runs the tests that
+// must detect them.
 //
-// A mutant is a patch in sim/mutants. It starts with the mutant's name and the rule that the mutant breaks.
-// Its code runs only where env.Mutant(name) is true. All patches together make one build, as an overlay of
-// the Go command. A test that names a mutant runs in that build; [sched.Variants] tells it which mutants to
-// enable.
+// Each mutant is a patch in sim/mutants that starts with the mutant's name and the invariant it violates. The
+// patched code is active only where env.Mutant(name) is true, so all patches are applied together, as one
+// overlay for the go command. Every test that mentions a mutant's name runs in that build, and uses
+// [sched.Variants] to choose the mutants to enable.
 //
-// It is run from the root of the repository. The overlay stays in bin/_mutants, for a replay:
+// Run it from the repository root. The overlay is kept in bin/_mutants for replays:
 //
 //	go run -tags mutants -overlay bin/_mutants/overlay.json ./sim/cmd/sim -mutant "quorum of one" -seed 7
 package main
@@ -25,8 +26,8 @@ import (
 )
 
 const (
-	patches = "sim/mutants"
-	folder  = "bin/_mutants" // with an underscore, so that ./... leaves it out
+	patchDir   = "sim/mutants"
+	overlayDir = "bin/_mutants" // the underscore excludes it from ./...
 )
 
 func main() {
@@ -39,11 +40,11 @@ func main() {
 }
 
 func run(buildOnly bool) error {
-	names, overlay, err := build()
+	names, overlay, err := buildOverlay()
 	if err != nil || buildOnly {
 		return err
 	}
-	tests, packages, err := find(names)
+	tests, packages, err := findTests(names)
 	if err != nil {
 		return err
 	}
@@ -54,14 +55,15 @@ func run(buildOnly bool) error {
 	return cmd.Run()
 }
 
-// build writes the patched files and the overlay. It returns the names of all mutants.
-func build() (names []string, overlay string, err error) {
-	files, err := filepath.Glob(patches + "/*.patch")
+// buildOverlay writes the patched sources and the overlay file. It returns the names of all mutants and the
+// overlay's path.
+func buildOverlay() (names []string, overlay string, err error) {
+	files, err := filepath.Glob(patchDir + "/*.patch")
 	if err != nil || len(files) == 0 {
 		return nil, "", fmt.Errorf("run this from the root of the repository: %w",
 			errors.Join(err, fs.ErrNotExist))
 	}
-	if err := os.RemoveAll(folder); err != nil {
+	if err := os.RemoveAll(overlayDir); err != nil {
 		return nil, "", err
 	}
 	replace := map[string]string{}
@@ -78,14 +80,14 @@ func build() (names []string, overlay string, err error) {
 			if replace[source] != "" {
 				continue
 			}
-			replace[source] = filepath.Join(folder, source)
+			replace[source] = filepath.Join(overlayDir, source)
 			if err := copyFile(source, replace[source]); err != nil {
 				return nil, "", fmt.Errorf("%s: %w", file, err)
 			}
 		}
 	}
-	// Patches of the same lines do not know each other, so one line of context must be enough.
-	apply := []string{"apply", "-C1", "--whitespace=nowarn", "--directory", folder}
+	// Independent patches may touch neighboring lines, so require only one line of context.
+	apply := []string{"apply", "-C1", "--whitespace=nowarn", "--directory", overlayDir}
 	out, err := exec.Command("git", append(apply, files...)...).CombinedOutput()
 	if err != nil {
 		return nil, "", fmt.Errorf("a patch does not fit its source any more; update it:\n%s%w", out, err)
@@ -94,7 +96,7 @@ func build() (names []string, overlay string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	overlay = filepath.Join(folder, "overlay.json")
+	overlay = filepath.Join(overlayDir, "overlay.json")
 	slices.Sort(names)
 	return slices.Compact(names), overlay, os.WriteFile(overlay, text, 0o644)
 }

@@ -1,22 +1,23 @@
-// Command sim runs simulated clusters under faults and judges the histories of their clients.
+// Command sim runs simulated clusters under faults and checks their clients' histories.
 //
-//	sim -seed N              replays one seed, and ends with its trace hash
-//	sim -plan FILE           replays a plan
-//	sim -seeds N             runs N seeds from a random start; exits with 1 if any fails
-//	sim -first F -seeds N    runs N seeds from F on
-//	sim -list FILE           runs the seeds in a file
-//	sim -shard 2/8 …         the second of eight parts of a campaign
-//	sim -items …             runs only the clients of K2V items
-//	sim -mail …              runs mail servers and their clients
-//	sim -always KIND,…       adds these kinds of faults to every seed
+//	sim -seed N              replay one seed and print its trace hash
+//	sim -plan FILE           replay a plan
+//	sim -seeds N             run N seeds from a random start; exit with 1 if any fails
+//	sim -first F -seeds N    run N seeds starting at F
+//	sim -list FILE           run the seeds listed in a file
+//	sim -shard 2/8 …         run the second of eight shards of a campaign
+//	sim -items …             run only K2V clients
+//	sim -mail …              run mail servers and their clients
+//	sim -always KIND,…       enable these fault kinds in every seed
 //
-// With -shrink a failing seed or plan is made smaller. With -out DIR a full report is written: the report,
-// the plan, the nodes' log, porcupine's picture, a space-time diagram of the messages, and a trace.
+// -shrink minimizes a failing seed or plan. -out DIR writes a full report: a summary, the plan, the nodes'
+// log, porcupine's visualization, a space-time diagram of the messages and a trace.
 //
-// A campaign runs the plans of -corpus first. With -rare it fails if it never reaches one of the rare states
-// on the list. With -cover FILE it writes a small subset of its seeds that reaches them all, for -list.
+// A campaign first runs the regression plans in -corpus. With -rare it fails unless it reaches all required
+// rare states. With -cover FILE it writes a small subset of its seeds that reaches them all, for use with
+// -list.
 //
-// A seed and a commit determine a run exactly: it has the same hash on every machine.
+// A seed and a commit fully determine a run, which has the same trace hash on every machine.
 package main
 
 import (
@@ -34,7 +35,7 @@ import (
 	"granary/sim/sched"
 )
 
-// flags are the command line.
+// flags holds the parsed command-line flags.
 type flags struct {
 	seed        int64
 	plan, shard string
@@ -57,7 +58,7 @@ type flags struct {
 	always      string
 }
 
-func parse() (f flags) {
+func parseFlags() (f flags) {
 	flag.Int64Var(&f.seed, "seed", -1, "replay this seed")
 	flag.StringVar(&f.plan, "plan", "", "replay the plan in this file")
 	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1: a random one")
@@ -87,8 +88,8 @@ func parse() (f flags) {
 	return f
 }
 
-func (f *flags) options() campaign.Options {
-	o := campaign.Options{Calm: f.calm, Items: f.items, Resting: f.resting, Collect: f.collect,
+func (f *flags) campaignOptions() campaign.Options {
+	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
@@ -102,7 +103,7 @@ func (f *flags) options() campaign.Options {
 }
 
 func main() {
-	f := parse()
+	f := parseFlags()
 	debug.SetGCPercent(400)
 	var err error
 	switch {
@@ -110,14 +111,14 @@ func main() {
 		err = errors.New("this binary has no mutants; sim/cmd/mutants says how to build one that has")
 	case f.plan != "":
 		var p *campaign.Plan
-		if p, err = load(f.plan); err == nil {
-			p.Mutants = append(p.Mutants, f.options().Mutants...)
-			err = replay(f, p)
+		if p, err = loadPlan(f.plan); err == nil {
+			p.Mutants = append(p.Mutants, f.campaignOptions().Mutants...)
+			err = replayPlan(f, p)
 		}
 	case f.seed >= 0:
-		err = replay(f, campaign.Draw(uint64(f.seed), f.options()))
+		err = replayPlan(f, campaign.Draw(uint64(f.seed), f.campaignOptions()))
 	default:
-		err = run(f)
+		err = runCampaign(f)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -127,7 +128,7 @@ func main() {
 
 var errFailed = errors.New("violations were found")
 
-func load(file string) (*campaign.Plan, error) {
+func loadPlan(file string) (*campaign.Plan, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -140,30 +141,30 @@ func load(file string) (*campaign.Plan, error) {
 	return p, nil
 }
 
-// replay runs one plan and prints a full report.
-func replay(f flags, p *campaign.Plan) error {
-	r := campaign.Run(p, watch(f.verbose))
-	t := campaign.NewTotal()
+// replayPlan runs one plan and prints a full report.
+func replayPlan(f flags, p *campaign.Plan) error {
+	r := campaign.Run(p, logOptions(f.verbose))
+	t := campaign.NewSummary()
 	t.Add(r)
 	if r.Failed() {
 		r.Report(os.Stdout)
 	}
-	fmt.Print(r.Answers, r.VersionAnswers, t.Reached())
+	fmt.Print(r.Responses, r.VersionResponses, t.Reached())
 	fmt.Println(t)
 	fmt.Printf("trace-hash %016x\n", r.Hash)
 	if !r.Failed() {
 		return nil
 	}
-	if err := f.examine(p, f.out); err != nil {
+	if err := f.investigateFailure(p, f.out); err != nil {
 		return err
 	}
 	return errFailed
 }
 
-// examine shrinks a failing plan and writes its report, as the flags ask for.
-func (f *flags) examine(p *campaign.Plan, dir string) error {
+// investigateFailure shrinks a failing plan and writes its reports, as requested by -shrink and -out.
+func (f *flags) investigateFailure(p *campaign.Plan, dir string) error {
 	if dir != "" {
-		if err := folder(dir, p); err != nil {
+		if err := writeReport(dir, p); err != nil {
 			return err
 		}
 	}
@@ -175,7 +176,7 @@ func (f *flags) examine(p *campaign.Plan, dir string) error {
 		fmt.Print(small)
 		if dir != "" {
 			dir = filepath.Join(dir, "shrunk")
-			if err := folder(dir, small); err != nil {
+			if err := writeReport(dir, small); err != nil {
 				return err
 			}
 		}
@@ -186,12 +187,12 @@ func (f *flags) examine(p *campaign.Plan, dir string) error {
 	return nil
 }
 
-// folder writes the full report of a failing plan.
-func folder(dir string, p *campaign.Plan) error {
+// writeReport writes the full report of a failing plan to dir.
+func writeReport(dir string, p *campaign.Plan) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for _, f := range campaign.Files(p) {
+	for _, f := range campaign.ReportFiles(p) {
 		if err := os.WriteFile(filepath.Join(dir, f.Name), f.Text, 0o644); err != nil {
 			return err
 		}

@@ -16,17 +16,17 @@ import (
 	"granary/sim/sched"
 )
 
-// watch returns options that print log lines, if asked to.
-func watch(verbose bool) campaign.Options {
+// logOptions returns campaign options that print the nodes' log if verbose is set.
+func logOptions(verbose bool) campaign.Options {
 	if !verbose {
 		return campaign.Options{}
 	}
 	out := bufio.NewWriter(os.Stdout)
-	return campaign.Options{Log: func(l sched.Line) { fmt.Fprintln(out, l); out.Flush() }}
+	return campaign.Options{Log: func(l sched.LogLine) { fmt.Fprintln(out, l); out.Flush() }}
 }
 
-// share parses a shard.
-func share(s string) (part, parts uint64, err error) {
+// parseShard parses a -shard value of the form i/n.
+func parseShard(s string) (part, parts uint64, err error) {
 	n, err := fmt.Sscanf(s, "%d/%d", &part, &parts)
 	if n != 2 || err != nil || part < 1 || part > parts || fmt.Sprintf("%d/%d", part, parts) != s {
 		return 0, 0, fmt.Errorf("-shard %q: want i/n with 1 <= i <= n", s)
@@ -34,56 +34,56 @@ func share(s string) (part, parts uint64, err error) {
 	return part, parts, nil
 }
 
-// sweep is a running campaign.
-type sweep struct {
+// campaignRun is the shared state of the workers that run a campaign.
+type campaignRun struct {
 	flags
-	mu     sync.Mutex
-	total  *campaign.Total
-	failed int // number of failures with a report
-	last   error
+	mu      sync.Mutex
+	summary *campaign.Summary
+	failed  int // number of failures with a report
+	lastErr error
 }
 
-// foldersMax limits the number of failures with a report.
-const foldersMax = 5
+// reportsMax is the maximum number of failures that are shrunk or written to -out.
+const reportsMax = 5
 
-// run runs the corpus, then the seeds of a campaign.
-func run(f flags) error {
+// runCampaign runs the regression corpus and then the campaign's seeds.
+func runCampaign(f flags) error {
 	seeds, err := f.selectSeeds()
 	if err != nil {
 		return err
 	}
-	s := &sweep{flags: f, total: campaign.NewTotal()}
-	if err := s.past(); err != nil {
+	s := &campaignRun{flags: f, summary: campaign.NewSummary()}
+	if err := s.runCorpus(); err != nil {
 		return err
 	}
 	s.runSeeds(seeds)
-	if s.last != nil {
-		return s.last
+	if s.lastErr != nil {
+		return s.lastErr
 	}
-	fmt.Printf("rare states, and in how many seeds:\n%s", s.total.Reached())
+	fmt.Printf("rare states, and in how many seeds:\n%s", s.summary.Reached())
 	if len(seeds) > 0 {
-		if err := twice(f, seeds[0]); err != nil {
+		if err := checkDeterminism(f, seeds[0]); err != nil {
 			return err
 		}
 	}
-	failed := len(s.total.Failed)
-	fmt.Printf("%d passed, %d failed\n", s.total.Seeds-failed, failed)
-	fmt.Println(s.total)
+	failed := len(s.summary.Failed)
+	fmt.Printf("%d passed, %d failed\n", s.summary.Seeds-failed, failed)
+	fmt.Println(s.summary)
 	if failed > 0 {
 		return errFailed
 	}
-	if missing := s.total.Missing(); f.rare && len(missing) > 0 {
+	if missing := s.summary.Missing(); f.rare && len(missing) > 0 {
 		return fmt.Errorf("no seed reached: %s\nIf these states are still reachable, choose new seeds with "+
 			"\"make sim-cover\"", strings.Join(missing, "; "))
 	}
 	if f.cover != "" {
-		return writeSeeds(f.cover, s.total.Cover())
+		return writeSeeds(f.cover, s.summary.Cover())
 	}
 	return nil
 }
 
-// past runs the plans of the corpus, which failed in the past.
-func (s *sweep) past() error {
+// runCorpus runs the regression plans, each of which failed in the past.
+func (s *campaignRun) runCorpus() error {
 	if s.corpus == "" {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (s *sweep) past() error {
 		return err
 	}
 	for _, file := range files {
-		p, err := load(file)
+		p, err := loadPlan(file)
 		if err != nil {
 			return err
 		}
@@ -106,43 +106,42 @@ func (s *sweep) past() error {
 }
 
 // runSeeds distributes the seeds over workers, and prints failures in the order in which they are found.
-func (s *sweep) runSeeds(seeds []uint64) {
+func (s *campaignRun) runSeeds(seeds []uint64) {
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	for range max(s.workers, 1) {
 		wg.Go(func() {
 			for i := next.Add(1); i <= int64(len(seeds)); i = next.Add(1) {
-				s.take(campaign.Seed(seeds[i-1], s.options()))
+				s.recordResult(campaign.RunSeed(seeds[i-1], s.campaignOptions()))
 			}
 		})
 	}
 	wg.Wait()
 }
 
-func (s *sweep) take(r *campaign.Result) {
+func (s *campaignRun) recordResult(r *campaign.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total.Add(r)
+	s.summary.Add(r)
 	if r.Failed() {
 		r.Report(os.Stdout)
-		if s.failed++; s.failed <= foldersMax && (s.out != "" || s.shrink) {
+		if s.failed++; s.failed <= reportsMax && (s.out != "" || s.shrink) {
 			dir := ""
 			if s.out != "" {
 				dir = filepath.Join(s.out, fmt.Sprint("seed-", r.Seed))
 			}
-			if err := s.examine(r.Plan, dir); err != nil {
-				s.last = err
+			if err := s.investigateFailure(r.Plan, dir); err != nil {
+				s.lastErr = err
 			}
 		}
 	}
-	if s.total.Seeds%50 == 0 {
-		fmt.Fprintf(os.Stderr, "%d seeds, %d failed\n", s.total.Seeds, len(s.total.Failed))
+	if s.summary.Seeds%50 == 0 {
+		fmt.Fprintf(os.Stderr, "%d seeds, %d failed\n", s.summary.Seeds, len(s.summary.Failed))
 	}
 }
 
-// twice runs one seed again in another process, with another number of processors and other settings of the
-// garbage collector, and compares the trace hashes.
-func twice(f flags, seed uint64) error {
+// checkDeterminism reruns a seed in a child process with GOMAXPROCS=1 and compares the trace hashes.
+func checkDeterminism(f flags, seed uint64) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -156,7 +155,7 @@ func twice(f flags, seed uint64) error {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, io.Discard
 	_ = cmd.Run() // a failing seed exits with 1, and prints its hash too
-	want := fmt.Sprintf("trace-hash %016x", campaign.Seed(seed, f.options()).Hash)
+	want := fmt.Sprintf("trace-hash %016x", campaign.RunSeed(seed, f.campaignOptions()).Hash)
 	if !strings.Contains(out.String(), want) {
 		return fmt.Errorf("seed %d: another process has not %s", seed, want)
 	}

@@ -12,10 +12,10 @@ import (
 // randomStartMax bounds the first seed of a campaign that starts at random, to keep seeds easy to type.
 const randomStartMax = 1_000_000_000
 
-// selectSeeds returns the seeds of this shard of the campaign: those in the file of -list, or consecutive
-// ones from -first. It prints where they start, so that a campaign can be repeated.
+// selectSeeds returns this shard's seeds, taken from the -list file or counted up from -first. It prints the
+// first seed so that the campaign can be repeated.
 func (f *flags) selectSeeds() (seeds []uint64, err error) {
-	part, parts, err := share(f.shard)
+	part, parts, err := parseShard(f.shard)
 	if err != nil {
 		return nil, err
 	}

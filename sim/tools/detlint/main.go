@@ -1,9 +1,9 @@
-// Command detlint runs the determinism analyzer of sim/tools/lint as a vet tool, and lists long functions.
+// Command detlint runs the determinism analyzer of sim/tools/lint as a vet tool, or lists overlong functions.
 //
 //	go vet -vettool=$(which detlint) ./...
 //	detlint -funcs
 //
-// The listing goes to standard output, longest first; it is advice, so the exit code is 0.
+// The list is printed to standard output, longest first. It is advisory, so the exit code is 0.
 package main
 
 import (

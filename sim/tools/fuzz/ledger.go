@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// readLedger sets the time that the targets have had. Without a file they have had none.
+// readLedger loads each target's accumulated CPU time from the ledger. A missing file means zero.
 func readLedger(path string, targets []*target) error {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -34,14 +34,14 @@ func readLedger(path string, targets []*target) error {
 	return nil
 }
 
-// writeLedger writes the time of all targets.
+// writeLedger saves the accumulated CPU time of all targets as a Markdown table.
 func writeLedger(path string, targets []*target) error {
 	var b strings.Builder
 	b.WriteString("# Fuzzing\n\nWritten by `make fuzz`, which goes on from here. The time is that of the " +
 		"CPU. Parsers of what strangers\nsend, before a signature is checked, have a longer goal.\n\n" +
 		"| target | time | goal | parses bytes of |\n| --- | --- | --- | --- |\n")
 	for _, t := range targets {
-		fmt.Fprintf(&b, "| %s | %v | %v | %s |\n", t, t.spent.Round(time.Second), t.goal(), t.source)
+		fmt.Fprintf(&b, "| %s | %v | %v | %s |\n", t, t.spent.Round(time.Second), t.timeGoal(), t.source)
 	}
 	return os.WriteFile(path, []byte(b.String()), 0o644)
 }

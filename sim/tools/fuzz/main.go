@@ -1,14 +1,14 @@
-// Command fuzz runs the fuzz targets of the tree, one at a time, until each has had its share of CPU time.
+// Command fuzz runs the repository's fuzz targets, one at a time, until each has reached its CPU time goal.
 //
-// A directive above a target says who can send what it parses, and so how long it runs:
+// A directive above each target declares who controls its input, which determines the goal:
 //
-//	//fuzz:strangers   bytes that are parsed before a signature is checked: 30 minutes
-//	//fuzz:others      bytes of users with a key, of operators, and of files: 5 minutes
+//	//fuzz:strangers   unauthenticated input, parsed before any signature check: 30 minutes
+//	//fuzz:others      input from authenticated users, operators and files: 5 minutes
 //
-// The command is run from the root of the repository. The times are kept in sim/FUZZING.md, so that the next
-// run goes on, on any machine. The target with the least share of its goal is next. Inputs that reach code
-// which the target's seeds do not reach are added to its seeds, in testdata/fuzz. An interrupt ends the run
-// after its time is noted.
+// Run it from the repository root. Accumulated times are kept in sim/FUZZING.md, so that a later run can
+// resume on any machine. The target that is furthest from its goal runs next. Inputs that increase coverage
+// are added to the target's seed corpus in testdata/fuzz. On an interrupt, the elapsed time is recorded
+// before the command exits.
 package main
 
 import (
@@ -25,7 +25,7 @@ import (
 	"time"
 )
 
-// ledgerFile has the time that each target has had.
+// ledgerFile records the accumulated CPU time of each target.
 const ledgerFile = "sim/FUZZING.md"
 
 func main() {
@@ -35,36 +35,36 @@ func main() {
 	}
 }
 
-// campaign is one run of the command.
+// campaign is the state of one invocation of the command.
 type campaign struct {
-	targets []*target
-	chosen  []*target
-	times   int           // goals are so many times as long
-	turn    time.Duration // the longest time that one target runs before the next
-	cache   string        // folder of the inputs that Go has found
-	bin     string        // folder of the test binaries
+	targets    []*target
+	chosen     []*target
+	multiplier int           // factor applied to every goal
+	timeSlice  time.Duration // maximum time one target runs before the next is chosen
+	cache      string        // directory of the Go fuzzer's generated corpus
+	bin        string        // directory for test binaries
 }
 
 func run() error {
 	only := flag.String("only", "", "names of targets or folders, separated by commas; empty: all")
 	c := &campaign{}
-	flag.IntVar(&c.times, "times", 1, "multiplies the goals")
-	flag.DurationVar(&c.turn, "turn", 5*time.Minute, "how long a target runs before the next")
+	flag.IntVar(&c.multiplier, "times", 1, "multiplies the goals")
+	flag.DurationVar(&c.timeSlice, "turn", 5*time.Minute, "how long a target runs before the next")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := c.prepare(ctx, *only)
+	err := c.loadTargets(ctx, *only)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.bin)
 	var failed []error
 	for ctx.Err() == nil {
-		t := next(c.chosen, c.times)
+		t := nextTarget(c.chosen, c.multiplier)
 		if t == nil {
 			break
 		}
-		if err := c.fuzz(ctx, t); err != nil && ctx.Err() == nil {
+		if err := c.fuzzTarget(ctx, t); err != nil && ctx.Err() == nil {
 			t.failed = true
 			failed = append(failed, fmt.Errorf("%s: %w", t, err))
 			fmt.Println(failed[len(failed)-1])
@@ -79,23 +79,23 @@ func run() error {
 	return errors.Join(failed...)
 }
 
-// prepare finds the targets and the time that they have had.
-func (c *campaign) prepare(ctx context.Context, only string) (err error) {
-	if c.targets, err = find("."); err != nil {
+// loadTargets discovers the fuzz targets, loads their accumulated times and applies the -only filter.
+func (c *campaign) loadTargets(ctx context.Context, only string) (err error) {
+	if c.targets, err = findTargets("."); err != nil {
 		return err
 	}
 	if err := readLedger(ledgerFile, c.targets); err != nil {
 		return err
 	}
 	for _, t := range c.targets {
-		if t.named(only) {
+		if t.matchesFilter(only) {
 			c.chosen = append(c.chosen, t)
 		}
 	}
 	if len(c.chosen) == 0 {
 		return fmt.Errorf("no target has a name with %q", only)
 	}
-	cache, err := command(ctx, ".", "go", "env", "GOCACHE").Output()
+	cache, err := newCommand(ctx, ".", "go", "env", "GOCACHE").Output()
 	if err != nil {
 		return fmt.Errorf("go env: %w", err)
 	}
@@ -104,28 +104,28 @@ func (c *campaign) prepare(ctx context.Context, only string) (err error) {
 	return err
 }
 
-// fuzz gives a target one turn, and adds what it found to the seeds.
-func (c *campaign) fuzz(ctx context.Context, t *target) error {
+// fuzzTarget fuzzes a target for one time slice and adds useful inputs to its seed corpus.
+func (c *campaign) fuzzTarget(ctx context.Context, t *target) error {
 	fmt.Printf("%s %s: %v of %v\n", time.Now().Format(time.DateTime), t, t.spent.Round(time.Second),
-		t.goal()*time.Duration(c.times))
+		t.timeGoal()*time.Duration(c.multiplier))
 	binary := filepath.Join(c.bin, "fuzz.test")
-	build := command(ctx, ".", "go", "test", "-c", "-fuzz", t.pattern(), "-o", binary, "./"+t.folder)
+	build := newCommand(ctx, ".", "go", "test", "-c", "-fuzz", t.runPattern(), "-o", binary, "./"+t.dir)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	// A target that was stopped just before its goal still gets a useful turn.
-	turn := min(c.turn, max(10*time.Second, t.goal()*time.Duration(c.times)-t.spent))
-	found := filepath.Join(c.cache, "granary", t.folder)
-	cmd := command(ctx, t.folder, binary, "-test.run", "^$", "-test.fuzz", t.pattern(), "-test.parallel", "1",
+	// Give a target that is just short of its goal enough time to be useful.
+	turn := min(c.timeSlice, max(10*time.Second, t.timeGoal()*time.Duration(c.multiplier)-t.spent))
+	found := filepath.Join(c.cache, "granary", t.dir)
+	cmd := newCommand(ctx, t.dir, binary, "-test.run", "^$", "-test.fuzz", t.runPattern(), "-test.parallel", "1",
 		"-test.fuzztime", turn.String(), "-test.fuzzcachedir", found,
-		"-test.fuzzminimizetime", "100x") // else Go spends up to a minute on shrinking each new input
+		"-test.fuzzminimizetime", "100x") // otherwise Go spends up to a minute minimizing each new input
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	out, err := cmd.CombinedOutput()
-	if cmd.ProcessState != nil { // with its worker
+	if cmd.ProcessState != nil { // the times include the fuzzing worker process
 		t.spent += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, regexp.MustCompile(`(?m)^fuzz: elapsed.*\n`).ReplaceAll(out, nil))
 	}
-	return c.keep(ctx, t, filepath.Join(found, t.name))
+	return c.keepInputs(ctx, t, filepath.Join(found, t.name))
 }

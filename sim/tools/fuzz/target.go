@@ -16,45 +16,47 @@ import (
 	"time"
 )
 
-// source says who can send the bytes that a target parses.
+// source identifies who controls the input of a fuzz target.
 type source string
 
 const (
-	strangers source = "strangers" // parsed before a signature is checked
-	others    source = "others"    // of users with a key, of operators, and of files
+	strangers source = "strangers" // unauthenticated input, parsed before any signature check
+	others    source = "others"    // input from authenticated users, operators and files
 )
 
 // target is one fuzz function.
 type target struct {
-	folder, name string
-	source       source
-	spent        time.Duration // CPU time
-	failed       bool          // in this run
+	dir, name string
+	source    source
+	spent     time.Duration // CPU time
+	failed    bool          // the target failed in this invocation
 }
 
-func (t *target) String() string { return t.folder + " " + t.name }
+func (t *target) String() string { return t.dir + " " + t.name }
 
-// pattern matches the target alone.
-func (t *target) pattern() string { return "^" + t.name + "$" }
+// runPattern returns a regular expression that matches only this target.
+func (t *target) runPattern() string { return "^" + t.name + "$" }
 
-// goal returns how much CPU time the target should have at least.
-func (t *target) goal() time.Duration {
+// timeGoal returns the minimum CPU time for which the target should be fuzzed.
+func (t *target) timeGoal() time.Duration {
 	if t.source == strangers {
 		return 30 * time.Minute
 	}
 	return 5 * time.Minute
 }
 
-// named reports whether the target has one of the names, which are separated by commas, or a part of it.
-func (t *target) named(only string) bool {
+// matchesFilter reports whether the target's directory and name contain any of the comma-separated substrings
+// in only.
+func (t *target) matchesFilter(only string) bool {
 	return slices.ContainsFunc(strings.Split(only, ","), func(name string) bool {
 		return strings.Contains(t.String(), strings.TrimSpace(name))
 	})
 }
 
-// next returns the target with the least share of its goal, nil if all have reached theirs or failed.
-func next(targets []*target, times int) *target {
-	share := func(t *target) float64 { return float64(t.spent) / float64(t.goal()) }
+// nextTarget returns the target that has reached the smallest fraction of its goal, or nil if all have
+// finished or failed.
+func nextTarget(targets []*target, times int) *target {
+	share := func(t *target) float64 { return float64(t.spent) / float64(t.timeGoal()) }
 	left := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {
 		return t.failed || share(t) >= float64(times)
 	})
@@ -64,10 +66,10 @@ func next(targets []*target, times int) *target {
 	return slices.MinFunc(left, func(a, b *target) int { return cmp.Compare(share(a), share(b)) })
 }
 
-// find returns the fuzz targets below a folder, in the order of their names.
+// findTargets returns the fuzz targets under root, sorted by name.
 //
-// Errors: a target that does not say who sends what it parses.
-func find(root string) (targets []*target, err error) {
+// Errors: a target without a valid //fuzz: directive.
+func findTargets(root string) (targets []*target, err error) {
 	err = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
@@ -76,7 +78,7 @@ func find(root string) (targets []*target, err error) {
 		if err != nil {
 			return err
 		}
-		folder, err := filepath.Rel(root, filepath.Dir(path))
+		dir, err := filepath.Rel(root, filepath.Dir(path))
 		if err != nil {
 			return err
 		}
@@ -85,7 +87,7 @@ func find(root string) (targets []*target, err error) {
 			if !ok || f.Recv != nil || !strings.HasPrefix(f.Name.Name, "Fuzz") {
 				continue
 			}
-			t := &target{folder: filepath.ToSlash(folder), name: f.Name.Name, source: declared(f)}
+			t := &target{dir: filepath.ToSlash(dir), name: f.Name.Name, source: declaredSource(f)}
 			if t.source != strangers && t.source != others {
 				return fmt.Errorf("%s: write //fuzz:strangers or //fuzz:others above it, see sim/tools/fuzz", t)
 			}
@@ -97,8 +99,8 @@ func find(root string) (targets []*target, err error) {
 	return targets, err
 }
 
-// declared returns what the directive of a function says, "" if it has none.
-func declared(f *ast.FuncDecl) source {
+// declaredSource returns the argument of a function's //fuzz: directive, or "" if it has none.
+func declaredSource(f *ast.FuncDecl) source {
 	if f.Doc != nil {
 		for _, line := range f.Doc.List {
 			if text, ok := strings.CutPrefix(line.Text, "//fuzz:"); ok {
@@ -109,10 +111,10 @@ func declared(f *ast.FuncDecl) source {
 	return ""
 }
 
-// command is a command in a folder that ends cleanly when ctx does.
-func command(ctx context.Context, folder, name string, args ...string) *exec.Cmd {
+// newCommand returns a command that runs in dir and is interrupted gracefully when ctx is done.
+func newCommand(ctx context.Context, dir, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir = folder
+	cmd.Dir = dir
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = time.Minute
 	return cmd

@@ -14,30 +14,30 @@ import (
 // shownParts are the folders whose packages docs/internals/architecture.md lists, in order.
 var shownParts = []string{"core", "prod", "sim"}
 
-// Rooms returns the packages of the tree as a Markdown table, without subpackages, each with the first clause
-// of its doc comment. Packages of core come in the order of their ranks, lowest first.
-func (l *Lattice) Rooms(files []*File) string {
-	docs := map[string]string{} // by folder
+// PackageTable returns a Markdown table of the packages, excluding subpackages, with the first clause of each
+// package comment. Packages in core are ordered by rank, lowest first.
+func (l *Lattice) PackageTable(files []*File) string {
+	docs := map[string]string{} // by directory
 	for _, f := range files {
 		if f.Test || f.Syntax == nil || partIndex(f.Path) < 0 {
 			continue
 		}
-		if docs[f.Folder()] += ""; f.Syntax.Doc != nil {
-			docs[f.Folder()] = clause(f.Syntax.Doc.Text())
+		if docs[f.Dir()] += ""; f.Syntax.Doc != nil {
+			docs[f.Dir()] = firstClause(f.Syntax.Doc.Text())
 		}
 	}
-	var rooms []string
+	var packages []string
 	for dir := range docs {
 		if _, inside := docs[path.Dir(dir)]; !inside {
-			rooms = append(rooms, dir)
+			packages = append(packages, dir)
 		}
 	}
-	slices.SortFunc(rooms, func(a, b string) int {
-		return cmp.Or(cmp.Compare(partIndex(a), partIndex(b)), cmp.Compare(l.rank(a), l.rank(b)),
+	slices.SortFunc(packages, func(a, b string) int {
+		return cmp.Or(cmp.Compare(partIndex(a), partIndex(b)), cmp.Compare(l.rankOf(a), l.rankOf(b)),
 			cmp.Compare(a, b))
 	})
 	text := "| package | what it does |\n|---|---|\n"
-	for _, dir := range rooms {
+	for _, dir := range packages {
 		text += fmt.Sprintf("| [%s](../../%s) | %s |\n", dir, dir, docs[dir])
 	}
 	return text
@@ -45,8 +45,8 @@ func (l *Lattice) Rooms(files []*File) string {
 
 func partIndex(path string) int { return slices.Index(shownParts, strings.Split(path, "/")[0]) }
 
-// clause returns the first clause of a doc comment, without the name: up to a full stop, colon or semicolon.
-func clause(doc string) string {
+// firstClause returns a package comment's text after the name, up to the first period, colon or semicolon.
+func firstClause(doc string) string {
 	words := strings.Fields(doc)
 	text := strings.Join(words[min(2, len(words)):], " ") + " "
 	return strings.NewReplacer("[", "", "]", "").Replace(text[:clauseEnd.FindStringIndex(text + ". ")[0]])
@@ -54,12 +54,13 @@ func clause(doc string) string {
 
 var clauseEnd = regexp.MustCompile(`[.:;] `)
 
-// Calls returns the RPC methods as a Markdown table, sorted by name. The description of a method is the first
-// sentence of its doc comment, without the variable's name. Methods without a doc comment are reported as faults.
-func Calls(files []*File) (table string, faults []string) {
+// RPCTable returns a Markdown table of the RPC methods, sorted by name. Each description is the first
+// sentence of the method's doc comment, without the variable name. Methods without a doc comment are returned
+// as problems.
+func RPCTable(files []*File) (table string, problems []string) {
 	var rows []string
 	for _, f := range files {
-		if f.Test || f.Syntax == nil || !under(f.Path, "core") || isSuite(f.Folder()) {
+		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core") || isSuite(f.Dir()) {
 			continue
 		}
 		ast.Inspect(f.Syntax, func(n ast.Node) bool {
@@ -68,11 +69,11 @@ func Calls(files []*File) (table string, faults []string) {
 				return true
 			}
 			for _, s := range d.Specs {
-				name, doc := callIn(d, s)
+				name, doc := rpcMethodIn(d, s)
 				switch {
 				case name == "":
 				case doc == "":
-					faults = append(faults, fmt.Sprintf("%s: the RPC method %q has no doc comment", f.Path, name))
+					problems = append(problems, fmt.Sprintf("%s: the RPC method %q has no doc comment", f.Path, name))
 				default:
 					_, description, _ := strings.Cut(doc, " ")
 					description, _, _ = strings.Cut(description+" ", ". ")
@@ -83,12 +84,12 @@ func Calls(files []*File) (table string, faults []string) {
 		})
 	}
 	slices.Sort(rows)
-	return "| method | description |\n|---|---|\n" + strings.Join(rows, ""), faults
+	return "| method | description |\n|---|---|\n" + strings.Join(rows, ""), problems
 }
 
-// callIn returns the name of the call that a declaration defines, and its comment on one line; "" if it
-// defines none.
-func callIn(d *ast.GenDecl, s ast.Spec) (name, doc string) {
+// rpcMethodIn returns the name and the single-line doc comment of the RPC method that a declaration defines,
+// or "" if it defines none.
+func rpcMethodIn(d *ast.GenDecl, s ast.Spec) (name, doc string) {
 	v, ok := s.(*ast.ValueSpec)
 	if !ok || len(v.Values) != 1 {
 		return "", ""

@@ -12,7 +12,7 @@ import (
 // TestArchitecture compares the tables of packages and of calls in docs/internals/architecture.md with the code.
 func TestArchitecture(t *testing.T) {
 	files := filesOf(t)
-	calls, faults := Calls(files)
+	calls, faults := RPCTable(files)
 	for _, fault := range faults {
 		t.Error(fault)
 	}
@@ -22,7 +22,7 @@ func TestArchitecture(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(doc)
-	for name, table := range map[string]string{"packages": granaryLattice(t).Rooms(files), "calls": calls} {
+	for name, table := range map[string]string{"packages": granaryLattice(t).PackageTable(files), "calls": calls} {
 		printed := regexp.MustCompile(`(?s)(<!-- ` + name + `: [^>]*-->\n).*?(<!-- end -->)`)
 		if !printed.MatchString(text) {
 			t.Fatalf("%s has no place for %s", path, name)
@@ -32,7 +32,7 @@ func TestArchitecture(t *testing.T) {
 	golden.Check(t, path, text)
 }
 
-func TestCallsReportsUndocumentedMethods(t *testing.T) {
+func TestRPCTableReportsUndocumentedMethods(t *testing.T) {
 	const text = `package p
 
 // methodGood returns a row
@@ -41,7 +41,7 @@ var methodGood = rpc.NewMethod[a, b]("p.good", rpc.Meta)
 
 var methodBad = rpc.NewMethod[a, b]("p.bad", rpc.Meta)
 `
-	table, faults := Calls([]*File{NewFile("core/p/p.go", text)})
+	table, faults := RPCTable([]*File{NewFile("core/p/p.go", text)})
 	if len(faults) != 1 || !strings.Contains(faults[0], "p.bad") {
 		t.Errorf("faults %q, want one about p.bad", faults)
 	}

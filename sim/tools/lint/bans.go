@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// ban forbids names of one package. A method is written Type.Method.
+// ban forbids a set of names from one package in deterministic code. Methods are written as Type.Method.
 type ban struct {
 	pkg     string
 	names   string // separated by spaces; * means every name of the package, methods excepted
 	except  string // for *: the names that are allowed
 	instead string
-	unless  func(*walker, *ast.Ident) bool // reports that this use is harmless
+	unless  func(*walker, *ast.Ident) bool // reports whether a particular use is allowed anyway
 }
 
 const (
@@ -29,7 +29,7 @@ const (
 	insteadOfProc    = "decisions must not depend on the machine; rt has no replacement"
 )
 
-// bans lists every forbidden name; the canary uses each once.
+// bans lists every forbidden name. The canary test data uses each once.
 var bans = []ban{
 	{pkg: "", names: "print println", instead: insteadOfLog},
 	{pkg: "", names: "close", instead: insteadOfChan},
@@ -87,7 +87,7 @@ var bans = []ban{
 	{pkg: "mime/multipart", names: "NewWriter", unless: (*walker).setsBoundary,
 		instead: "it draws a random boundary: call SetBoundary in the same function"},
 	{pkg: "mime/multipart", names: "Reader.ReadForm", instead: insteadOfForm},
-	{pkg: "github.com/klauspost/compress/zstd", names: "NewWriter NewReader", unless: (*walker).oneAtATime,
+	{pkg: "github.com/klauspost/compress/zstd", names: "NewWriter NewReader", unless: (*walker).singleThreaded,
 		instead: "it starts goroutines: give zstd.WithEncoderConcurrency(1) or WithDecoderConcurrency(1)"},
 	{pkg: "maps", names: "Keys Values All", unless: (*walker).seqOrderFree, instead: insteadOfMap},
 	{pkg: "maps", names: "DeleteFunc", unless: (*walker).deletesPurely,
@@ -108,8 +108,8 @@ var banOf = func() map[string]*ban {
 	return m
 }()
 
-// lookup returns the ban on a name in the form of nameOf, nil if there is none.
-func lookup(pkg, name string) *ban {
+// lookupBan returns the ban on a name as returned by qualifiedName, or nil.
+func lookupBan(pkg, name string) *ban {
 	if name == "" {
 		return nil
 	}
@@ -135,14 +135,14 @@ func (c *walker) thenUTC(id *ast.Ident) bool {
 
 // setsBoundary allows a multipart writer in a function that also calls SetBoundary.
 func (c *walker) setsBoundary(id *ast.Ident) bool {
-	fn := c.funcAround(id)
+	fn := c.enclosingFunc(id)
 	if fn == nil {
 		return false
 	}
 	set := false
 	ast.Inspect(fn, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok && call.Pos() > id.Pos() {
-			pkg, name := c.callee(call)
+			pkg, name := c.calleeName(call)
 			set = set || pkg == "mime/multipart" && name == "Writer.SetBoundary"
 		}
 		return true
@@ -150,8 +150,8 @@ func (c *walker) setsBoundary(id *ast.Ident) bool {
 	return set
 }
 
-// oneAtATime allows zstd.NewWriter and NewReader with an option literally of concurrency 1.
-func (c *walker) oneAtATime(id *ast.Ident) bool {
+// singleThreaded allows zstd.NewWriter and NewReader if an option sets the concurrency to the constant 1.
+func (c *walker) singleThreaded(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil {
 		return false
@@ -161,15 +161,15 @@ func (c *walker) oneAtATime(id *ast.Ident) bool {
 		if !ok || len(opt.Args) != 1 {
 			return false
 		}
-		_, name := c.callee(opt)
+		_, name := c.calleeName(opt)
 		v := c.pass.TypesInfo.Types[opt.Args[0]].Value
 		named := name == "WithEncoderConcurrency" || name == "WithDecoderConcurrency"
 		return named && v != nil && v.String() == "1"
 	})
 }
 
-// seqOrderFree allows maps.Keys and similar functions if their order is lost at once. Their result is sorted,
-// put into another map, or ranged over by a loop that passes orderFree.
+// seqOrderFree allows maps.Keys and similar iterators if their order is discarded immediately: the result is
+// sorted, inserted into another map, or consumed by a loop that satisfies orderFree.
 func (c *walker) seqOrderFree(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil {
@@ -179,7 +179,7 @@ func (c *walker) seqOrderFree(id *ast.Ident) bool {
 	case *ast.RangeStmt:
 		return p.X == call && c.orderFree(p)
 	case *ast.CallExpr:
-		pkg, name := c.callee(p)
+		pkg, name := c.calleeName(p)
 		switch pkg + "." + name {
 		case "slices.Sorted", "slices.SortedFunc", "slices.SortedStableFunc", "maps.Collect", "maps.Insert":
 			return true
@@ -207,6 +207,6 @@ func (c *walker) deletesPurely(id *ast.Ident) bool {
 		return false
 	}
 	ret, ok := lit.Body.List[0].(*ast.ReturnStmt)
-	l := newProof(c, nil)
-	return ok && len(ret.Results) == 1 && l.pure(ret.Results[0]) && !l.readsMaps
+	l := newOrderProof(c, nil)
+	return ok && len(ret.Results) == 1 && l.isPure(ret.Results[0]) && !l.readsMaps
 }

@@ -14,69 +14,69 @@ import (
 	"golang.org/x/tools/go/analysis"
 )
 
-// Analyzer finds code that could make two runs of one seed differ. Its result is a []Excuse: the excuses of
-// the package. It reports nothing in packages outside [Checked].
+// Analyzer reports code that could make two runs of the same seed differ. Its result is the package's
+// []Suppression. It skips packages for which [Checked] is false.
 var Analyzer = &analysis.Analyzer{
 	Name: "detlint",
 	Doc: "find goroutines, channels, clocks, global randomness, locks, map order in deterministic code\n\n" +
 		"core, netsim and sim reach the world through core/rt only. //det:ok reason excuses a line.",
-	ResultType: reflect.TypeFor[[]Excuse](),
+	ResultType: reflect.TypeFor[[]Suppression](),
 	Run:        run,
 }
 
 // The parts of the tree that must be deterministic, and the exceptions within them.
 var (
 	checkedParts = []string{"core", "netsim", "sim"}
-	freeParts    = []string{"netsim/wan", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
-	freeFiles    = []string{"sim/sched/coro.go"} // the one place where coroutines are switched
+	exemptParts  = []string{"netsim/wan", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
+	exemptFiles  = []string{"sim/sched/coro.go"} // the one place where coroutines are switched
 	spawners     = []string{"core/rt", "sim/sched"}
 )
 
-// Checked reports whether the analyzer looks at the package of that import path.
+// Checked reports whether the analyzer applies to the package with the given import path.
 func Checked(path string) bool {
 	path, _, _ = strings.Cut(path, " ")
 	if !inModule(path) || strings.HasSuffix(path, ".test") { // a generated test main
 		return false
 	}
-	path = relative(path)
-	return underAny(path, checkedParts) && !underAny(path, freeParts)
+	path = relativePath(path)
+	return isUnderAny(path, checkedParts) && !isUnderAny(path, exemptParts)
 }
 
-// walker walks the files of one package.
+// walker checks the files of one package for nondeterminism.
 type walker struct {
 	pass    *analysis.Pass
-	path    string // of the package, relative to the module
+	path    string // package path, relative to the module
 	parents map[ast.Node]ast.Node
 	found   []analysis.Diagnostic
 }
 
 func run(pass *analysis.Pass) (any, error) {
-	c := &walker{pass: pass, path: relative(strings.TrimSuffix(pass.Pkg.Path(), "_test"))}
-	var excuses []Excuse
+	c := &walker{pass: pass, path: relativePath(strings.TrimSuffix(pass.Pkg.Path(), "_test"))}
+	var suppressions []Suppression
 	if !Checked(pass.Pkg.Path()) {
-		return excuses, nil
+		return suppressions, nil
 	}
 	for _, f := range pass.Files {
 		base := filepath.Base(pass.Fset.Position(f.FileStart).Filename)
-		if strings.HasSuffix(base, "_test.go") || slices.Contains(freeFiles, c.path+"/"+base) {
+		if strings.HasSuffix(base, "_test.go") || slices.Contains(exemptFiles, c.path+"/"+base) {
 			continue
 		}
 		c.found = nil
-		c.file(f)
-		es := excusesIn(pass.Fset, f)
-		for _, d := range judge(pass.Fset, c.found, es) {
+		c.checkFile(f)
+		es := suppressionsIn(pass.Fset, f)
+		for _, d := range applySuppressions(pass.Fset, c.found, es) {
 			pass.Report(d)
 		}
-		excuses = append(excuses, es...)
+		suppressions = append(suppressions, es...)
 	}
-	return excuses, nil
+	return suppressions, nil
 }
 
 func (c *walker) report(at ast.Node, format string, args ...any) {
 	c.found = append(c.found, analysis.Diagnostic{Pos: at.Pos(), Message: fmt.Sprintf(format, args...)})
 }
 
-func (c *walker) file(f *ast.File) {
+func (c *walker) checkFile(f *ast.File) {
 	c.parents = map[ast.Node]ast.Node{}
 	var stack []ast.Node
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -92,7 +92,7 @@ func (c *walker) file(f *ast.File) {
 	})
 	ast.Inspect(f, func(n ast.Node) bool {
 		if n != nil {
-			c.node(n)
+			c.checkNode(n)
 		}
 		return true
 	})
@@ -104,8 +104,8 @@ const (
 	insteadOfMap  = "range over rt.Sorted(m), or collect the keys and sort them before anything else"
 )
 
-// node reports faults of n itself; its children are visited separately.
-func (c *walker) node(n ast.Node) {
+// checkNode reports nondeterminism in n itself; its children are visited separately.
+func (c *walker) checkNode(n ast.Node) {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		c.report(n, "go statement: %s", insteadOfGo)
@@ -132,15 +132,15 @@ func (c *walker) node(n ast.Node) {
 			c.report(n, "import of %s: addresses and foreign code differ from run to run", path)
 		}
 	case *ast.CallExpr:
-		c.format(n)
+		c.checkFormat(n)
 	case *ast.Ident:
-		c.use(n)
+		c.checkUse(n)
 	}
 }
 
-// format reports a %p in a call to package fmt.
-func (c *walker) format(call *ast.CallExpr) {
-	if pkg, _ := c.callee(call); pkg != "fmt" {
+// checkFormat reports a %p verb in a call to package fmt.
+func (c *walker) checkFormat(call *ast.CallExpr) {
+	if pkg, _ := c.calleeName(call); pkg != "fmt" {
 		return
 	}
 	for _, a := range call.Args {
@@ -151,18 +151,18 @@ func (c *walker) format(call *ast.CallExpr) {
 	}
 }
 
-// use reports a use of a forbidden name, called or not.
-func (c *walker) use(id *ast.Ident) {
+// checkUse reports any use of a forbidden name, whether or not it is called.
+func (c *walker) checkUse(id *ast.Ident) {
 	obj := c.pass.TypesInfo.Uses[id]
 	if obj == nil {
 		return
 	}
-	if f, ok := obj.(*types.Func); ok && f.Name() == "Spawn" && c.spawns(id, f) {
+	if f, ok := obj.(*types.Func); ok && f.Name() == "Spawn" && c.isEnvSpawn(id, f) {
 		c.report(id, "Env.Spawn: %s; only rt itself spawns", insteadOfGo)
 		return
 	}
-	pkg, name := nameOf(obj)
-	if b := lookup(pkg, name); b != nil && (b.unless == nil || !b.unless(c, id)) {
+	pkg, name := qualifiedName(obj)
+	if b := lookupBan(pkg, name); b != nil && (b.unless == nil || !b.unless(c, id)) {
 		if pkg != "" {
 			name = pkg + "." + name
 		}
@@ -170,8 +170,9 @@ func (c *walker) use(id *ast.Ident) {
 	}
 }
 
-// spawns reports whether f is the Spawn of an rt.Env, of the interface or of a type that implements it.
-func (c *walker) spawns(id *ast.Ident, f *types.Func) bool {
+// isEnvSpawn reports whether f is the Spawn method of rt.Env or of a type that implements it, used outside
+// the packages that may call it.
+func (c *walker) isEnvSpawn(id *ast.Ident, f *types.Func) bool {
 	if slices.Contains(spawners, c.path) {
 		return false
 	}
@@ -196,9 +197,9 @@ func (c *walker) spawns(id *ast.Ident, f *types.Func) bool {
 	return false
 }
 
-// nameOf returns the package path of obj and its name in that package: "Now", or "Value.MapRange" for a
+// qualifiedName returns the package path of obj and its name in that package: "Now", or "Value.MapRange" for a
 // method. A builtin has no package. For locals and fields it returns "", "".
-func nameOf(obj types.Object) (pkg, name string) {
+func qualifiedName(obj types.Object) (pkg, name string) {
 	if _, ok := obj.(*types.Builtin); ok && obj.Pkg() == nil {
 		return "", obj.Name()
 	}
@@ -221,8 +222,8 @@ func nameOf(obj types.Object) (pkg, name string) {
 	return obj.Pkg().Path(), obj.Name()
 }
 
-// callee returns nameOf of the function that call calls by name.
-func (c *walker) callee(call *ast.CallExpr) (pkg, name string) {
+// calleeName returns the qualifiedName of the function that call invokes by name.
+func (c *walker) calleeName(call *ast.CallExpr) (pkg, name string) {
 	fun := ast.Unparen(call.Fun)
 	switch x := fun.(type) {
 	case *ast.IndexExpr:
@@ -240,7 +241,7 @@ func (c *walker) callee(call *ast.CallExpr) (pkg, name string) {
 		return "", ""
 	}
 	if obj := c.pass.TypesInfo.Uses[id]; obj != nil {
-		return nameOf(obj)
+		return qualifiedName(obj)
 	}
 	return "", ""
 }
@@ -268,8 +269,8 @@ func (c *walker) callOf(id *ast.Ident) *ast.CallExpr {
 	}
 }
 
-// funcAround returns the innermost function, declared or literal, around n, nil at package level.
-func (c *walker) funcAround(n ast.Node) ast.Node {
+// enclosingFunc returns the innermost function, declared or literal, around n, nil at package level.
+func (c *walker) enclosingFunc(n ast.Node) ast.Node {
 	for n = c.parents[n]; n != nil; n = c.parents[n] {
 		switch n.(type) {
 		case *ast.FuncDecl, *ast.FuncLit:
@@ -287,8 +288,8 @@ func isMap(t types.Type) bool {
 	return anyCore(t, func(u types.Type) bool { _, ok := u.(*types.Map); return ok })
 }
 
-// anyCore reports whether is holds for t's underlying type or, if t is a type parameter, for that of any of
-// its terms.
+// anyCore reports whether the predicate holds for t's underlying type or, if t is a type parameter, for any
+// term of its constraint.
 func anyCore(t types.Type, is func(types.Type) bool) bool {
 	if t == nil {
 		return false

@@ -41,8 +41,8 @@ func TestCanary(t *testing.T) {
 	}
 }
 
-// TestBansBelongToOneRow finds names listed twice, of which only the last row would count.
-func TestBansBelongToOneRow(t *testing.T) {
+// TestNoNameIsBannedTwice finds names listed twice, of which only the last row would count.
+func TestNoNameIsBannedTwice(t *testing.T) {
 	n := 0
 	for _, b := range bans {
 		n += len(strings.Fields(b.names))
@@ -66,23 +66,24 @@ func TestChecked(t *testing.T) {
 	}
 }
 
-// TestJudge: one excuse may cover several findings of its line, and none of another line.
-func TestJudge(t *testing.T) {
+// TestSuppressionCoversOnlyItsLine checks that a suppression may cover several findings on its line, but none
+// on another.
+func TestSuppressionCoversOnlyItsLine(t *testing.T) {
 	fset := token.NewFileSet()
 	f := fset.AddFile("a.go", -1, 30)
 	f.SetLines([]int{0, 10, 20})
 	found := []analysis.Diagnostic{{Pos: f.Pos(1)}, {Pos: f.Pos(2)}, {Pos: f.Pos(12)}, {Pos: f.Pos(22)}}
-	es := []Excuse{{Pos: fset.Position(f.Pos(5)), Reason: "because"}}
-	if left := judge(fset, found, es); len(left) != 2 || es[0].Used != 2 {
+	es := []Suppression{{Pos: fset.Position(f.Pos(5)), Reason: "because"}}
+	if left := applySuppressions(fset, found, es); len(left) != 2 || es[0].Used != 2 {
 		t.Errorf("left %v, used %d; want the findings of lines 2 and 3, and 2", left, es[0].Used)
 	}
-	es[0].alone, es[0].Used = true, 0
-	if left := judge(fset, found, es); len(left) != 1 || es[0].Used != 3 {
+	es[0].ownLine, es[0].Used = true, 0
+	if left := applySuppressions(fset, found, es); len(left) != 1 || es[0].Used != 3 {
 		t.Errorf("left %v, used %d; want the finding of line 3, and 3", left, es[0].Used)
 	}
 }
 
-// TestDeterminism runs the analyzer over the tree and logs every excuse.
+// TestDeterminism runs the analyzer over the repository and logs every suppression.
 func TestDeterminism(t *testing.T) {
 	root := rootOf(t)
 	var paths []string
@@ -104,9 +105,9 @@ func TestDeterminism(t *testing.T) {
 		case len(p.Errors) > 0:
 			lines := strings.SplitN(p.Errors[0].Error(), "\n", 3)
 			t.Errorf("%s does not compile, so it was not checked: %s",
-				relative(p.PkgPath), strings.Join(lines[:min(2, len(lines))], " "))
+				relativePath(p.PkgPath), strings.Join(lines[:min(2, len(lines))], " "))
 		case p.IllTyped:
-			t.Errorf("%s was not checked: a package that it imports does not compile", relative(p.PkgPath))
+			t.Errorf("%s was not checked: a package that it imports does not compile", relativePath(p.PkgPath))
 		default:
 			sound = append(sound, p)
 		}
@@ -117,14 +118,14 @@ func TestDeterminism(t *testing.T) {
 	}
 	for _, a := range graph.Roots {
 		if a.Err != nil {
-			t.Errorf("%s was not checked: %v", relative(a.Package.PkgPath), a.Err)
+			t.Errorf("%s was not checked: %v", relativePath(a.Package.PkgPath), a.Err)
 			continue
 		}
 		for _, d := range a.Diagnostics {
 			pos := a.Package.Fset.Position(d.Pos)
 			t.Errorf("%s:%d: %s", strings.TrimPrefix(pos.Filename, root+"/"), pos.Line, d.Message)
 		}
-		for _, e := range a.Result.([]Excuse) {
+		for _, e := range a.Result.([]Suppression) {
 			t.Logf("excused: %s:%d: %s", strings.TrimPrefix(e.Pos.Filename, root+"/"), e.Pos.Line, e.Reason)
 		}
 	}

@@ -1,19 +1,18 @@
-// Package lint has the rules of the source tree, as tests: which package may import which, what a
-// deterministic package may use, which names need documentation, and how long files
-// may be.
+// Package lint enforces the repository's source rules as tests: allowed imports, determinism, doc comments
+// and size limits.
 //
-//  1. The lattice. lattice.txt says which package may import which, with the reason; [Lattice] reads it and
-//     judges what go list reports.
-//  2. Determinism. [Analyzer] finds code in core, netsim and sim that could make two runs of one seed differ:
-//     goroutines, channels, clocks, global randomness, locks, map order. The comment `//det:ok reason`
-//     excuses a harmless line, at its end or on the line above. An excuse without a reason, or without a
-//     finding, is a finding itself. Test files are not checked.
-//  3. Documentation. Every package and every exported name has a doc comment, [Docs].
-//  4. Sizes. Files and lines have limits, [Sizes]; long functions are listed, [LongFuncs].
+//  1. Imports. lattice.txt lists which package may import which, with reasons. [Lattice] parses it and checks
+//     the output of go list against it.
+//  2. Determinism. [Analyzer] reports code in core, netsim and sim that could make two runs of the same seed
+//     differ: goroutines, channels, clocks, global randomness, locks and map iteration order. A `//det:ok
+//     reason` comment at the end of a line, or on the line above, suppresses a false positive. A suppression
+//     that has no reason or matches no finding is itself reported. Test files are not checked.
+//  3. Documentation. Every package and every exported name needs a doc comment; see [Docs].
+//  4. Sizes. [Sizes] limits the length of files and lines, and [LongFuncs] lists long functions.
 //
-// go test ./sim/tools/lint enforces all of it over the whole module. The analyzer alone also runs as a vet tool:
+// go test ./sim/tools/lint applies all rules to the whole module. The analyzer also runs as a vet tool:
 //
 //	go build -o detlint ./sim/tools/detlint && go vet -vettool=./detlint ./...
 //
-// The canary under testdata breaks every rule once, and the analyzer must find each fault.
+// The canary packages under testdata violate every rule once, and the analyzer must report each violation.
 package lint

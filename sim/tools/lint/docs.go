@@ -13,29 +13,29 @@ import (
 // constants or variables may share the comment of the group. Fields, interface methods and methods called
 // Error need no comment.
 func Docs(files []*File) []string {
-	var faults []string
-	packages := map[string][]*File{} // by folder
+	var problems []string
+	packages := map[string][]*File{} // by directory
 	var folders []string
 	for _, f := range files {
 		if f.Test || f.Syntax == nil {
 			continue
 		}
-		if packages[f.Folder()] == nil {
-			folders = append(folders, f.Folder())
+		if packages[f.Dir()] == nil {
+			folders = append(folders, f.Dir())
 		}
-		packages[f.Folder()] = append(packages[f.Folder()], f)
-		faults = append(faults, fileDocs(f)...)
+		packages[f.Dir()] = append(packages[f.Dir()], f)
+		problems = append(problems, fileDocs(f)...)
 	}
 	slices.Sort(folders)
 	for _, dir := range folders {
 		if fault := packageDoc(dir, packages[dir]); fault != "" {
-			faults = append(faults, fault)
+			problems = append(problems, fault)
 		}
 	}
-	return faults
+	return problems
 }
 
-// packageDoc returns the fault of the package comment of a folder's files, or "".
+// packageDoc returns the problem with the package comment in a directory's files, or "" if there is none.
 func packageDoc(dir string, files []*File) string {
 	name := files[0].Syntax.Name.Name
 	var text string
@@ -56,10 +56,10 @@ func packageDoc(dir string, files []*File) string {
 
 // fileDocs returns the undocumented names of one file.
 func fileDocs(f *File) []string {
-	var faults []string
+	var problems []string
 	fault := func(n ast.Node, what string) {
 		line := f.Set.Position(n.Pos()).Line
-		faults = append(faults,
+		problems = append(problems,
 			fmt.Sprintf("%s:%d: %s: the doc comment must begin with the name", f.Path, line, what))
 	}
 	for _, d := range f.Syntax.Decls {
@@ -70,13 +70,13 @@ func fileDocs(f *File) []string {
 			}
 		case *ast.GenDecl:
 			for _, s := range d.Specs {
-				if id := undocumented(d, s); id != nil {
+				if id := firstUndocumented(d, s); id != nil {
 					fault(id, id.Name)
 				}
 			}
 		}
 	}
-	return faults
+	return problems
 }
 
 // exportedFunc returns the name of a function or method that needs a comment, or "".
@@ -107,9 +107,9 @@ func exportedFunc(d *ast.FuncDecl) string {
 	}
 }
 
-// undocumented returns the first exported name of one type, constant or variable declaration that lacks a
+// firstUndocumented returns the first exported name of one type, constant or variable declaration that lacks a
 // comment.
-func undocumented(d *ast.GenDecl, s ast.Spec) *ast.Ident {
+func firstUndocumented(d *ast.GenDecl, s ast.Spec) *ast.Ident {
 	switch s := s.(type) {
 	case *ast.TypeSpec:
 		doc := s.Doc

@@ -8,31 +8,31 @@ import (
 	"golang.org/x/tools/go/analysis"
 )
 
-// Excuse is one comment //det:ok: it marks a line that looks nondeterministic and is not.
-type Excuse struct {
-	Pos    token.Position // of the comment
+// Suppression is a //det:ok comment, which marks a line that looks nondeterministic but is not.
+type Suppression struct {
+	Pos    token.Position // position of the comment
 	Reason string
-	Used   int // number of excused findings; 0 means that the comment should be removed
+	Used   int // number of suppressed findings; 0 means that the comment should be removed
 
-	at    token.Pos
-	alone bool // on its own line, so it applies to the next line
+	at      token.Pos
+	ownLine bool // on its own line, so it applies to the next line
 }
 
-const excuseMark = "//det:ok"
+const suppressionMark = "//det:ok"
 
-// excusesIn returns the excuses of one file in order.
-func excusesIn(fset *token.FileSet, f *ast.File) []Excuse {
+// suppressionsIn returns the suppressions in a file, in source order.
+func suppressionsIn(fset *token.FileSet, f *ast.File) []Suppression {
 	code := linesWithCode(fset, f)
-	var all []Excuse
+	var all []Suppression
 	for _, group := range f.Comments {
 		for _, comment := range group.List {
-			reason, ok := strings.CutPrefix(comment.Text, excuseMark)
+			reason, ok := strings.CutPrefix(comment.Text, suppressionMark)
 			if !ok || reason != "" && reason[0] != ' ' && reason[0] != '\t' {
 				continue
 			}
 			pos := fset.Position(comment.Pos())
-			all = append(all, Excuse{
-				Pos: pos, Reason: strings.TrimSpace(reason), at: comment.Pos(), alone: !code[pos.Line],
+			all = append(all, Suppression{
+				Pos: pos, Reason: strings.TrimSpace(reason), at: comment.Pos(), ownLine: !code[pos.Line],
 			})
 		}
 	}
@@ -58,14 +58,14 @@ func linesWithCode(fset *token.FileSet, f *ast.File) map[int]bool {
 	return lines
 }
 
-// judge returns the findings that no excuse covers, and the faults of the excuses themselves. It counts the
-// covered findings in es.
-func judge(fset *token.FileSet, found []analysis.Diagnostic, es []Excuse) []analysis.Diagnostic {
+// applySuppressions returns the findings that no suppression covers, plus a finding for each suppression that
+// is unused or lacks a reason. It updates the Used counts in es.
+func applySuppressions(fset *token.FileSet, found []analysis.Diagnostic, es []Suppression) []analysis.Diagnostic {
 	var left []analysis.Diagnostic
 	for _, d := range found {
 		line, excused := fset.Position(d.Pos).Line, false
 		for i := range es {
-			if es[i].covers(line) {
+			if es[i].coversLine(line) {
 				es[i].Used++
 				excused = true
 			}
@@ -76,16 +76,16 @@ func judge(fset *token.FileSet, found []analysis.Diagnostic, es []Excuse) []anal
 	}
 	for _, e := range es {
 		if e.Reason == "" {
-			left = append(left, analysis.Diagnostic{Pos: e.at, Message: excuseMark + " needs a reason"})
+			left = append(left, analysis.Diagnostic{Pos: e.at, Message: suppressionMark + " needs a reason"})
 		}
 		if e.Used == 0 {
-			idle := excuseMark + " excuses nothing: remove it"
+			idle := suppressionMark + " excuses nothing: remove it"
 			left = append(left, analysis.Diagnostic{Pos: e.at, Message: idle})
 		}
 	}
 	return left
 }
 
-func (e Excuse) covers(line int) bool {
-	return line == e.Pos.Line || e.alone && line == e.Pos.Line+1
+func (e Suppression) coversLine(line int) bool {
+	return line == e.Pos.Line || e.ownLine && line == e.Pos.Line+1
 }

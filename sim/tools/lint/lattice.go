@@ -10,28 +10,28 @@ import (
 //go:embed lattice.txt
 var latticeText string
 
-// Lattice has the import rules, as read from their text: which package may import which, with reasons.
+// Lattice holds the parsed import rules: which package may import which, and why.
 type Lattice struct {
-	layers     []row // layer = index; cols[0] is the folder under core
-	ranks      []row // rank = index; cols[0] names
-	children   []row // parent, subpackage
-	parts      []row // from, imports, tests also
-	only       []row // package, importers
-	thirdParty []row // path, importers, tests also
-	std        []row // path
-	stdSuites  []row // path
+	layers     []row // indexed by layer; cols[0] is the directory under core
+	ranks      []row // indexed by rank; cols[0] lists the packages
+	children   []row // columns: parent, subpackage
+	parts      []row // columns: importer, allowed imports, additional imports for tests
+	only       []row // columns: package, allowed importers
+	thirdParty []row // columns: import path, allowed importers, additional importers in tests
+	std        []row // columns: import path
+	stdSuites  []row // columns: import path
 }
 
-// row is one line of the text: its columns split into words, and the reason from the last column.
+// row is one rule of lattice.txt: its columns split into words, and the reason from the last column.
 type row struct {
-	cols [][]string
-	why  string
+	cols   [][]string
+	reason string
 }
 
 func (r row) key() string { return r.cols[0][0] }
 
-// Granary returns the lattice of this module.
-func Granary() (*Lattice, error) { return ParseLattice(latticeText) }
+// ModuleLattice returns this module's import rules, parsed from the embedded lattice.txt.
+func ModuleLattice() (*Lattice, error) { return ParseLattice(latticeText) }
 
 // ParseLattice reads the text form: sections in brackets, columns separated by |, # comments.
 //
@@ -64,11 +64,11 @@ func ParseLattice(text string) (*Lattice, error) {
 			return nil, fmt.Errorf("lattice line %d: %d columns, section %q has %d",
 				i+1, len(cols), name, into.width)
 		}
-		r := row{why: strings.TrimSpace(cols[len(cols)-1])}
+		r := row{reason: strings.TrimSpace(cols[len(cols)-1])}
 		for _, c := range cols[:len(cols)-1] {
 			r.cols = append(r.cols, strings.Fields(c))
 		}
-		if len(r.cols[0]) == 0 || r.why == "" {
+		if len(r.cols[0]) == 0 || r.reason == "" {
 			return nil, fmt.Errorf("lattice line %d: a row needs a name and a reason", i+1)
 		}
 		*into.rows = append(*into.rows, r)
@@ -76,98 +76,99 @@ func ParseLattice(text string) (*Lattice, error) {
 	return l, nil
 }
 
-// Check returns the faults of the imports of p, one sentence each, with the reason. Nil: no fault.
+// Check returns one message, including the reason, for each forbidden import of p, or nil.
 func (l *Lattice) Check(p Package) []string {
-	var faults []string
+	var problems []string
 	check := func(imports []string, test bool) {
 		for _, imp := range imports {
-			if why := l.refuse(p.Path, imp, test); why != "" {
-				faults = append(faults,
-					fmt.Sprintf("%s%s imports %s: %s", p.Path, mark(test), relative(imp), why))
+			if why := l.checkImport(p.Path, imp, test); why != "" {
+				problems = append(problems,
+					fmt.Sprintf("%s%s imports %s: %s", p.Path, testSuffix(test), relativePath(imp), why))
 			}
 		}
 	}
-	if l.part(p.Path) == nil {
+	if l.partOf(p.Path) == nil {
 		return []string{p.Path + ": no row in [parts] covers it; say there what it may import, and why"}
 	}
-	if under(p.Path, "core") && l.layer(p.Path) < 0 {
+	if isUnder(p.Path, "core") && l.layerOf(p.Path) < 0 {
 		return []string{p.Path + ": is outside the layers of core; move it into a folder listed in [layers]"}
 	}
-	if under(p.Path, "core") && l.rank(p.Path) < 0 {
+	if isUnder(p.Path, "core") && l.rankOf(p.Path) < 0 {
 		return []string{p.Path + ": has no rank; give it one in [ranks], with the reason"}
 	}
 	check(p.Imports, false)
 	check(p.TestImports, true)
-	return faults
+	return problems
 }
 
-func mark(test bool) string {
+func testSuffix(test bool) string {
 	if test {
 		return " (test)"
 	}
 	return ""
 }
 
-// refuse returns the reason why from must not import the path imp, or "".
-func (l *Lattice) refuse(from, imp string, test bool) string {
+// checkImport returns the reason why package from must not import imp, or "" if it may.
+func (l *Lattice) checkImport(from, imp string, test bool) string {
 	switch {
 	case imp == "C":
 		return "cgo is not portable and starts threads of its own"
 	case inStd(imp):
-		return l.refuseStd(from, imp, test)
+		return l.checkStd(from, imp, test)
 	case !inModule(imp):
-		return l.refuseThirdParty(from, imp, test)
+		return l.checkThirdParty(from, imp, test)
 	}
-	to := relative(imp)
+	to := relativePath(imp)
 	if test && to == from {
 		return "" // package x_test
 	}
-	part := l.part(from)
-	if !underAny(to, part.cols[1]) && !(test && underAny(to, part.cols[2])) {
-		return part.why
+	part := l.partOf(from)
+	if !isUnderAny(to, part.cols[1]) && !(test && isUnderAny(to, part.cols[2])) {
+		return part.reason
 	}
 	for _, r := range l.only {
-		if under(to, r.key()) && !under(from, r.key()) && !underAny(from+"/.", r.cols[1]) {
-			return "only " + strings.Join(r.cols[1], ", ") + " may: " + r.why
+		if isUnder(to, r.key()) && !isUnder(from, r.key()) && !isUnderAny(from+"/.", r.cols[1]) {
+			return "only " + strings.Join(r.cols[1], ", ") + " may: " + r.reason
 		}
 	}
 	if isSuite(to) && !test && !isSuite(from) {
 		return "a conformance suite is for tests; here it would pull package testing into a binary"
 	}
-	if under(from, "core") && under(to, "core") {
-		return l.refuseRank(from, to, test)
+	if isUnder(from, "core") && isUnder(to, "core") {
+		return l.checkRank(from, to, test)
 	}
 	return ""
 }
 
-// refuseRank judges an import inside core.
-func (l *Lattice) refuseRank(from, to string, test bool) string {
-	rf, rt := l.rank(from), l.rank(to)
-	lf, lt := l.layer(from), l.layer(to)
+// checkRank applies the layer and rank rules to an import within core.
+func (l *Lattice) checkRank(from, to string, test bool) string {
+	rf, rt := l.rankOf(from), l.rankOf(to)
+	lf, lt := l.layerOf(from), l.layerOf(to)
 	switch {
 	case rt < 0 || lt < 0:
 		return "it has no rank in [ranks]"
 	case lt > lf:
 		return fmt.Sprintf("a package never imports a higher layer, and %s (%s) is below %s (%s)",
-			l.layers[lf].key(), l.layers[lf].why, l.layers[lt].key(), l.layers[lt].why)
+			l.layers[lf].key(), l.layers[lf].reason, l.layers[lt].key(), l.layers[lt].reason)
 	case lt < lf, rt < rf:
 		return ""
-	case l.family(from) == l.family(to):
-		if under(from, to) || test || l.childListed(from, to) {
+	case l.familyOf(from) == l.familyOf(to):
+		if isUnder(from, to) || test || l.childListed(from, to) {
 			return ""
 		}
 		return "a package imports its parent; others of its family only where [children] lists it"
 	}
 	return fmt.Sprintf("a package imports lower ranks only, and %s stands at rank %d (%s), "+
 		"%s at rank %d (%s); an interface in the lower package, implemented above, reverses the import",
-		from, rf, l.ranks[rf].why, to, rt, l.ranks[rt].why)
+		from, rf, l.ranks[rf].reason, to, rt, l.ranks[rt].reason)
 }
 
-// refuseStd judges an import of the standard library. Only core has an allow-list, except for its tests.
-func (l *Lattice) refuseStd(from, imp string, test bool) string {
+// checkStd checks an import from the standard library. Only non-test code in core is restricted to an
+// allow-list.
+func (l *Lattice) checkStd(from, imp string, test bool) string {
 	is := func(r row) bool { return r.key() == imp }
 	switch {
-	case test, !under(from, "core"), slices.ContainsFunc(l.std, is):
+	case test, !isUnder(from, "core"), slices.ContainsFunc(l.std, is):
 		return ""
 	case isSuite(from) && slices.ContainsFunc(l.stdSuites, is):
 		return ""
@@ -177,41 +178,41 @@ func (l *Lattice) refuseStd(from, imp string, test bool) string {
 		"and sockets; else go through core/rt"
 }
 
-// refuseThirdParty judges an import from another module. A conformance suite counts as a test.
-func (l *Lattice) refuseThirdParty(from, imp string, test bool) string {
+// checkThirdParty checks an import from another module. Conformance suites count as tests.
+func (l *Lattice) checkThirdParty(from, imp string, test bool) string {
 	for _, r := range l.thirdParty {
-		if !under(imp, r.key()) {
+		if !isUnder(imp, r.key()) {
 			continue
 		}
-		if underAny(from, r.cols[1]) || (test || isSuite(from)) && underAny(from, r.cols[2]) {
+		if isUnderAny(from, r.cols[1]) || (test || isSuite(from)) && isUnderAny(from, r.cols[2]) {
 			return ""
 		}
 		return fmt.Sprintf("allowed in [%s], in tests also in [%s]: %s",
-			strings.Join(r.cols[1], " "), strings.Join(r.cols[2], " "), r.why)
+			strings.Join(r.cols[1], " "), strings.Join(r.cols[2], " "), r.reason)
 	}
 	return "not in the list [third-party] of sim/tools/lint/lattice.txt; a dependency needs a row there, " +
 		"with its reason"
 }
 
-// part returns the row of [parts] with the longest path that covers p, nil if none does.
-func (l *Lattice) part(p string) *row {
+// partOf returns the row of [parts] with the longest path that covers p, nil if none does.
+func (l *Lattice) partOf(p string) *row {
 	var best *row
 	for i, r := range l.parts {
-		if under(p, r.key()) && (best == nil || len(r.key()) > len(best.key())) {
+		if isUnder(p, r.key()) && (best == nil || len(r.key()) > len(best.key())) {
 			best = &l.parts[i]
 		}
 	}
 	return best
 }
 
-// layer returns the index of a core package's layer, or -1 if it is in none.
-func (l *Lattice) layer(p string) int {
-	return slices.IndexFunc(l.layers, func(r row) bool { return under(p, "core/"+r.key()) })
+// layerOf returns the index of a core package's layer, or -1 if it is in none.
+func (l *Lattice) layerOf(p string) int {
+	return slices.IndexFunc(l.layers, func(r row) bool { return isUnder(p, "core/"+r.key()) })
 }
 
-// rank returns the index of a core package's row in [ranks], or -1 if it has none.
-func (l *Lattice) rank(p string) int {
-	family := l.family(p)
+// rankOf returns the index of a core package's row in [ranks], or -1 if it has none.
+func (l *Lattice) rankOf(p string) int {
+	family := l.familyOf(p)
 	return slices.IndexFunc(l.ranks, func(r row) bool { return slices.Contains(r.cols[0], family) })
 }
 
@@ -221,11 +222,11 @@ func (l *Lattice) childListed(from, to string) bool {
 	})
 }
 
-// family returns the name in [ranks] that covers p, such as lib/kv for core/lib/kv/memkv, or "" if none does.
-func (l *Lattice) family(p string) string {
+// familyOf returns the name in [ranks] that covers p, such as lib/kv for core/lib/kv/memkv, or "" if none does.
+func (l *Lattice) familyOf(p string) string {
 	for _, r := range l.ranks {
 		for _, name := range r.cols[0] {
-			if under(p, "core/"+name) {
+			if isUnder(p, "core/"+name) {
 				return name
 			}
 		}
@@ -236,5 +237,5 @@ func (l *Lattice) family(p string) string {
 // isSuite reports whether p is test support in core: a conformance suite, whose name ends in "test", or the
 // package for golden files.
 func isSuite(p string) bool {
-	return under(p, "core") && strings.HasSuffix(p, "test") || p == "core/lib/golden"
+	return isUnder(p, "core") && strings.HasSuffix(p, "test") || p == "core/lib/golden"
 }

@@ -39,14 +39,14 @@ func listOf(t *testing.T, root string) []Package {
 
 func granaryLattice(t *testing.T) *Lattice {
 	t.Helper()
-	l, err := Granary()
+	l, err := ModuleLattice()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-// TestLattice judges every import of the tree.
+// TestLattice checks every import in the repository against lattice.txt.
 func TestLattice(t *testing.T) {
 	l := granaryLattice(t)
 	for _, p := range listOf(t, rootOf(t)) {
@@ -59,9 +59,9 @@ func TestLattice(t *testing.T) {
 	}
 }
 
-// TestLatticeRefuses has one import for every rule, with a word of the reason for which it is refused; empty:
-// allowed.
-func TestLatticeRefuses(t *testing.T) {
+// TestLatticeRejectsImports has one import per rule, with a word from the expected reason for rejecting it,
+// or "" if it is allowed.
+func TestLatticeRejectsImports(t *testing.T) {
 	l := granaryLattice(t)
 	cases := []struct {
 		from, imp  string
@@ -152,8 +152,9 @@ func TestLatticeRefuses(t *testing.T) {
 	}
 }
 
-// TestLatticeKnowsEveryPlace checks that a package outside the drawing is refused, not passed over.
-func TestLatticeKnowsEveryPlace(t *testing.T) {
+// TestLatticeRejectsUnlistedPackage checks that a package that no rule covers is rejected rather than
+// skipped.
+func TestLatticeRejectsUnlistedPackage(t *testing.T) {
 	l := granaryLattice(t)
 	for _, path := range []string{"core/util", "core/lib/util", "tools", "granary"} {
 		if len(l.Check(Package{Path: path})) == 0 {
@@ -162,7 +163,7 @@ func TestLatticeKnowsEveryPlace(t *testing.T) {
 	}
 }
 
-func TestParseLatticeRefuses(t *testing.T) {
+func TestParseLatticeErrors(t *testing.T) {
 	for _, text := range []string{
 		"rt | before any section", "[nosuch]", "[ranks]\nrt", "[ranks]\nrt | ", "[ranks]\n | why",
 	} {
@@ -172,7 +173,7 @@ func TestParseLatticeRefuses(t *testing.T) {
 	}
 }
 
-// TestStdListIsSorted keeps the allow-lists readable and free of doubles.
+// TestStdListIsSorted keeps the allow-lists sorted and free of duplicates.
 func TestStdListIsSorted(t *testing.T) {
 	var names []string
 	for _, r := range granaryLattice(t).std {

@@ -8,62 +8,63 @@ import (
 	"strings"
 )
 
-// proof shows that the order in which a loop over a map runs has no visible effect. It knows a few
-// statements, and gives up on every other:
+// orderProof tries to prove that the iteration order of a loop over a map has no observable effect. It
+// accepts the following statements and gives up on any other:
 //
 //	x = append(x, e)                   if x is sorted before any other use (see sort.go)
-//	x += e, x++, x |= e …              of integers: the order cancels out
-//	x = max(x, e), x = min(x, e)       likewise, but of floats
-//	x = constant                       always the same one; so also return constant, as the only effect
-//	delete(m, k), m[k] = e, m[k] += e  if k is the loop's key, so that one round touches each element
+//	x += e, x++, x |= e …              on integers, where these commute
+//	x = max(x, e), x = min(x, e)       except on floats
+//	x = constant                       always the same constant; also return constant, as the only effect
+//	delete(m, k), m[k] = e, m[k] += e  if k is the loop's key, so each element is touched once
 //
-// under if, switch, continue and loops over slices. Each e must be free of calls and must not read what the
-// loop changes.
-type proof struct {
+// They may be nested in if, switch and loops over slices, and combined with continue. Each e must be free of
+// calls and must not read any variable that the loop modifies.
+type orderProof struct {
 	c    *walker
 	body *ast.BlockStmt
-	key  types.Object // differs in every round; nil if the loop has none
+	key  types.Object // the loop's key, distinct in every iteration; nil if there is none
 
 	appended []*types.Var
 	changed  []change
 	returns  []string            // returned constants
 	reads    map[*types.Var]bool // variables and fields mentioned in expressions
-	whole    map[*types.Var]bool // those of them that are used as a whole, not only to select a field
+	whole    map[*types.Var]bool // the subset of reads used as a whole value, not just to select a field
 
 	writesMaps bool
-	readsMaps  bool // at other keys than the loop's
+	readsMaps  bool // the loop reads a map at a key other than its own
 	derefs     bool
 	breaks     bool
 	effects    int
-	depth      int // of inner loops and switches, where break is harmless
+	depth      int // nesting of inner loops and switches, where break is harmless
 }
 
-// change is an assignment to a variable or a field that is visible after the round.
+// change is an assignment to a variable or field that outlives the iteration.
 type change struct {
 	of   *types.Var // the variable, or the field of any struct
-	root *types.Var // the variable at the left end of s.total
+	root *types.Var // the base variable, such as s in s.total
 	how  string     // "+", "max" …, or "=" and the constant
 }
 
-func newProof(c *walker, body *ast.BlockStmt) *proof {
-	return &proof{c: c, body: body, reads: map[*types.Var]bool{}, whole: map[*types.Var]bool{}}
+func newOrderProof(c *walker, body *ast.BlockStmt) *orderProof {
+	return &orderProof{c: c, body: body, reads: map[*types.Var]bool{}, whole: map[*types.Var]bool{}}
 }
 
 // orderFree reports whether the order in which loop runs over its map has no visible effect.
 func (c *walker) orderFree(loop *ast.RangeStmt) bool {
 	if isBlank(loop.Key) && isBlank(loop.Value) {
-		return true // all rounds are the same
+		return true // all iterations are identical
 	}
 	if loop.Tok != token.DEFINE {
 		return false // the last key stays visible
 	}
-	l := newProof(c, loop.Body)
+	l := newOrderProof(c, loop.Body)
 	if id, ok := loop.Key.(*ast.Ident); ok && !c.rangesValues(loop) {
 		l.key = c.pass.TypesInfo.Defs[id]
 	}
-	return l.block(loop.Body) && l.independent() && !slices.ContainsFunc(l.appended, func(x *types.Var) bool {
-		return !c.sortedAfter(loop, x)
-	})
+	return l.checkBlock(loop.Body) && l.iterationsIndependent() && !slices.ContainsFunc(l.appended,
+		func(x *types.Var) bool {
+			return !c.sortedAfter(loop, x)
+		})
 }
 
 func isBlank(e ast.Expr) bool {
@@ -71,18 +72,18 @@ func isBlank(e ast.Expr) bool {
 	return e == nil || ok && id.Name == "_"
 }
 
-// rangesValues reports a loop over maps.Values, whose first variable may repeat.
+// rangesValues reports whether loop ranges over maps.Values, whose loop variable may repeat.
 func (c *walker) rangesValues(loop *ast.RangeStmt) bool {
 	call, ok := loop.X.(*ast.CallExpr)
 	if !ok {
 		return false
 	}
-	_, name := c.callee(call)
+	_, name := c.calleeName(call)
 	return name == "Values"
 }
 
-// independent reports whether no round reads what another one changes.
-func (l *proof) independent() bool {
+// iterationsIndependent reports whether no iteration reads state that another iteration modifies.
+func (l *orderProof) iterationsIndependent() bool {
 	if l.writesMaps && l.readsMaps {
 		return false
 	}
@@ -102,53 +103,53 @@ func (l *proof) independent() bool {
 		}
 	}
 	same := func(r string) bool { return r == l.returns[0] }
-	if len(l.returns) > 0 && (l.effects > 0 || l.breaks || !all(l.returns, same)) {
+	if len(l.returns) > 0 && (l.effects > 0 || l.breaks || !allOf(l.returns, same)) {
 		return false
 	}
-	if l.breaks { // any round may be the last, so all must have the same effect
+	if l.breaks { // any iteration may be the last, so all must have the same effect
 		first := func(t change) bool { return t.how[0] == '=' && t.of == l.changed[0].of }
-		return l.effects == len(l.changed) && all(l.changed, first)
+		return l.effects == len(l.changed) && allOf(l.changed, first)
 	}
 	return true
 }
 
-func all[T any](list []T, is func(T) bool) bool {
+func allOf[T any](list []T, is func(T) bool) bool {
 	return !slices.ContainsFunc(list, func(t T) bool { return !is(t) })
 }
 
-func (l *proof) block(b *ast.BlockStmt) bool { return l.stmts(b.List) }
+func (l *orderProof) checkBlock(b *ast.BlockStmt) bool { return l.checkStmts(b.List) }
 
-func (l *proof) stmts(list []ast.Stmt) bool {
+func (l *orderProof) checkStmts(list []ast.Stmt) bool {
 	for _, s := range list {
-		if !l.stmt(s) {
+		if !l.checkStmt(s) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *proof) stmt(s ast.Stmt) bool {
+func (l *orderProof) checkStmt(s ast.Stmt) bool {
 	switch s := s.(type) {
 	case nil, *ast.EmptyStmt:
 		return true
 	case *ast.BlockStmt:
-		return l.block(s)
+		return l.checkBlock(s)
 	case *ast.AssignStmt:
-		return l.assign(s)
+		return l.checkAssign(s)
 	case *ast.IncDecStmt:
-		return l.add(s.X)
+		return l.checkIncDec(s.X)
 	case *ast.ExprStmt:
-		return l.remove(s.X)
+		return l.checkDelete(s.X)
 	case *ast.DeclStmt:
-		return l.declare(s)
+		return l.checkDecl(s)
 	case *ast.IfStmt:
-		return l.stmt(s.Init) && l.pure(s.Cond) && l.block(s.Body) && l.stmt(s.Else)
+		return l.checkStmt(s.Init) && l.isPure(s.Cond) && l.checkBlock(s.Body) && l.checkStmt(s.Else)
 	case *ast.SwitchStmt:
-		return l.choose(s)
+		return l.checkSwitch(s)
 	case *ast.RangeStmt:
 		inner := s.Tok == token.DEFINE || isBlank(s.Key) && isBlank(s.Value)
 		_, iterates := l.c.pass.TypesInfo.TypeOf(s.X).Underlying().(*types.Signature)
-		return inner && !iterates && l.pure(s.X) && l.inside(s.Body.List)
+		return inner && !iterates && l.isPure(s.X) && l.checkNested(s.Body.List)
 	case *ast.BranchStmt:
 		if s.Label != nil || s.Tok != token.BREAK && s.Tok != token.CONTINUE {
 			return false
@@ -156,31 +157,31 @@ func (l *proof) stmt(s ast.Stmt) bool {
 		l.breaks = l.breaks || s.Tok == token.BREAK && l.depth == 0
 		return true
 	case *ast.ReturnStmt:
-		return l.leave(s)
+		return l.checkReturn(s)
 	}
 	return false
 }
 
-func (l *proof) inside(list []ast.Stmt) bool {
+func (l *orderProof) checkNested(list []ast.Stmt) bool {
 	l.depth++
 	defer func() { l.depth-- }()
-	return l.stmts(list)
+	return l.checkStmts(list)
 }
 
-func (l *proof) choose(s *ast.SwitchStmt) bool {
-	if !l.stmt(s.Init) || s.Tag != nil && !l.pure(s.Tag) {
+func (l *orderProof) checkSwitch(s *ast.SwitchStmt) bool {
+	if !l.checkStmt(s.Init) || s.Tag != nil && !l.isPure(s.Tag) {
 		return false
 	}
 	for _, clause := range s.Body.List {
 		c := clause.(*ast.CaseClause)
-		if !l.allPure(c.List) || !l.inside(c.Body) {
+		if !l.allPure(c.List) || !l.checkNested(c.Body) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *proof) declare(s *ast.DeclStmt) bool {
+func (l *orderProof) checkDecl(s *ast.DeclStmt) bool {
 	d := s.Decl.(*ast.GenDecl)
 	for _, spec := range d.Specs {
 		if v, ok := spec.(*ast.ValueSpec); ok && !l.allPure(v.Values) {
@@ -190,10 +191,10 @@ func (l *proof) declare(s *ast.DeclStmt) bool {
 	return true
 }
 
-func (l *proof) leave(s *ast.ReturnStmt) bool {
+func (l *orderProof) checkReturn(s *ast.ReturnStmt) bool {
 	var what []string
 	for _, r := range s.Results {
-		k := l.constant(r)
+		k := l.constantKey(r)
 		if k == "" {
 			return false
 		}
@@ -203,7 +204,7 @@ func (l *proof) leave(s *ast.ReturnStmt) bool {
 	return true
 }
 
-func (l *proof) assign(s *ast.AssignStmt) bool {
+func (l *orderProof) checkAssign(s *ast.AssignStmt) bool {
 	if s.Tok == token.DEFINE {
 		return l.allPure(s.Rhs)
 	}
@@ -214,59 +215,59 @@ func (l *proof) assign(s *ast.AssignStmt) bool {
 	if l.ownElement(lhs) {
 		l.effects++
 		l.writesMaps = true
-		if call := l.builtin(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
+		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
 			return l.allPure(call.Args[1:])
 		}
-		return l.pure(rhs)
+		return l.isPure(rhs)
 	}
 	switch s.Tok {
 	case token.ADD_ASSIGN, token.SUB_ASSIGN:
-		return l.pure(rhs) && l.isInteger(lhs) && l.change(lhs, "+")
+		return l.isPure(rhs) && l.isInteger(lhs) && l.recordChange(lhs, "+")
 	case token.OR_ASSIGN, token.AND_ASSIGN, token.XOR_ASSIGN, token.MUL_ASSIGN, token.AND_NOT_ASSIGN:
-		return l.pure(rhs) && l.isInteger(lhs) && l.change(lhs, s.Tok.String())
+		return l.isPure(rhs) && l.isInteger(lhs) && l.recordChange(lhs, s.Tok.String())
 	case token.ASSIGN:
-		return l.set(lhs, rhs)
+		return l.checkPlainAssign(lhs, rhs)
 	}
 	return false
 }
 
-// set judges lhs = rhs.
-func (l *proof) set(lhs, rhs ast.Expr) bool {
-	if x := l.variable(lhs); x != nil {
-		if call := l.builtin(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
-			if !l.local(x) {
+// checkPlainAssign reports whether lhs = rhs is independent of the iteration order.
+func (l *orderProof) checkPlainAssign(lhs, rhs ast.Expr) bool {
+	if x := l.asVariable(lhs); x != nil {
+		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
+			if !l.isLoopLocal(x) {
 				l.effects++
 				l.appended = append(l.appended, x)
 			}
 			return l.allPure(call.Args[1:])
 		}
-		if l.local(x) {
-			return l.pure(rhs)
+		if l.isLoopLocal(x) {
+			return l.isPure(rhs)
 		}
 	}
 	for _, fold := range []string{"max", "min"} {
-		if call := l.builtin(rhs, fold); call != nil && sameExpr(call.Args[0], lhs) {
-			return l.allPure(call.Args[1:]) && !l.isFloat(lhs) && l.change(lhs, fold)
+		if call := l.asBuiltinCall(rhs, fold); call != nil && sameExpr(call.Args[0], lhs) {
+			return l.allPure(call.Args[1:]) && !l.isFloat(lhs) && l.recordChange(lhs, fold)
 		}
 	}
-	k := l.constant(rhs)
-	return k != "" && l.change(lhs, "="+k)
+	k := l.constantKey(rhs)
+	return k != "" && l.recordChange(lhs, "="+k)
 }
 
-// add judges x++ and x--.
-func (l *proof) add(x ast.Expr) bool {
+// checkIncDec reports whether x++ or x-- is independent of the iteration order.
+func (l *orderProof) checkIncDec(x ast.Expr) bool {
 	if l.ownElement(x) {
 		l.effects++
 		l.writesMaps = true
 		return true
 	}
-	return l.isInteger(x) && l.change(x, "+")
+	return l.isInteger(x) && l.recordChange(x, "+")
 }
 
-// remove judges delete(m, k).
-func (l *proof) remove(e ast.Expr) bool {
-	call := l.builtin(e, "delete")
-	if call == nil || !l.isKey(call.Args[1]) || l.root(call.Args[0]) == nil {
+// checkDelete reports whether e is delete(m, k) with the loop's own key.
+func (l *orderProof) checkDelete(e ast.Expr) bool {
+	call := l.asBuiltinCall(e, "delete")
+	if call == nil || !l.isKey(call.Args[1]) || l.rootVariable(call.Args[0]) == nil {
 		return false
 	}
 	l.effects++
@@ -274,13 +275,13 @@ func (l *proof) remove(e ast.Expr) bool {
 	return true
 }
 
-// change records that the loop assigns lhs.
-func (l *proof) change(lhs ast.Expr, how string) bool {
-	of, root := l.target(lhs), l.root(lhs)
+// recordChange records that the loop assigns to lhs. It returns false if lhs is not a variable or field.
+func (l *orderProof) recordChange(lhs ast.Expr, how string) bool {
+	of, root := l.assignTarget(lhs), l.rootVariable(lhs)
 	if of == nil || root == nil {
 		return false
 	}
-	if of == root && l.local(root) {
+	if of == root && l.isLoopLocal(root) {
 		return true
 	}
 	l.effects++

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// purePackages have functions without side effects, unless an argument is a function.
+// purePackages lists packages whose functions have no side effects, unless they are passed a function.
 var purePackages = []string{
 	"bytes", "cmp", "math/bits", "path", "strconv", "strings", "unicode", "unicode/utf8",
 }
@@ -16,12 +16,12 @@ var purePackages = []string{
 // pureBuiltins have no side effects.
 var pureBuiltins = []string{"cap", "len", "max", "min", "make", "new"}
 
-func (l *proof) allPure(list []ast.Expr) bool {
-	return all(list, l.pure)
+func (l *orderProof) allPure(list []ast.Expr) bool {
+	return allOf(list, l.isPure)
 }
 
-// pure reports whether evaluating e has no side effects, and records what e reads.
-func (l *proof) pure(e ast.Expr) bool {
+// isPure reports whether evaluating e has no side effects, and records the variables that e reads.
+func (l *orderProof) isPure(e ast.Expr) bool {
 	ok := true
 	ast.Inspect(e, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -38,14 +38,14 @@ func (l *proof) pure(e ast.Expr) bool {
 				l.readsMaps = true
 			}
 		case *ast.Ident:
-			l.read(n)
+			l.recordRead(n)
 		}
 		return ok
 	})
 	return ok
 }
 
-func (l *proof) read(id *ast.Ident) {
+func (l *orderProof) recordRead(id *ast.Ident) {
 	x, ok := l.c.pass.TypesInfo.Uses[id].(*types.Var)
 	if !ok {
 		return
@@ -56,30 +56,31 @@ func (l *proof) read(id *ast.Ident) {
 	}
 }
 
-func (l *proof) pureCall(call *ast.CallExpr) bool {
+func (l *orderProof) pureCall(call *ast.CallExpr) bool {
 	info := l.c.pass.TypesInfo
 	if info.Types[call.Fun].IsType() {
 		return true // a conversion
 	}
-	pkg, name := l.c.callee(call)
+	pkg, name := l.c.calleeName(call)
 	if pkg == "" {
 		if name == "len" && isMap(info.TypeOf(call.Args[0])) {
 			l.readsMaps = true
 		}
-		return slices.Contains(pureBuiltins, name) && l.builtin(call, name) != nil
+		return slices.Contains(pureBuiltins, name) && l.asBuiltinCall(call, name) != nil
 	}
-	writes := strings.Contains(name, ".") || strings.HasPrefix(name, "Append") // a method; into its argument
+	// methods and Append functions may modify their operands
+	writes := strings.Contains(name, ".") || strings.HasPrefix(name, "Append")
 	if writes || !slices.Contains(purePackages, pkg) {
 		return false
 	}
-	return all(call.Args, func(a ast.Expr) bool {
+	return allOf(call.Args, func(a ast.Expr) bool {
 		_, isFunc := info.TypeOf(a).Underlying().(*types.Signature)
 		return !isFunc
 	})
 }
 
-// builtin returns e as a call of the named builtin, nil if it is not one.
-func (l *proof) builtin(e ast.Expr, name string) *ast.CallExpr {
+// asBuiltinCall returns e as a call of the named builtin, nil if it is not one.
+func (l *orderProof) asBuiltinCall(e ast.Expr, name string) *ast.CallExpr {
 	call, ok := ast.Unparen(e).(*ast.CallExpr)
 	if !ok {
 		return nil
@@ -95,18 +96,18 @@ func (l *proof) builtin(e ast.Expr, name string) *ast.CallExpr {
 }
 
 // ownElement reports whether e is m[k], where k is the loop's key and m a variable or a field.
-func (l *proof) ownElement(e ast.Expr) bool {
+func (l *orderProof) ownElement(e ast.Expr) bool {
 	ix, ok := ast.Unparen(e).(*ast.IndexExpr)
-	return ok && isMap(l.c.pass.TypesInfo.TypeOf(ix.X)) && l.root(ix.X) != nil && l.isKey(ix.Index)
+	return ok && isMap(l.c.pass.TypesInfo.TypeOf(ix.X)) && l.rootVariable(ix.X) != nil && l.isKey(ix.Index)
 }
 
-func (l *proof) isKey(e ast.Expr) bool {
-	x := l.variable(e)
+func (l *orderProof) isKey(e ast.Expr) bool {
+	x := l.asVariable(e)
 	return x != nil && x == l.key
 }
 
-// variable returns the variable that e names, nil if e is anything else.
-func (l *proof) variable(e ast.Expr) *types.Var {
+// asVariable returns the variable that e names, nil if e is anything else.
+func (l *orderProof) asVariable(e ast.Expr) *types.Var {
 	id, ok := ast.Unparen(e).(*ast.Ident)
 	if !ok {
 		return nil
@@ -115,36 +116,36 @@ func (l *proof) variable(e ast.Expr) *types.Var {
 	return x
 }
 
-// target returns the variable x, or the field f of x.y.f, nil for anything else.
-func (l *proof) target(e ast.Expr) *types.Var {
+// assignTarget returns the variable x, or the field f of x.y.f, nil for anything else.
+func (l *orderProof) assignTarget(e ast.Expr) *types.Var {
 	if sel, ok := ast.Unparen(e).(*ast.SelectorExpr); ok {
-		return l.variable(sel.Sel)
+		return l.asVariable(sel.Sel)
 	}
-	return l.variable(e)
+	return l.asVariable(e)
 }
 
-// root returns x of x.y.f, nil if e is not such a chain.
-func (l *proof) root(e ast.Expr) *types.Var {
+// rootVariable returns x of x.y.f, nil if e is not such a chain.
+func (l *orderProof) rootVariable(e ast.Expr) *types.Var {
 	for {
 		sel, ok := ast.Unparen(e).(*ast.SelectorExpr)
 		if !ok {
-			return l.variable(e)
+			return l.asVariable(e)
 		}
 		if l.c.pass.TypesInfo.Selections[sel] == nil {
-			return l.variable(sel.Sel) // pkg.Var
+			return l.asVariable(sel.Sel) // pkg.Var
 		}
 		e = sel.X
 	}
 }
 
-// local reports whether x exists for one round only.
-func (l *proof) local(x *types.Var) bool {
+// isLoopLocal reports whether x is declared inside the loop body.
+func (l *orderProof) isLoopLocal(x *types.Var) bool {
 	return l.body.Pos() <= x.Pos() && x.Pos() < l.body.End()
 }
 
-// constant returns a text for e that is equal only for equal values, "" if e is not constant. A variable of a
-// package counts as constant, since functions return package variables only as errors.
-func (l *proof) constant(e ast.Expr) string {
+// constantKey returns a string that identifies the value of e, or "" if e is not constant. Package-level
+// variables count as constants, because functions return them only as sentinel errors.
+func (l *orderProof) constantKey(e ast.Expr) string {
 	tv := l.c.pass.TypesInfo.Types[e]
 	switch {
 	case tv.Value != nil:
@@ -152,17 +153,17 @@ func (l *proof) constant(e ast.Expr) string {
 	case tv.IsNil():
 		return "nil"
 	}
-	if x := l.target(e); x != nil && x.Pkg() != nil && x.Parent() == x.Pkg().Scope() {
+	if x := l.assignTarget(e); x != nil && x.Pkg() != nil && x.Parent() == x.Pkg().Scope() {
 		return x.Pkg().Path() + "." + x.Name()
 	}
 	return ""
 }
 
-func (l *proof) isInteger(e ast.Expr) bool { return l.basic(e)&types.IsInteger != 0 }
+func (l *orderProof) isInteger(e ast.Expr) bool { return l.basicInfo(e)&types.IsInteger != 0 }
 
-func (l *proof) isFloat(e ast.Expr) bool { return l.basic(e)&types.IsFloat != 0 }
+func (l *orderProof) isFloat(e ast.Expr) bool { return l.basicInfo(e)&types.IsFloat != 0 }
 
-func (l *proof) basic(e ast.Expr) types.BasicInfo {
+func (l *orderProof) basicInfo(e ast.Expr) types.BasicInfo {
 	t := l.c.pass.TypesInfo.TypeOf(e)
 	if t == nil {
 		return 0

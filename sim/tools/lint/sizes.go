@@ -16,35 +16,35 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of the tree.
+// Size limits for source files.
 const (
 	FileLinesMax   = 800
 	LineColumnsMax = 120 // a tab counts TabColumns
 	TabColumns     = 4
-	CoreFuncMax    = 70 // lines, listed and not enforced
+	CoreFuncMax    = 70 // in lines; longer functions are listed but not rejected
 	FuncMax        = 100
 )
 
-// longLines are files that may have longer lines, with the reason.
+// longLines maps files that are exempt from the line length limit to the reason.
 var longLines = map[string]string{}
 
-// unfinished are words that mark unfinished work.
-var unfinished = regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`)
+// todoPattern matches markers of unfinished work.
+var todoPattern = regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`)
 
-// File is one Go file of the tree.
+// File is a parsed Go source file of the repository.
 type File struct {
 	Path   string // relative to the module's root
 	Text   string
 	Test   bool
 	Set    *token.FileSet
-	Syntax *ast.File // nil if it does not parse, for which see Err
+	Syntax *ast.File // nil if the file does not parse; see Err
 	Err    error
 }
 
-// Folder is the file's folder, relative to the module's root.
-func (f *File) Folder() string { return path.Dir(f.Path) }
+// Dir returns the file's directory, relative to the module root.
+func (f *File) Dir() string { return path.Dir(f.Path) }
 
-// Files reads every Go file under root, in order of path, except for testdata and hidden folders.
+// Files parses every Go file under root, in path order, skipping testdata and hidden directories.
 func Files(root string) ([]*File, error) {
 	var all []*File
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -87,39 +87,38 @@ func NewFile(name, text string) *File {
 	return f
 }
 
-// Sizes returns the files and lines that are too long, the marks of unfinished work in core, and useless
-// exemptions.
+// Sizes reports overlong files and lines, markers of unfinished work in core, and unnecessary exemptions.
 func Sizes(files []*File) []string {
-	var faults []string
+	var problems []string
 	used := map[string]bool{}
 	for _, f := range files {
 		lines := strings.Split(strings.TrimSuffix(f.Text, "\n"), "\n")
 		if len(lines) > FileLinesMax {
-			faults = append(faults, fmt.Sprintf("%s: %d lines, at most %d: split it by noun",
+			problems = append(problems, fmt.Sprintf("%s: %d lines, at most %d: split it by noun",
 				f.Path, len(lines), FileLinesMax))
 		}
 		for i, line := range lines {
-			if n := columns(line); n > LineColumnsMax && longLines[f.Path] != "" {
+			if n := columnCount(line); n > LineColumnsMax && longLines[f.Path] != "" {
 				used[f.Path] = true
 			} else if n > LineColumnsMax {
-				faults = append(faults,
+				problems = append(problems,
 					fmt.Sprintf("%s:%d: %d columns, at most %d", f.Path, i+1, n, LineColumnsMax))
 			}
-			if word := unfinished.FindString(line); word != "" && under(f.Path, "core") && !f.Test {
-				faults = append(faults, fmt.Sprintf("%s:%d: %s: core holds finished work", f.Path, i+1, word))
+			if word := todoPattern.FindString(line); word != "" && isUnder(f.Path, "core") && !f.Test {
+				problems = append(problems, fmt.Sprintf("%s:%d: %s: core holds finished work", f.Path, i+1, word))
 			}
 		}
 	}
 	for name := range longLines {
 		if !used[name] {
-			faults = append(faults, name+": exempt from the line length for nothing")
+			problems = append(problems, name+": exempt from the line length for nothing")
 		}
 	}
-	slices.Sort(faults)
-	return faults
+	slices.Sort(problems)
+	return problems
 }
 
-func columns(line string) int {
+func columnCount(line string) int {
 	return utf8.RuneCountInString(line) + strings.Count(line, "\t")*(TabColumns-1)
 }
 
@@ -135,7 +134,7 @@ func LongFuncs(files []*File) []string {
 			continue
 		}
 		limit := FuncMax
-		if under(f.Path, "core") {
+		if isUnder(f.Path, "core") {
 			limit = CoreFuncMax
 		}
 		for _, d := range f.Syntax.Decls {

@@ -32,12 +32,12 @@ func (c *walker) assignedSorted(call *ast.CallExpr) bool {
 // sortedAfter reports whether the slice x, filled in an unknown order by the statement at, is sorted before
 // any use but len. The sort must be in the same function, and on every path.
 func (c *walker) sortedAfter(at ast.Stmt, x *types.Var) bool {
-	fn := c.funcAround(at)
+	fn := c.enclosingFunc(at)
 	if fn == nil || x.Pos() < fn.Pos() || x.Pos() >= fn.End() {
 		return false
 	}
 	if r, ok := at.(*ast.RangeStmt); ok && r.Body.Pos() <= x.Pos() && x.Pos() < r.Body.End() {
-		return true // x exists for one round only
+		return true // x is local to one iteration
 	}
 	sorting := c.firstSort(fn, at, x)
 	if sorting == nil {
@@ -59,7 +59,7 @@ func (c *walker) sortedAfter(at ast.Stmt, x *types.Var) bool {
 			return false
 		}
 		if n.Pos() >= from {
-			seen = seen || c.shows(n, fn, x)
+			seen = seen || c.exposesOrder(n, fn, x)
 		}
 		return true
 	})
@@ -72,11 +72,11 @@ func (c *walker) firstSort(fn ast.Node, at ast.Stmt, x *types.Var) ast.Stmt {
 	var first ast.Stmt
 	ast.Inspect(fn, func(n ast.Node) bool {
 		s, ok := n.(*ast.ExprStmt)
-		if !ok || first != nil || s.Pos() < at.End() || !c.sorts(s, x) {
+		if !ok || first != nil || s.Pos() < at.End() || !c.isSortOf(s, x) {
 			return first == nil
 		}
 		block := c.parents[s]
-		if c.funcAround(s) == fn && block.Pos() <= at.Pos() && at.End() <= block.End() {
+		if c.enclosingFunc(s) == fn && block.Pos() <= at.Pos() && at.End() <= block.End() {
 			first = s
 		}
 		return first == nil
@@ -84,13 +84,13 @@ func (c *walker) firstSort(fn ast.Node, at ast.Stmt, x *types.Var) ast.Stmt {
 	return first
 }
 
-// sorts reports whether s is a call that sorts x.
-func (c *walker) sorts(s *ast.ExprStmt, x *types.Var) bool {
+// isSortOf reports whether s is a call that sorts x.
+func (c *walker) isSortOf(s *ast.ExprStmt, x *types.Var) bool {
 	call, ok := s.X.(*ast.CallExpr)
 	if !ok || len(call.Args) == 0 {
 		return false
 	}
-	pkg, name := c.callee(call)
+	pkg, name := c.calleeName(call)
 	if !slices.Contains(sorters, pkg+"."+name) {
 		return false
 	}
@@ -106,22 +106,22 @@ func (c *walker) sorts(s *ast.ExprStmt, x *types.Var) bool {
 	return ok && c.pass.TypesInfo.Uses[id] == x
 }
 
-// shows reports whether the order of x is visible in n. It is visible in any use of x but len, a comparison
-// with nil, and further appends. It is also visible in a jump, and in a bare return if x is a named result.
-func (c *walker) shows(n ast.Node, fn ast.Node, x *types.Var) bool {
+// exposesOrder reports whether n may observe the order of x. Any use of x does, except len, a comparison with
+// nil and further appends. So does a jump, and a bare return if x is a named result.
+func (c *walker) exposesOrder(n ast.Node, fn ast.Node, x *types.Var) bool {
 	switch n := n.(type) {
 	case *ast.ReturnStmt:
 		return len(n.Results) == 0 && c.isResult(fn, x)
 	case *ast.BranchStmt:
 		return n.Tok == token.GOTO || n.Label != nil
 	case *ast.Ident:
-		return c.pass.TypesInfo.Uses[n] == x && !c.harmless(n)
+		return c.pass.TypesInfo.Uses[n] == x && !c.ignoresOrder(n)
 	}
 	return false
 }
 
-// harmless reports whether the use id of a slice does not depend on the order of its elements.
-func (c *walker) harmless(id *ast.Ident) bool {
+// ignoresOrder reports whether the use id of a slice does not depend on the order of its elements.
+func (c *walker) ignoresOrder(id *ast.Ident) bool {
 	switch p := c.parents[id].(type) {
 	case *ast.BinaryExpr:
 		other := p.X
@@ -130,13 +130,13 @@ func (c *walker) harmless(id *ast.Ident) bool {
 		}
 		return c.pass.TypesInfo.Types[other].IsNil()
 	case *ast.AssignStmt:
-		return len(p.Lhs) == 1 && p.Lhs[0] == id && p.Tok == token.ASSIGN // the right side is judged instead
+		return len(p.Lhs) == 1 && p.Lhs[0] == id && p.Tok == token.ASSIGN // the right-hand side is checked separately
 	case *ast.SliceExpr:
 		s, ok := c.parents[p].(*ast.AssignStmt)
 		high, zero := p.High.(*ast.BasicLit)
 		return ok && zero && high.Value == "0" && sameExpr(s.Lhs[0], id)
 	case *ast.CallExpr:
-		_, name := c.callee(p)
+		_, name := c.calleeName(p)
 		s, assigned := c.parents[p].(*ast.AssignStmt)
 		appends := name == "append" && p.Args[0] == id && assigned && sameExpr(s.Lhs[0], id)
 		return name == "len" || name == "cap" || appends

@@ -35,7 +35,7 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-func TestDocsFinds(t *testing.T) {
+func TestDocsReportsMissingComments(t *testing.T) {
 	src := `// Package p is here.
 package p
 
@@ -94,7 +94,7 @@ func Func() {}
 	}
 }
 
-func TestDocsFindsPackages(t *testing.T) {
+func TestDocsReportsMissingPackageComment(t *testing.T) {
 	files := []*File{
 		NewFile("core/a/a.go", "package a\n"),
 		NewFile("core/b/b.go", "package b\n"), NewFile("core/b/doc.go", "// Package b is here.\npackage b\n"),
@@ -113,7 +113,7 @@ func TestDocsFindsPackages(t *testing.T) {
 	}
 }
 
-func TestSizesFinds(t *testing.T) {
+func TestSizesReportsViolations(t *testing.T) {
 	word := "TO" + "DO"
 	files := []*File{
 		NewFile("core/a/ok.go", "package a\n"+strings.Repeat("\n", FileLinesMax-1)),

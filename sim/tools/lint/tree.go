@@ -17,12 +17,12 @@ const Module = "granary"
 // Package is one package of the module with its imports.
 type Package struct {
 	Path        string   // relative to the module: core/lib/kv
-	Imports     []string // full paths, of the package itself
-	TestImports []string // full paths, of its test files, those of package x_test included
-	Err         string   // why go list could not read it, or empty
+	Imports     []string // full import paths of the non-test files
+	TestImports []string // full import paths of the test files, including package x_test
+	Err         string   // the error from go list, or empty
 }
 
-// Root returns the root folder of the module that contains dir: the nearest one with a go.mod.
+// Root returns the root of the module that contains dir: the nearest directory with a go.mod.
 func Root(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -38,8 +38,8 @@ func Root(dir string) (string, error) {
 	}
 }
 
-// List asks the go command for every package of the module in root, in its order. A package that it cannot
-// read is listed with Err set.
+// List runs go list and returns every package of the module in root. A package that cannot be loaded has Err
+// set.
 func List(root string) ([]Package, error) {
 	fields := "-json=ImportPath,Imports,TestImports,XTestImports,Error"
 	cmd := exec.Command("go", "list", "-e", fields, "./...")
@@ -67,7 +67,7 @@ func decodeList(r io.Reader) ([]Package, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("decode the output of go list: %w", err)
 		}
-		pkg := Package{Path: relative(p.ImportPath), Imports: p.Imports}
+		pkg := Package{Path: relativePath(p.ImportPath), Imports: p.Imports}
 		pkg.TestImports = append(p.TestImports, p.XTestImports...)
 		if p.Error != nil {
 			pkg.Err = strings.TrimPrefix(p.Error.Pos+": "+p.Error.Err, ": ")
@@ -76,8 +76,9 @@ func decodeList(r io.Reader) ([]Package, error) {
 	}
 }
 
-// relative removes the module from a package path, and also vet's mark of a test variant ("p [p.test]").
-func relative(path string) string {
+// relativePath strips the module prefix from a package path, as well as vet's test variant suffix ("p
+// [p.test]").
+func relativePath(path string) string {
 	path, _, _ = strings.Cut(path, " ")
 	return strings.TrimPrefix(path, Module+"/")
 }
@@ -91,13 +92,13 @@ func inStd(path string) bool {
 	return !strings.Contains(first, ".") && !inModule(path)
 }
 
-// under reports whether path is folder or below it.
-func under(path, folder string) bool { return path == folder || strings.HasPrefix(path, folder+"/") }
+// isUnder reports whether path is dir or lies below it.
+func isUnder(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
 
-// underAny reports whether path is under one of the folders; "*" covers everything.
-func underAny(path string, folders []string) bool {
-	for _, f := range folders {
-		if f == "*" || under(path, f) {
+// isUnderAny reports whether path is under any of dirs; "*" matches every path.
+func isUnderAny(path string, dirs []string) bool {
+	for _, f := range dirs {
+		if f == "*" || isUnder(path, f) {
 			return true
 		}
 	}

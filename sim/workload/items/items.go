@@ -1,6 +1,6 @@
-// Package items simulates clients of the K2V API. They read, merge and write with tokens, write without
-// having read, delete, and poll items and ranges. They record a history for package check. Values are unique,
-// so each identifies its write.
+// Package items simulates K2V clients and records their history for package check. The clients perform
+// read-modify-write cycles with causality tokens, blind writes, deletions, and polls of items and ranges.
+// Values are unique, so each value identifies its write.
 package items
 
 import (
@@ -47,7 +47,7 @@ type Config struct {
 // requestTimeout is a client's deadline for a request that is not a poll.
 const requestTimeout = 30 * time.Second
 
-// errRefused means that the node was down: nothing was sent.
+// errRefused means that the node was down, so the request was never sent.
 var errRefused = errors.New("connection refused")
 
 // doer sends the requests of an http.Client to one node.
@@ -69,31 +69,31 @@ func (d doer) Do(req *http.Request) (*http.Response, error) {
 	wc := wire.Client{Sched: d.c.Sched, Env: d.c.Env, Link: d.c.Link}
 	limit := requestTimeout
 	if req.URL.Query().Has("causality_token") || req.URL.Query().Has("poll_range") {
-		limit += pollTime
+		limit += pollTimeout
 	}
 	resp, err := wc.Do(env, h, w, limit)
 	if err != nil {
 		return nil, err
 	}
-	return &http.Response{StatusCode: resp.Status, Header: resp.Header, Body: body{resp}}, nil
+	return &http.Response{StatusCode: resp.Status, Header: resp.Header, Body: responseBody{resp}}, nil
 }
 
-// body closes the exchange of an answer.
-type body struct{ r *wire.Response }
+// responseBody adapts a wire.Response to io.ReadCloser.
+type responseBody struct{ r *wire.Response }
 
 // Read implements io.Reader.
-func (b body) Read(p []byte) (int, error) { return b.r.Body.Read(p) }
+func (b responseBody) Read(p []byte) (int, error) { return b.r.Body.Read(p) }
 
 // Close implements io.Closer.
-func (b body) Close() error { b.r.Close(); return nil }
+func (b responseBody) Close() error { b.r.Close(); return nil }
 
-var _ io.ReadCloser = body{}
+var _ io.ReadCloser = responseBody{}
 
-// pollTime is the duration of polls.
-const pollTime = 20 * time.Second
+// pollTimeout is how long an item poll waits for a change.
+const pollTimeout = 20 * time.Second
 
-// Step is one operation of a client. Its number and the seed determine what it does, so removing one changes
-// no other.
+// Step is one client operation. Its action is derived from the seed, the client and its number, so removing a
+// step does not affect the others.
 type Step struct {
 	Client int
 	Number int
@@ -114,26 +114,26 @@ func Draw(r *rand.Rand, ops int, span time.Duration) (steps []Step) {
 // runner is the state of a run of the workload.
 type runner struct {
 	Config
-	pks    int
-	sks    int
-	sweeps bool // clients delete the results of searches
-	brief  bool // most items are deleted soon, and then not used for a while
-	// ended is when all items were read for the last time; 0: not yet. A follower ends after a poll that
-	// begins later and returns nothing new, or if its polls still fail after pollTime.
-	ended time.Duration
+	partitionKeys int
+	sortKeys      int
+	sweeps        bool // clients also use DeleteBatch
+	shortLived    bool // most items are deleted soon after being written, and then left alone for a while
+	// finishedAt is the time at which the final reads completed, or 0 before that. A range poller stops once
+	// a poll started after this time returns no changes, or if its polls still fail pollTimeout later.
+	finishedAt time.Duration
 }
 
 func newRunner(c Config) *runner {
 	draw := rand.New(rand.NewPCG(c.Seed, 0x6974656d73))
-	r := &runner{Config: c, pks: 1 + draw.IntN(3), sks: 1 + draw.IntN(5)}
+	r := &runner{Config: c, partitionKeys: 1 + draw.IntN(3), sortKeys: 1 + draw.IntN(5)}
 	r.sweeps = draw.IntN(2) == 0
-	if r.brief = draw.IntN(3) == 0; r.brief {
-		r.sks = 10 + draw.IntN(20)
+	if r.shortLived = draw.IntN(3) == 0; r.shortLived {
+		r.sortKeys = 10 + draw.IntN(20)
 	}
 	return r
 }
 
-func (r *runner) client(node int) *client.Client {
+func (r *runner) clientFor(node int) *client.Client {
 	return &client.Client{HTTP: doer{&r.Config, node % r.Nodes}, Endpoint: "http://k2v.test",
 		Bucket: r.Bucket,
 		Region: r.Region, Key: r.Key, Secret: r.Secret, Now: r.Env.Wall}
@@ -141,17 +141,17 @@ func (r *runner) client(node int) *client.Client {
 
 // Run is a running workload. Call Do, heal all faults, and call End, all from tasks of Config.Env.
 type Run struct {
-	r         *runner
-	followers *rt.Group
+	r       *runner
+	pollers *rt.Group
 }
 
 // Start draws a workload, and starts the tasks that poll its ranges.
 func Start(c Config) *Run {
 	r := newRunner(c)
 	run := &Run{r, rt.NewGroup(c.Env, c.Env.Background())}
-	c.History.Told = map[string]crdt.Context{}
-	for pk := range r.pks {
-		run.followers.Go("follower", func(context.Context) error { r.followRange(pk); return nil })
+	c.History.Polled = map[string]crdt.Context{}
+	for pk := range r.partitionKeys {
+		run.pollers.Go("follower", func(context.Context) error { r.pollRange(pk); return nil })
 	}
 	return run
 }
@@ -166,12 +166,12 @@ func (run *Run) Do() {
 	}
 	for _, client := range slices.Sorted(maps.Keys(lines)) {
 		g.Go("item client", func(ctx context.Context) error {
-			w := worker{runner: r, seen: map[string]check.Seen{}}
+			w := worker{runner: r, seen: map[string]check.CausalContext{}}
 			for _, s := range lines[client] {
 				if r.Env.Sleep(ctx, s.Pause); r.Sched.Now() > r.Until {
 					break
 				}
-				w.step(s)
+				w.runStep(s)
 			}
 			return nil
 		})
@@ -181,33 +181,33 @@ func (run *Run) Do() {
 	}
 }
 
-// End reads every item through every node after all is healed, ends the polls, and compares the index with
-// the items.
+// End must be called after all faults are healed. It reads every item through every node, stops the range
+// pollers and compares the index with the items.
 func (run *Run) End() (found []check.Violation, err error) {
 	r := run.r
-	for range 2 { // the first pass repairs what it finds
+	for range 2 { // these passes trigger read repair
 		r.readAll(func(int) int { return -1 })
 		r.Env.Sleep(r.Env.Background(), repairTime)
 	}
 	r.readAll(func(node int) int { return node })
-	r.ended = r.Sched.Now()
-	if err := run.followers.Wait(); err != nil {
+	r.finishedAt = r.Sched.Now()
+	if err := run.pollers.Wait(); err != nil {
 		return nil, err
 	}
-	return r.index()
+	return r.checkIndex()
 }
 
-// repairTime is the time in which the repairs of a read end.
+// repairTime is the time allowed for read repair to finish.
 const repairTime = 5 * time.Second
 
-// readAll reads every item through every node, through all nodes in parallel.
+// readAll reads every item through every node, with the nodes in parallel.
 func (r *runner) readAll(end func(node int) int) {
 	g := rt.NewGroup(r.Env, r.Env.Background())
 	for node := range r.Nodes {
 		g.Go("item reader", func(context.Context) error {
-			for pk := range r.pks {
-				for sk := range r.sks {
-					r.read(node, pk, sk, end(node))
+			for pk := range r.partitionKeys {
+				for sk := range r.sortKeys {
+					r.readItem(node, pk, sk, end(node))
 				}
 			}
 			return nil
@@ -218,19 +218,19 @@ func (r *runner) readAll(end func(node int) int) {
 	}
 }
 
-// name returns the name of an item in histories.
-func name(pk, sk int) string { return fmt.Sprintf("pk%d/sk%d", pk, sk) }
+// itemName returns the key under which an item appears in histories.
+func itemName(pk, sk int) string { return fmt.Sprintf("pk%d/sk%d", pk, sk) }
 
-// read reads an item and records the result. end is the node of a final read, -1 for others.
-func (r *runner) read(node, pk, sk, end int) check.Seen {
-	op := check.ItemOp{Key: name(pk, sk), Node: end + 1}
+// readItem reads an item and records the result. end is the node's index for a final read, and -1 otherwise.
+func (r *runner) readItem(node, pk, sk, end int) check.CausalContext {
+	op := check.ItemOp{Key: itemName(pk, sk), Node: end + 1}
 	i := r.History.Begin(r.Sched.Now(), op)
-	item, err := r.client(node).Read(r.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk))
-	return r.got(i, item, err)
+	item, err := r.clientFor(node).Read(r.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk))
+	return r.recordRead(i, item, err)
 }
 
-// got records the result of a read.
-func (r *runner) got(i int, item client.Item, err error) (s check.Seen) {
+// recordRead records the result of read i and returns its causal context.
+func (r *runner) recordRead(i int, item client.Item, err error) (s check.CausalContext) {
 	if err != nil && !errors.Is(err, client.ErrNoSuchItem) {
 		r.History.End(r.Sched.Now(), i, check.Unknown)
 		return s
@@ -251,21 +251,21 @@ func (r *runner) got(i int, item client.Item, err error) (s check.Seen) {
 	return s
 }
 
-// followRange polls a partition until the run ends and nothing is new.
-func (r *runner) followRange(pk int) {
-	told, marker := r.History.Told, ""
+// pollRange polls a partition key until the run has finished and no changes remain.
+func (r *runner) pollRange(pk int) {
+	polled, marker := r.History.Polled, ""
 	for n, over := pk, false; !over; n++ {
-		last := r.ended > 0
-		news, err := r.client(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
+		last := r.finishedAt > 0
+		news, err := r.clientFor(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
 			marker,
-			pollTime/2)
+			pollTimeout/2)
 		switch {
 		case errors.Is(err, client.ErrMarkerExpired):
 			marker = "" // the next poll returns all items again
 			continue
-		case err != nil && !errors.Is(err, client.ErrNothingNew):
+		case err != nil && !errors.Is(err, client.ErrNotModified):
 			r.Env.Sleep(r.Env.Background(), time.Second)
-			over = last && r.Sched.Now() > r.ended+pollTime
+			over = last && r.Sched.Now() > r.finishedAt+pollTimeout
 			continue
 		case err != nil:
 			over = last
@@ -277,21 +277,21 @@ func (r *runner) followRange(pk int) {
 			if err != nil {
 				rt.Break("token of %s: %v", key, err)
 			}
-			told[key] = told[key].Join(c)
+			polled[key] = polled[key].Join(c)
 		}
 		marker = news.Marker
 	}
 }
 
-// index compares the index with the items.
-func (r *runner) index() (found []check.Violation, err error) {
-	c, ctx := r.client(0), r.Env.Background()
+// checkIndex compares the K2V index with a recount of the items.
+func (r *runner) checkIndex() (found []check.Violation, err error) {
+	c, ctx := r.clientFor(0), r.Env.Background()
 	got, err := c.ReadIndex(ctx, client.Search{})
 	if err != nil {
 		return nil, fmt.Errorf("read the index: %w", err)
 	}
 	var want []client.Partition
-	for pk := range r.pks {
+	for pk := range r.partitionKeys {
 		p := client.Partition{PK: fmt.Sprint("pk", pk)}
 		all, err := c.ReadBatch(ctx, []client.Search{{PK: p.PK, Tombstones: true}})
 		if err != nil {
@@ -311,7 +311,7 @@ func (r *runner) index() (found []check.Violation, err error) {
 		}
 	}
 	if !slices.Equal(got.Partitions, want) {
-		found = append(found, check.Violation{Fault: check.IndexWrong, Key: "index", Op: -1, By: -1,
+		found = append(found, check.Violation{Kind: check.IndexWrong, Key: "index", Op: -1, By: -1,
 			Text: strings.ReplaceAll(fmt.Sprintf("it says %+v, the items are %+v", got.Partitions, want),
 				"\n", " ")})
 	}

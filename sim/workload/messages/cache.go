@@ -9,17 +9,17 @@ import (
 	"granary/sim/check"
 )
 
-// cache is what a client keeps of a mailbox. As real clients do, it asks only for what has changed (RFC
-// 7162). So what a server fails to tell it once is missing for good.
+// cache is a client's local copy of a mailbox. Like a real client, it fetches only changes (RFC 7162), so any
+// change that a server fails to report once is missed permanently.
 type cache struct {
 	validity uint32
 	next     mail.UID
 	modSeq   uint64
-	messages []mail.Message // by UID
+	messages []mail.Message // sorted by UID
 }
 
-// update takes from a view what a client would ask for: the messages from its UIDNEXT on, and the flags and
-// expunges after its HIGHESTMODSEQ. It asks for nothing if both numbers are the same.
+// update applies the changes that a client would fetch from a view: messages from its UIDNEXT on, and flags
+// and expunges after its HIGHESTMODSEQ. It does nothing if both numbers are unchanged.
 func (c *cache) update(v *mail.View) {
 	if v.UIDNext == c.next && v.HighestModSeq == c.modSeq {
 		return
@@ -39,30 +39,30 @@ func (c *cache) update(v *mail.View) {
 
 func byUID(a, b mail.Message) int { return cmp.Compare(a.UID, b.UID) }
 
-// shown is a view that a server has shown.
-type shown struct {
+// recordedView pairs a mailbox view returned by a server with its entry in the history.
+type recordedView struct {
 	*check.MailOp
 	view *mail.View
 }
 
 // recordCache records a cache that was brought up to date with a final view.
-func (r *Run) recordCache(who string, c *cache, final shown) {
+func (r *Run) recordCache(who string, c *cache, final recordedView) {
 	op := *final.MailOp
 	op.Kind, op.Who, op.Session, op.Messages = check.MailCache, who, 0, nil
-	r.begin(op, c.messages...)
+	r.beginOp(op, c.messages...)
 }
 
-// hopsMax is the number of later views to which an imagined client may change.
+// hopsMax is the number of later views to which a hypothetical client may switch.
 const hopsMax = 6
 
-// imagine tries clients that the run did not have. Each begins with any view of a mailbox. It may change to
-// another server, and then it asks for what has changed up to the final view. Caches that are wrong then are
-// recorded.
-func (r *Run) imagine(final shown) {
-	views := slices.DeleteFunc(slices.Clone(r.views), func(v shown) bool { return v.Box != final.Box })
+// checkHypotheticalClients simulates clients that were not part of the run. Each starts from some recorded
+// view of the mailbox, optionally switches to another server, and then fetches the changes up to the final
+// view. The first cache that ends up wrong is recorded in the history.
+func (r *Run) checkHypotheticalClients(final recordedView) {
+	views := slices.DeleteFunc(slices.Clone(r.views), func(v recordedView) bool { return v.Box != final.Box })
 	same := func(a, b mail.Message) bool { return a.UID == b.UID && a.Flags == b.Flags }
 	for i, first := range views {
-		hops := []shown{first}
+		hops := []recordedView{first}
 		for _, v := range views[i+1:] {
 			if v.Fresh && v.Call > first.Return && len(hops) <= hopsMax {
 				hops = append(hops, v)

@@ -14,41 +14,41 @@ import (
 	"granary/sim/world"
 )
 
-// stepMax is the time after which a client disconnects.
-const stepMax = 30 * time.Second
+// stepTimeout is the default time after which a client gives up on a step and disconnects.
+const stepTimeout = 30 * time.Second
 
-// client is a mail program. Its caches outlive its sessions.
+// client is a simulated mail user agent. Its caches outlive its sessions.
 type client struct {
 	name    string
 	caches  map[string]*cache // by the name of the mailbox
-	session *session          // nil: not connected
+	session *session          // nil while disconnected
 }
 
-// session is a client's connection to a server. Its work runs in a task of the server's node.
+// session is a client's connection to a server. Its commands run in a task of the server's node.
 type session struct {
 	*Run
 	client *client
 	server *server
 	who    string
-	ctx    context.Context // ends with the connection
+	ctx    context.Context // cancelled when the connection closes
 	close  func()
 	work   *rt.Queue[func()]
 
-	account  *mail.Account // nil: not logged in
-	box      *mail.Mailbox // nil: none is open
-	info     mail.Info     // of box
-	id       int           // identifies box in the history
+	account  *mail.Account    // nil until login
+	box      *mail.Mailbox    // the selected mailbox, or nil
+	info     mail.MailboxInfo // describes box
+	id       int              // identifies box in the history
 	unfollow func()
 }
 
-// errGone means that a client has disconnected, or lost its server.
-var errGone = errors.New("the connection ended")
+// errDisconnected means that a client disconnected or lost its server.
+var errDisconnected = errors.New("the connection ended")
 
-// connect returns a new session at a server.
-func (r *Run) connect(c *client, at *server) *session {
+// newSession connects a client to a server.
+func (r *Run) newSession(c *client, at *server) *session {
 	s := &session{Run: r, client: c, server: at, who: c.name + "@" + at.env.Name(),
 		work: rt.NewQueue[func()](at.env, 1)}
-	s.ctx, s.close = at.env.WithCancel(at.life)
+	s.ctx, s.close = at.env.WithCancel(at.ctx)
 	at.env.Go("session", func() {
 		for f, err := s.work.Get(s.ctx); err == nil; f, err = s.work.Get(s.ctx) {
 			f()
@@ -58,29 +58,29 @@ func (r *Run) connect(c *client, at *server) *session {
 	return s
 }
 
-// call has a server run f in the client's session, and waits for the result. After the limit the client
-// disconnects.
-func (r *Run) call(c *client, at *server, limit time.Duration, f func(*session) error) error {
+// callServer runs f in the client's session on the given server and waits for the result. The client
+// disconnects if that takes longer than limit.
+func (r *Run) callServer(c *client, at *server, limit time.Duration, f func(*session) error) error {
 	if at == nil {
-		return errGone
+		return errDisconnected
 	}
 	if s := c.session; s == nil || s.server != at || s.ctx.Err() != nil {
 		if s != nil {
 			s.close()
 		}
-		c.session = r.connect(c, at)
+		c.session = r.newSession(c, at)
 	}
 	s := c.session
 	ctx, done := r.World.Env.WithTimeout(s.ctx, limit)
-	err := errGone
+	err := errDisconnected
 	s.work.TryPut(func() { err = f(s); done() })
-	if _ = r.World.Env.NewWaiter().Park(ctx); err == errGone {
+	if _ = r.World.Env.NewWaiter().Park(ctx); err == errDisconnected {
 		s.close()
 	}
 	return err
 }
 
-// login logs in, unless the session has.
+// login authenticates the session unless it is already authenticated.
 func (s *session) login() (err error) {
 	if s.account == nil {
 		s.account, err = s.server.Login(s.ctx, world.MailAddress, world.MailPassword)
@@ -103,16 +103,16 @@ func (s *session) unselect() {
 	}
 }
 
-// view returns a view of a mailbox, and the start of an operation that acts on it. It opens the mailbox, or
-// synchronises it unless stale is set.
-func (s *session) view(name string, stale bool) (v *mail.View, start check.MailOp, err error) {
+// fetchView returns a view of a mailbox, and a history entry for an operation that starts from that view. It
+// opens the mailbox if necessary, and otherwise synchronizes it unless stale is set.
+func (s *session) fetchView(name string, stale bool) (v *mail.View, start check.MailOp, err error) {
 	call, fresh := s.History.Tick(), true
 	switch {
 	case s.box == nil || s.info.Name != name:
 		s.unselect()
 		if s.box, s.info, err = s.account.Open(s.ctx, name); err == nil {
 			s.id, v = int(call), s.box.View()
-			defer s.follow(v)
+			defer s.followViews(v)
 		}
 	case stale:
 		v, fresh = s.box.View(), false
@@ -122,14 +122,15 @@ func (s *session) view(name string, stale bool) (v *mail.View, start check.MailO
 	if err != nil {
 		return nil, start, err
 	}
-	start = s.op(check.MailView, s.info)
+	start = s.newOp(check.MailView, s.info)
 	start.Call, start.Fresh = call, fresh
-	s.show(start, v, s.id)
+	s.showView(start, v, s.id)
 	return v, start, nil
 }
 
-// follow records every later view of the open mailbox, since some client might be told of it.
-func (s *session) follow(v *mail.View) {
+// followViews records every later view of the selected mailbox, because any of them could be shown to a
+// client.
+func (s *session) followViews(v *mail.View) {
 	box, info := s.box, s.info
 	var ctx context.Context
 	ctx, s.unfollow = s.server.env.WithCancel(s.ctx)
@@ -138,21 +139,21 @@ func (s *session) follow(v *mail.View) {
 			if v, err = box.Wait(ctx, v); err != nil {
 				return
 			}
-			if !slices.ContainsFunc(s.views, func(old shown) bool { return old.view == v }) {
-				s.record(s.op(check.MailView, info), v)
+			if !slices.ContainsFunc(s.views, func(old recordedView) bool { return old.view == v }) {
+				s.recordView(s.newOp(check.MailView, info), v)
 			}
 		}
 	})
 }
 
-// op returns an operation on a mailbox that begins now.
-func (s *session) op(kind check.MailKind, box mail.Info) check.MailOp {
+// newOp returns a history entry for a mailbox operation that starts now.
+func (s *session) newOp(kind check.MailKind, box mail.MailboxInfo) check.MailOp {
 	return check.MailOp{Kind: kind, Who: s.who, At: s.World.Sched.Now(), Call: s.History.Tick(),
-		Return: check.Forever, Name: box.Name, Box: uint64(box.ID), Validity: box.UIDValidity}
+		Return: check.Never, Name: box.Name, Box: uint64(box.ID), Validity: box.UIDValidity}
 }
 
-// begin records an operation on some messages.
-func (r *Run) begin(op check.MailOp, list ...mail.Message) *check.MailOp {
+// beginOp appends an operation on the given messages to the history.
+func (r *Run) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
 	for _, m := range list {
 		op.Messages = append(op.Messages, check.MailMessage{UID: uint32(m.UID), Text: int(m.Size),
 			ModSeq: m.ModSeq, Flags: string(m.Flags)})
@@ -161,25 +162,25 @@ func (r *Run) begin(op check.MailOp, list ...mail.Message) *check.MailOp {
 	return &op
 }
 
-// end records the acknowledgement of an operation, if err is nil. It returns err.
-func (s *session) end(op *check.MailOp, err error) error {
+// endOp marks an operation as acknowledged if err is nil. It returns err.
+func (s *session) endOp(op *check.MailOp, err error) error {
 	if err == nil {
 		op.Return = s.History.Tick()
 	}
 	return err
 }
 
-// record records a view.
-func (s *session) record(op check.MailOp, v *mail.View) {
+// recordView appends a mailbox view to the history.
+func (s *session) recordView(op check.MailOp, v *mail.View) {
 	op.Return, op.UIDNext, op.ModSeq = s.History.Tick(), uint32(v.UIDNext), v.HighestModSeq
-	s.views = append(s.views, shown{s.begin(op, v.Messages.Slice()...), v})
+	s.views = append(s.views, recordedView{s.beginOp(op, v.Messages.Slice()...), v})
 }
 
-// show records a view, and brings the client's cache up to date with it.
-func (s *session) show(op check.MailOp, v *mail.View, session int) {
+// showView records a view and updates the client's cache from it.
+func (s *session) showView(op check.MailOp, v *mail.View, session int) {
 	op.Session = session
-	if s.record(op, v); s.ctx.Err() != nil {
-		return // the client does not listen any more
+	if s.recordView(op, v); s.ctx.Err() != nil {
+		return // the client has disconnected
 	}
 	c := s.client.caches[op.Name]
 	if c == nil || c.validity != op.Validity {
@@ -189,8 +190,8 @@ func (s *session) show(op check.MailOp, v *mail.View, session int) {
 	c.update(v)
 }
 
-// pick returns a few messages of a view, most often of the newest, and sometimes all.
-func pick(r *rand.Rand, v *mail.View) (list []mail.Message, uids mail.UIDSet) {
+// pickMessages picks a few random messages of a view, usually among the newest, and occasionally all.
+func pickMessages(r *rand.Rand, v *mail.View) (list []mail.Message, uids mail.UIDSet) {
 	from := v.Messages.Slice()
 	if r.IntN(3) > 0 {
 		from = from[max(0, len(from)-4):]
@@ -198,29 +199,29 @@ func pick(r *rand.Rand, v *mail.View) (list []mail.Message, uids mail.UIDSet) {
 	all, first := r.IntN(12) == 0, r.IntN(max(1, len(from)))
 	for i, m := range from {
 		if all || i == first || r.IntN(len(from)) == 0 {
-			list, uids = append(list, m), uids.Add(m.UID)
+			list, uids = append(list, m), uids.AddVersion(m.UID)
 		}
 	}
 	return list, uids
 }
 
-// refusals are the errors that no valid request may get.
-var refusals = []error{mail.ErrNoUser, mail.ErrPassword, mail.ErrInvalid, mail.ErrLimit, mail.ErrTooBig,
+// permanentErrors are the errors that a valid request must never get.
+var permanentErrors = []error{mail.ErrNoUser, mail.ErrPassword, mail.ErrInvalid, mail.ErrLimit, mail.ErrTooBig,
 	mail.ErrQuota, mail.ErrDamaged}
 
-// judge reports a final refusal of a valid step.
-func (s *session) judge(step Step, err error) {
-	lasting := !slices.Contains(volatile, step.Box) && !slices.Contains(volatile, step.To)
-	code, _ := mail.Reply(err)
-	if slices.ContainsFunc(refusals, func(kind error) bool { return errors.Is(err, kind) }) ||
+// checkStepError records a violation if a valid step failed permanently.
+func (s *session) checkStepError(step Step, err error) {
+	lasting := !slices.Contains(volatileMailboxes, step.Box) && !slices.Contains(volatileMailboxes, step.To)
+	code, _ := mail.SMTPReply(err)
+	if slices.ContainsFunc(permanentErrors, func(kind error) bool { return errors.Is(err, kind) }) ||
 		lasting && step.Kind != Status && errors.Is(err, mail.ErrNoMailbox) ||
 		step.Kind == Deliver && code >= 500 {
-		s.report(check.MailRefused, step.Box, "step %d, %s: %v", step.ID, step.Kind, err)
+		s.addViolation(check.MailRefused, step.Box, "step %d, %s: %v", step.ID, step.Kind, err)
 	}
 }
 
-// report records a violation that needs no history.
-func (s *session) report(f check.Fault, name, format string, args ...any) {
-	s.found = append(s.found, check.Violation{Fault: f, Key: name, Op: len(s.History.Ops) - 1, By: -1,
+// addViolation records a violation that is evident without checking the history.
+func (s *session) addViolation(f check.ViolationKind, name, format string, args ...any) {
+	s.violations = append(s.violations, check.Violation{Kind: f, Key: name, Op: len(s.History.Ops) - 1, By: -1,
 		Text: s.who + ": " + fmt.Sprintf(format, args...)})
 }

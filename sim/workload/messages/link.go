@@ -13,42 +13,43 @@ import (
 	"granary/core/rt/outbound"
 )
 
-// link is the way from a mail server to its node. Faults of the cluster seldom fall between two steps of a
-// protocol. So the link adds faults to single requests.
-type link struct {
+// faultyLink is the HTTP client between a mail server and its node. It injects faults into individual
+// requests, because cluster-level faults rarely fall between two steps of a protocol.
+type faultyLink struct {
 	run  *Run
 	from *server
 	to   outbound.Client
 }
 
-// errLink is the error of a request that a link has failed.
+// errLink is the error of a request that a faultyLink has failed.
 var errLink = errors.New("the request failed on purpose")
 
-// delayMax bounds the delay of a request. It is more than servers wait for each other.
+// delayMax bounds the injected delay of a request. It exceeds the time that servers wait for each other.
 const delayMax = 8 * time.Second
 
-// fault is what happens to a request.
-type fault int
+// requestFault is a fault injected into a single request.
+type requestFault int
 
 const (
-	none fault = iota
+	none requestFault = iota
 	crashBefore
 	crashAfter
 	loseRequest
-	loseAnswer
+	loseResponse
 	failEarly // the server gets an error at once, but the request arrives later
 	delayRequest
-	delayAnswer
+	delayResponse
 	refusePoll
 	tearPoll
 )
 
-// faults are those of all requests, each as often as its weight says.
-var faults = []fault{crashBefore, crashAfter, loseRequest, loseAnswer, failEarly, delayAnswer,
+// weightedFaults lists the faults that apply to any request, each repeated according to its weight.
+var weightedFaults = []requestFault{crashBefore, crashAfter, loseRequest, loseResponse, failEarly, delayResponse,
 	delayRequest, delayRequest, delayRequest, delayRequest}
 
-// draw returns the fault of a request, and a delay. Writes have more faults, since they leave traces.
-func (l link) draw(r *http.Request) (fault, time.Duration) {
+// drawFault returns the fault and the delay for a request. Writes get faults more often, because they have
+// lasting effects.
+func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 	random, rate := l.from.env.Rand("mail link"), l.run.Faults
 	if r.Method == http.MethodPut {
 		rate *= 4
@@ -56,7 +57,7 @@ func (l link) draw(r *http.Request) (fault, time.Duration) {
 	switch poll := r.URL.Query().Has("poll_range"); {
 	case l.run.healed || rate == 0:
 	case random.IntN(1000) < rate:
-		return faults[random.IntN(len(faults))], time.Duration(random.Int64N(int64(delayMax)))
+		return weightedFaults[random.IntN(len(weightedFaults))], time.Duration(random.Int64N(int64(delayMax)))
 	case poll && random.IntN(10_000) < rate:
 		return refusePoll, 0
 	case poll && random.IntN(3) == 0:
@@ -66,9 +67,9 @@ func (l link) draw(r *http.Request) (fault, time.Duration) {
 }
 
 // Do implements client.Doer and outbound.Client.
-func (l link) Do(r *http.Request) (*http.Response, error) {
+func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
-	if err = errors.Join(err, r.Body.Close(), l.from.life.Err()); err != nil {
+	if err = errors.Join(err, r.Body.Close(), l.from.ctx.Err()); err != nil {
 		return nil, err
 	}
 	send := func(ctx context.Context) (*http.Response, error) {
@@ -77,7 +78,7 @@ func (l link) Do(r *http.Request) (*http.Response, error) {
 		return l.to.Do(sent)
 	}
 	env := l.from.env
-	f, delay := l.draw(r)
+	f, delay := l.drawFault(r)
 	env.Sometimes("a mail server crashed at a request", f == crashBefore || f == crashAfter)
 	env.Sometimes("a poll of a mail server was refused", f == refusePoll)
 	switch f {
@@ -91,7 +92,7 @@ func (l link) Do(r *http.Request) (*http.Response, error) {
 	case failEarly:
 		env.Go("late request", func() {
 			_ = env.Sleep(rt.Forever, delay)
-			_, _ = send(env.Background()) // nobody waits for the answer
+			_, _ = send(env.Background()) // the response is discarded
 		})
 		return nil, errLink
 	case delayRequest:
@@ -102,14 +103,14 @@ func (l link) Do(r *http.Request) (*http.Response, error) {
 	case err != nil || l.run.healed: // a poll may have begun long before the healing
 	case f == crashAfter:
 		l.from.crash()
-	case f == loseAnswer:
+	case f == loseResponse:
 		err = errLink
-	case f == delayAnswer:
+	case f == delayResponse:
 		err = env.Sleep(r.Context(), delay)
 	case f == tearPoll:
-		err = l.tear(body, answer)
+		err = l.dropCheckpointPointer(body, answer)
 	}
-	if err = cmp.Or(err, l.from.life.Err()); err != nil {
+	if err = cmp.Or(err, l.from.ctx.Err()); err != nil {
 		return nil, err
 	}
 	return answer, nil

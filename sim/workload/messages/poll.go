@@ -9,39 +9,40 @@ import (
 	"strings"
 )
 
-// K2V may answer polls in two ways that small runs next to never show. Links produce them.
+// This file lets faultyLink produce two K2V poll responses that small simulations almost never see.
 
-// refusedPoll is the answer to a poll of too many recent rows.
+// refusedPoll returns the error response to a poll of a range with too many recent rows.
 func refusedPoll() *http.Response {
 	return &http.Response{StatusCode: http.StatusBadRequest,
 		Body: io.NopCloser(strings.NewReader(`{"code":"InvalidRequest","message":"refused on purpose"}`))}
 }
 
-// news is the request of a poll, or its answer.
-type news struct {
+// pollBody is the JSON body of a range poll's request or response.
+type pollBody struct {
 	Marker string     `json:"seenMarker"`
-	Items  []newsItem `json:"items"`
+	Items  []pollItem `json:"items"`
 	More   bool       `json:"more"`
 }
 
-type newsItem struct {
+type pollItem struct {
 	Key    string   `json:"sk"`
 	Token  string   `json:"ct"`
 	Values [][]byte `json:"v"`
 }
 
-// tear leaves the new pointer to a checkpoint out of an answer with deletions. That happens if one replica
-// answers before the pointer is written, and the other one has only the deletions. The next poll has it.
-func (l link) tear(request []byte, answer *http.Response) error {
-	var asked, told news
+// dropCheckpointPointer removes the new checkpoint pointer from a poll response that contains deletions. This
+// happens in practice if one replica responds before the pointer is written and the other has only the
+// deletions. The next poll returns the pointer.
+func (l faultyLink) dropCheckpointPointer(request []byte, answer *http.Response) error {
+	var polled, response pollBody
 	body, err := io.ReadAll(answer.Body)
-	if err == nil && json.Unmarshal(request, &asked) == nil && json.Unmarshal(body, &told) == nil {
-		deleted := func(i newsItem) bool { return len(i.Values) == 1 && i.Values[0] == nil }
-		pointer := slices.IndexFunc(told.Items, func(i newsItem) bool { return i.Key == "s" })
-		if pointer >= 0 && slices.ContainsFunc(told.Items, deleted) {
+	if err == nil && json.Unmarshal(request, &polled) == nil && json.Unmarshal(body, &response) == nil {
+		deleted := func(i pollItem) bool { return len(i.Values) == 1 && i.Values[0] == nil }
+		pointer := slices.IndexFunc(response.Items, func(i pollItem) bool { return i.Key == "s" })
+		if pointer >= 0 && slices.ContainsFunc(response.Items, deleted) {
 			l.from.env.Sometimes("a poll showed deletions without their checkpoint", true)
-			told.Marker, told.Items = asked.Marker, slices.Delete(told.Items, pointer, pointer+1)
-			body, err = json.Marshal(told)
+			response.Marker, response.Items = polled.Marker, slices.Delete(response.Items, pointer, pointer+1)
+			body, err = json.Marshal(response)
 		}
 	}
 	answer.Body = io.NopCloser(bytes.NewReader(body))

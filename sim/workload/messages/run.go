@@ -1,5 +1,5 @@
-// Package messages simulates the mail of one user: a mail server in every node, deliveries, and clients that
-// keep caches and change servers. It records a history for package check.
+// Package messages simulates one user's mail workload: a mail server on every node, incoming deliveries, and
+// clients that keep caches and switch servers. It records a history for package check.
 package messages
 
 import (
@@ -17,36 +17,38 @@ import (
 
 // Config describes a workload.
 type Config struct {
-	World   *world.World // formed
+	World   *world.World // the cluster must already be formed
 	Steps   []Step
-	Faults  int // per mille of the servers' reads that are delayed, lost or fatal; writes have more
+	Faults  int // per mille of the servers' reads that are delayed, lost or crash the server; higher for writes
 	History *check.MailHistory
 }
 
-// Run is a running workload. Call Work for each of its Days, and End when all faults are healed. The methods
-// run the world.
+// Run is a running mail workload. Call Work for each of its Days, and End once all faults are healed. These
+// methods advance the simulation.
 type Run struct {
 	Config
-	key     bucket.Key
-	inbox   mail.Info
-	servers []*server // by node
-	clients []*client
-	views   []shown // in the order of the history
-	lastDay int
-	healed  bool // links have no more faults
-	found   []check.Violation
+	key        bucket.Key
+	inbox      mail.MailboxInfo
+	servers    []*server // by node
+	clients    []*client
+	views      []recordedView // in the order of the history
+	lastDay    int
+	healed     bool // disables request faults
+	violations []check.Violation
 }
 
 const (
-	// limit is the virtual time in which a phase must end.
-	limit = 30 * time.Minute
-	// overtime is how long after its time a step may begin. Clients of a node that hangs wait long for each.
-	overtime = 30 * time.Second
-	// rest is the virtual time in which nodes reconnect, and in which servers must agree on an open mailbox.
-	rest = 20 * time.Second
+	// phaseTimeout is the virtual time allowed for each phase.
+	phaseTimeout = 30 * time.Minute
+	// latenessMax is how late a step may start before it is skipped. Clients of a hung node wait a long time
+	// for each step.
+	latenessMax = 30 * time.Second
+	// settleTime is the virtual time allowed for nodes to reconnect and for servers to agree on an open
+	// mailbox.
+	settleTime = 20 * time.Second
 )
 
-// Start adds the user.
+// Start creates the mail user and returns the workload, ready for Work.
 func Start(c Config) (r *Run, err error) {
 	r = &Run{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
 	for _, s := range c.Steps {
@@ -55,11 +57,11 @@ func Start(c Config) (r *Run, err error) {
 		}
 		r.lastDay = max(r.lastDay, s.Day)
 	}
-	if r.key, err = c.World.MakeKey(); err != nil {
+	if r.key, err = c.World.MakeMailKey(); err != nil {
 		return nil, err
 	}
-	err = r.World.Do(limit, func(context.Context) error {
-		return r.call(newClient("operator"), r.server(0), limit, (*session).addUser)
+	err = r.World.Do(phaseTimeout, func(context.Context) error {
+		return r.callServer(newClient("operator"), r.serverAt(0), phaseTimeout, (*session).addUser)
 	})
 	r.healed = false
 	return r, err
@@ -75,7 +77,7 @@ func (s *session) addUser() error {
 	if err := s.login(); err != nil {
 		return err
 	}
-	_, _, err := s.view(mail.Inbox, false)
+	_, _, err := s.fetchView(mail.Inbox, false)
 	s.inbox = s.info
 	return err
 }
@@ -93,33 +95,33 @@ func (r *Run) Days() []int {
 // Work runs the steps of a day. Sessions stay open afterwards.
 func (r *Run) Work(day int) error {
 	env, begun := r.World.Env, r.World.Sched.Now()
-	return r.World.Do(limit, func(ctx context.Context) error {
+	return r.World.Do(phaseTimeout, func(ctx context.Context) error {
 		n := len(r.clients)
 		return rt.Each(ctx, env, "mail client", n, n, func(ctx context.Context, i int) error {
 			for _, step := range r.Steps {
 				wait := begun + step.At - r.World.Sched.Now()
-				if step.Client != i || step.Day != day || wait < -overtime {
+				if step.Client != i || step.Day != day || wait < -latenessMax {
 					continue
 				}
 				if err := env.Sleep(ctx, wait); err != nil {
 					return err
 				}
-				r.step(step)
+				r.runStep(step)
 			}
 			return nil
 		})
 	})
 }
 
-// step has a client carry out a step. It may fail, but not for good.
-func (r *Run) step(step Step) {
+// runStep has a client execute a step. The step may fail, but not permanently.
+func (r *Run) runStep(step Step) {
 	if step.Limit == 0 {
-		step.Limit = stepMax
+		step.Limit = stepTimeout
 	}
-	_ = r.call(r.clients[step.Client], r.server(step.Node), step.Limit, func(s *session) error {
-		err := s.do(step)
+	_ = r.callServer(r.clients[step.Client], r.serverAt(step.Node), step.Limit, func(s *session) error {
+		err := s.execute(step)
 		s.server.env.Debug("mail step", "id", step.ID, "kind", step.Kind, "who", s.who, "error", err)
-		s.judge(step, err)
+		s.checkStepError(step, err)
 		return err
 	})
 }

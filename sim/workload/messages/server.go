@@ -8,35 +8,36 @@ import (
 	"granary/sim/sched"
 )
 
-// server is one run of a node's mail server. It ends with the node, or crashes alone at a request.
+// server is one incarnation of a node's mail server. It dies with the node, or crashes on its own at a
+// request.
 type server struct {
 	*mail.Store
 	env   *sched.Env
-	life  context.Context // ends with the server
+	ctx   context.Context // cancelled when the server dies
 	crash func()
 }
 
-// server returns the mail server of a node, and starts it if necessary. It is nil if the node is down.
-func (r *Run) server(node int) *server {
+// serverAt returns a node's mail server, starting it if necessary, or nil if the node is down.
+func (r *Run) serverAt(node int) *server {
 	node %= len(r.servers)
 	if r.World.Machines[node].Down() {
 		return nil
 	}
-	if s := r.servers[node]; s == nil || s.life.Err() != nil {
-		r.servers[node] = r.start(node)
+	if s := r.servers[node]; s == nil || s.ctx.Err() != nil {
+		r.servers[node] = r.startServer(node)
 	}
 	return r.servers[node]
 }
 
-// start starts a mail server that knows nothing yet.
-func (r *Run) start(node int) *server {
+// startServer starts a mail server with empty caches on a node.
+func (r *Run) startServer(node int) *server {
 	s := &server{env: r.World.Machines[node].Env}
-	s.life, s.crash = s.env.WithCancel(s.env.Background())
+	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
 	c := r.World.MailConfig(s.env, node, r.key)
-	c.K2V.HTTP, c.S3.HTTP = link{r, s, c.K2V.HTTP}, link{r, s, c.S3.HTTP}
+	c.K2V.HTTP, c.S3.HTTP = faultyLink{r, s, c.K2V.HTTP}, faultyLink{r, s, c.S3.HTTP}
 	s.Store = mail.New(s.env, c)
 	s.env.Go("mail", func() {
-		if err := s.Run(s.life); s.life.Err() == nil {
+		if err := s.Run(s.ctx); s.ctx.Err() == nil {
 			r.World.Sched.Fail(errors.Join(errors.New("a mail server has ended"), err))
 		}
 	})

@@ -10,10 +10,10 @@ import (
 	"granary/core/mail"
 )
 
-// Kind is what a step does.
+// Kind is the type of a mail client step.
 type Kind string
 
-// The kinds of steps.
+// Step kinds.
 const (
 	Deliver Kind = "deliver" // to INBOX, without a login
 	Append  Kind = "append"
@@ -22,10 +22,10 @@ const (
 	Store   Kind = "store"
 	StoreIf Kind = "store-if"
 	Expunge Kind = "expunge"
-	Sync    Kind = "sync"   // the client brings its cache up to date
-	Idle    Kind = "idle"   // it follows the changes for some seconds
-	Status  Kind = "status" // it looks at all mailboxes
-	Leave   Kind = "leave"  // it logs out
+	Sync    Kind = "sync"   // update the client's cache
+	Idle    Kind = "idle"   // follow changes for a few seconds
+	Status  Kind = "status" // fetch the status of all mailboxes
+	Logout  Kind = "leave"  // close the mailbox and log out
 	Create  Kind = "create"
 	Rename  Kind = "rename"
 	Delete  Kind = "delete"
@@ -37,25 +37,26 @@ const (
 type Step struct {
 	ID     int           `json:"id"`
 	Day    int           `json:"day,omitempty"`
-	At     time.Duration `json:"at"` // on that day; later if the client is busy
+	At     time.Duration `json:"at"` // time within Day; delayed if the client is busy
 	Client int           `json:"client"`
-	Node   int           `json:"node"` // the client changes to this server
+	Node   int           `json:"node"` // the node whose server the client uses
 	Kind   Kind          `json:"kind"`
 	Box    string        `json:"box,omitempty"`
 	To     string        `json:"to,omitempty"`
-	// Stale means that the client acts on what the server knows, without synchronising first.
+	// Stale makes the client act on the server's cached view, without synchronizing first.
 	Stale bool `json:"stale,omitempty"`
-	// Limit is the time after which the client disconnects; 0: stepMax.
+	// Limit is the time after which the client disconnects; 0 means stepTimeout.
 	Limit time.Duration `json:"limit,omitempty"`
 }
 
-// The mailboxes. Clients create, rename and delete only the volatile ones.
+// Mailbox names. Clients create, rename and delete only the volatile mailboxes.
 var (
-	stable   = []string{mail.Inbox, "Archive"}
-	volatile = []string{secret + " work", secret + " play"}
+	stableMailboxes   = []string{mail.Inbox, "Archive"}
+	volatileMailboxes = []string{plaintextMarker + " work", plaintextMarker + " play"}
 )
 
-// laterDays are the days of later steps. Deleted mail is kept for a week.
+// laterDays are the days on which follow-up steps run. They are over a week apart, the time for which deleted
+// mail is kept.
 var laterDays = []int{9, 18}
 
 // Draw draws n steps of 3 to 6 clients, spread over a span. Each seed leaves out some kinds of steps. A
@@ -66,8 +67,9 @@ func Draw(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 	for client := range at {
 		at[client] = client % nodes
 	}
-	hops := 2 + r.IntN(10)                                              // steps between two changes of site
-	beat := []time.Duration{1, time.Second, 3 * time.Second}[r.IntN(3)] // steps on one beat race
+	hops := 2 + r.IntN(10) // mean number of steps between server switches
+	// start times are rounded to this, so that steps race
+	beat := []time.Duration{1, time.Second, 3 * time.Second}[r.IntN(3)]
 	add := func(day, n int, span time.Duration) {
 		first := len(steps)
 		for range n {
@@ -97,12 +99,12 @@ func Draw(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 	return steps
 }
 
-// drawKinds returns kinds, each as often as its weight says.
+// drawKinds draws the step kinds of a run, each repeated according to its weight.
 func drawKinds(r *rand.Rand) []Kind {
 	kinds := slices.Repeat([]Kind{Deliver, Append, Sync, Sync}, 3)
 	for _, group := range [][]Kind{
 		slices.Repeat([]Kind{Store}, 10), slices.Repeat([]Kind{Deliver}, 6), {StoreIf, StoreIf, StoreIf},
-		{Expunge, Expunge, Expunge}, {Copy, Copy, Move, Move}, {Idle, Idle}, {Status}, {Leave, Leave},
+		{Expunge, Expunge, Expunge}, {Copy, Copy, Move, Move}, {Idle, Idle}, {Status}, {Logout, Logout},
 		{Create, Create, Rename, Delete}, {Restore},
 	} {
 		if r.IntN(3) > 0 {
@@ -112,18 +114,18 @@ func drawKinds(r *rand.Rand) []Kind {
 	return kinds
 }
 
-// drawNames draws the mailboxes of a step. Most steps meet in INBOX.
+// drawNames draws the mailboxes of a step. Most steps use INBOX, to provoke conflicts.
 func (s *Step) drawNames(r *rand.Rand, withVolatile bool) {
-	names := stable
+	names := stableMailboxes
 	if withVolatile {
-		names = slices.Concat(stable, volatile)
+		names = slices.Concat(stableMailboxes, volatileMailboxes)
 	}
-	switch which := r.IntN(len(volatile)); s.Kind {
-	case Deliver, Status, Leave, Restore:
+	switch which := r.IntN(len(volatileMailboxes)); s.Kind {
+	case Deliver, Status, Logout, Restore:
 	case Create, Delete:
-		s.Box = volatile[which]
+		s.Box = volatileMailboxes[which]
 	case Rename:
-		if s.Box, s.To = volatile[which], volatile[1-which]; r.IntN(8) == 0 {
+		if s.Box, s.To = volatileMailboxes[which], volatileMailboxes[1-which]; r.IntN(8) == 0 {
 			s.Box, s.To = mail.Inbox, fmt.Sprint("Old ", s.ID)
 		}
 	default:

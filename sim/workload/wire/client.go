@@ -16,12 +16,12 @@ import (
 	"granary/sim/sched"
 )
 
-// Link is the network between a client and a server.
+// Link models the network path between a client and a server.
 type Link struct {
-	Delay    time.Duration // each way
+	Delay    time.Duration // one-way latency
 	Up, Down int64         // bytes per second of a connection, 0 for no limit
 	Window   int           // bytes in flight or not yet read, each way; 0 means 64 KiB
-	// Silent: connections are not reset when the server is killed, as if its machine lost power.
+	// Silent suppresses the connection reset when the server is killed, as if its machine had lost power.
 	Silent bool
 }
 
@@ -37,65 +37,65 @@ type Request struct {
 	Method string
 	Target string // path and query, escaped
 	Host   string
-	Header http.Header // not nil
-	// Body is read by another task, until io.EOF or Length bytes. Any other error abandons the request. Nil:
-	// no body.
+	Header http.Header // must not be nil
+	// Body is read by a separate task, up to io.EOF or Length bytes. Any other read error abandons the
+	// request. A nil Body means no body.
 	Body io.Reader
 	// Length is the length of the body, -1 for a chunked one. Ignored without Body.
 	Length int64
-	// Expect: the body is sent only when the server asks for it.
+	// Expect sends "Expect: 100-continue" and holds the body back until the server asks for it.
 	Expect bool
 }
 
-// Response is the answer to a request. The caller must call Close.
+// Response is an HTTP response. The caller must call Close.
 type Response struct {
 	Status int
 	Header http.Header
-	Length int64 // of the body, -1 if unknown
+	Length int64 // length of the body; -1 if unknown
 	Body   io.Reader
 
 	x *exchange
 }
 
-// Error is the reason why there is no answer, or only an incomplete one.
+// Error reports a missing or incomplete response.
 type Error struct {
-	// Whole reports whether the client had sent the whole request. If not, the server cannot have acted on
-	// it.
-	Whole bool
-	Err   error
+	// RequestSent reports whether the client had sent the entire request. If not, the server cannot have
+	// acted on it.
+	RequestSent bool
+	Err         error
 }
 
 // Error describes the error.
 func (e *Error) Error() string {
-	return fmt.Sprintf("wire: no whole answer (request sent whole: %v): %v", e.Whole, e.Err)
+	return fmt.Sprintf("wire: no whole answer (request sent whole: %v): %v", e.RequestSent, e.Err)
 }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Do sends a request to a handler of a server node and waits for the head of the answer. The time-out
-// includes reading the answer.
+// Do sends a request to a handler on a server node and waits for the response headers. The timeout also
+// covers reading the response body.
 //
-// Errors: *Error with ErrReset, context.DeadlineExceeded, or the error of req.Body.
+// Errors: an *Error that wraps ErrReset, context.DeadlineExceeded or the error of req.Body.
 func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time.Duration) (*Response,
 	error) {
-	x := c.exchange(server, req, timeout)
+	x := c.newExchange(server, req, timeout)
 	c.Sched.After(c.Link.Delay, func() {
-		server.Go("http", func() { x.serve(h) })
+		server.Go("http", func() { x.runHandler(h) })
 	})
 	if req.Body != nil {
-		x.sender.Go("send", func(context.Context) error { return x.send() })
+		x.sender.Go("send", func(context.Context) error { return x.sendBody() })
 	}
 	for {
-		g, err := x.down.next(x.ctx)
+		g, err := x.down.nextSegment(x.ctx)
 		if err == nil && g.head == nil {
 			err = ErrReset
 		}
 		if err != nil {
-			return nil, x.fail(err)
+			return nil, x.failWith(err)
 		}
 		hd := g.head
-		x.down.pop()
+		x.down.popSegment()
 		if hd.status == http.StatusContinue {
 			x.proceed.Set(true, nil)
 		}
@@ -103,37 +103,38 @@ func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time
 			continue
 		}
 		x.proceed.Set(false, nil)
-		r := &Response{Status: hd.status, Header: received(hd.header), Length: hd.length, x: x}
+		r := &Response{Status: hd.status, Header: canonicalHeader(hd.header), Length: hd.length, x: x}
 		r.Body = readerFunc(r.read)
-		x.left = hd.body
+		x.remaining = hd.body
 		return r, nil
 	}
 }
 
-// exchange is one request and its answer.
+// exchange is the state of one request and its response, shared by client and server.
 type exchange struct {
-	c        *Client
-	server   *sched.Env
-	req      Request
-	ctx      context.Context // the client's; ends with its deadline and, unless silent, with the server
-	cancel   context.CancelFunc
-	up, down *stream
-	sender   *rt.Group
-	proceed  *rt.Future[bool] // whether the body may be sent
-	whole    bool             // the request was sent
-	sendErr  error            // of req.Body
-	left     int64            // of the answer's body, -1 if unknown
-	done     bool             // the answer was read to its end
-	gone     bool             // the client has closed the connection, and the server knows it
-	leaving  bool
+	c      *Client
+	server *sched.Env
+	req    Request
+	// the client's context; cancelled at its deadline and, unless Link.Silent, when the server dies
+	ctx           context.Context
+	cancel        context.CancelFunc
+	up, down      *stream
+	sender        *rt.Group
+	proceed       *rt.Future[bool] // whether the body may be sent
+	requestSent   bool             // the entire request has been sent
+	sendErr       error            // error from reading req.Body
+	remaining     int64            // unread bytes of the response body; -1 if unknown
+	done          bool             // the response has been read to its end
+	clientGone    bool             // the client's disconnect has reached the server
+	disconnecting bool
 
-	request *http.Request // the server's view of the request
-	w       *writer
-	body    *body
-	hangUp  context.CancelFunc // ends the request's context
+	request       *http.Request // the server's view of the request
+	w             *responseWriter
+	body          *requestBody
+	cancelRequest context.CancelFunc // cancels the server-side request context
 }
 
-func (c *Client) exchange(server *sched.Env, req Request, timeout time.Duration) *exchange {
+func (c *Client) newExchange(server *sched.Env, req Request, timeout time.Duration) *exchange {
 	if c.Link.Window == 0 {
 		c.Link.Window = 64 << 10
 	}
@@ -141,7 +142,7 @@ func (c *Client) exchange(server *sched.Env, req Request, timeout time.Duration)
 	if c.Link.Silent {
 		parent = c.Env.Background()
 	}
-	x := &exchange{c: c, server: server, req: req, whole: req.Body == nil || req.Length == 0}
+	x := &exchange{c: c, server: server, req: req, requestSent: req.Body == nil || req.Length == 0}
 	x.ctx, x.cancel = c.Env.WithTimeout(parent, timeout)
 	x.up = newStream(c.Sched, c.Env, server, c.Link, c.Link.Up)
 	x.down = newStream(c.Sched, server, c.Env, c.Link, c.Link.Down)
@@ -153,8 +154,8 @@ func (c *Client) exchange(server *sched.Env, req Request, timeout time.Duration)
 	return x
 }
 
-// send sends the body.
-func (x *exchange) send() error {
+// sendBody streams the request body to the server.
+func (x *exchange) sendBody() error {
 	if ok, err := x.proceed.Get(x.ctx); err != nil || !ok {
 		return nil
 	}
@@ -170,28 +171,28 @@ func (x *exchange) send() error {
 			wrote, werr := x.up.write(x.ctx, buf[:n])
 			sent += int64(wrote)
 			if werr != nil {
-				return nil // the answer shows it, or its absence
+				return nil // the response, or its absence, reports the failure
 			}
 		}
 		switch {
 		case err == io.EOF && (x.req.Length < 0 || sent == x.req.Length):
-			x.whole = true
-			x.up.end(io.EOF)
+			x.requestSent = true
+			x.up.closeWith(io.EOF)
 			return nil
 		case err == io.EOF:
 			err = io.ErrUnexpectedEOF
 			fallthrough
 		case err != nil:
 			x.sendErr = err
-			x.hang()
+			x.disconnect()
 			x.cancel()
 			return nil
 		}
 	}
 }
 
-// fail ends the exchange without an answer.
-func (x *exchange) fail(err error) error {
+// failWith closes an exchange that got no response and returns the error for the caller.
+func (x *exchange) failWith(err error) error {
 	x.close()
 	if errors.Is(err, context.Canceled) {
 		err = ErrReset
@@ -199,30 +200,30 @@ func (x *exchange) fail(err error) error {
 	if x.sendErr != nil {
 		err = x.sendErr
 	}
-	return &Error{Whole: x.whole, Err: err}
+	return &Error{RequestSent: x.requestSent, Err: err}
 }
 
-// hang closes the connection early; the server learns of it after the delay.
-func (x *exchange) hang() {
-	if x.leaving {
+// disconnect closes the connection early. The server notices after the link's delay.
+func (x *exchange) disconnect() {
+	if x.disconnecting {
 		return
 	}
-	x.leaving = true
+	x.disconnecting = true
 	x.c.Sched.After(x.c.Link.Delay, func() {
 		if x.server.Dead() {
 			return
 		}
-		x.gone = true
-		x.up.breakOff()
-		x.down.breakOff()
-		x.noticed()
+		x.clientGone = true
+		x.up.reset()
+		x.down.reset()
+		x.cancelIfDisconnected()
 	})
 }
 
-// close ends the client's side and waits for its sending task.
+// close closes the client's side and waits for the task that sends the body.
 func (x *exchange) close() {
-	if !x.done || !x.whole {
-		x.hang()
+	if !x.done || !x.requestSent {
+		x.disconnect()
 	}
 	x.proceed.Set(false, nil)
 	x.cancel()
@@ -233,22 +234,22 @@ func (x *exchange) close() {
 	}
 }
 
-// read reads the body of the answer.
+// read reads from the response body.
 func (r *Response) read(p []byte) (int, error) {
 	x := r.x
-	if x.left == 0 {
+	if x.remaining == 0 {
 		x.done = true
 		return 0, io.EOF
 	}
-	if x.left > 0 {
-		p = p[:min(int64(len(p)), x.left)]
+	if x.remaining > 0 {
+		p = p[:min(int64(len(p)), x.remaining)]
 	}
 	n, err := x.down.read(x.ctx, p)
-	if x.left > 0 {
-		x.left -= int64(n)
+	if x.remaining > 0 {
+		x.remaining -= int64(n)
 	}
 	switch {
-	case err == io.EOF && x.left < 0:
+	case err == io.EOF && x.remaining < 0:
 		x.done = true
 		return n, io.EOF
 	case err == io.EOF:
@@ -257,24 +258,24 @@ func (r *Response) read(p []byte) (int, error) {
 		err = ErrReset
 	}
 	if err != nil {
-		err = &Error{Whole: x.whole, Err: err}
+		err = &Error{RequestSent: x.requestSent, Err: err}
 	}
 	return n, err
 }
 
-// Close ends the exchange. If the answer was not read to its end, the connection is reset.
+// Close ends the exchange. If the response has not been read to its end, the connection is reset.
 func (r *Response) Close() {
-	if r.x.left == 0 {
+	if r.x.remaining == 0 {
 		r.x.done = true
 	}
 	r.x.close()
 }
 
-// Whole reports whether the client has sent the whole request.
-func (r *Response) Whole() bool { return r.x.whole }
+// RequestSent reports whether the client has sent the entire request.
+func (r *Response) RequestSent() bool { return r.x.requestSent }
 
-// incoming returns the server's view of the request.
-func (x *exchange) incoming(ctx context.Context) *http.Request {
+// serverRequest builds the http.Request that the handler receives.
+func (x *exchange) serverRequest(ctx context.Context) *http.Request {
 	u, err := url.ParseRequestURI(x.req.Target)
 	if err != nil {
 		rt.Break("wire: target %q: %v", x.req.Target, err)
@@ -284,9 +285,9 @@ func (x *exchange) incoming(ctx context.Context) *http.Request {
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: x.req.Header.Clone(), RemoteAddr: "192.0.2.1:49152", Body: http.NoBody,
 	}
-	x.body = &body{x: x, left: 0, ended: true}
+	x.body = &requestBody{x: x, remaining: 0, ended: true}
 	if x.req.Body != nil && x.req.Length != 0 {
-		x.body.left, x.body.ended = x.req.Length, false
+		x.body.remaining, x.body.ended = x.req.Length, false
 		r.Body, r.ContentLength = x.body, x.req.Length
 	}
 	if x.req.Body != nil && x.req.Length < 0 {
@@ -300,8 +301,8 @@ func (x *exchange) incoming(ctx context.Context) *http.Request {
 	return r.WithContext(ctx)
 }
 
-// received returns header fields as a client sees them: with canonical names.
-func received(sent http.Header) http.Header {
+// canonicalHeader returns a copy of sent with canonical field names, as a real client would see it.
+func canonicalHeader(sent http.Header) http.Header {
 	h := make(http.Header, len(sent))
 	for _, name := range slices.Sorted(maps.Keys(sent)) {
 		canonical := http.CanonicalHeaderKey(name)

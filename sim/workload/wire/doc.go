@@ -1,27 +1,27 @@
-// Package wire carries HTTP requests between a client's task and the handler of a server node, in virtual
-// time.
+// Package wire carries HTTP requests between a client task and a server node's handler, in virtual time.
 //
-// It replaces net/http and TCP, and keeps their rules. So a handler that passes here relies only on what
-// production guarantees:
+// It replaces net/http and TCP but enforces their rules, so a handler that works here relies only on behavior
+// that production guarantees:
 //
-//  1. The handler runs in a task of the server's Env. When the node is killed the handler ends at once, and
-//     the client's connection is reset. With Link.Silent the client waits until its deadline.
-//  2. A request's body arrives at the bandwidth of the link; Read waits for it. The same holds for the
-//     answer: Write waits while more than Link.Window bytes are in flight.
-//  3. r.Context ends when ServeHTTP returns, when a Write fails, and when the client disconnects. net/http
-//     detects the last case only after the body was read to its end.
-//  4. Expect: 100-continue holds the body back until the handler reads it. A handler that answers before that
-//     never gets the body.
-//  5. When the answer begins before the body was read, up to 256 KiB of the rest are read and dropped first;
-//     a longer rest closes the connection after the answer. Either way the body cannot be read any more.
-//  6. Content-Length is enforced: Write refuses more bytes, and an answer that is too short resets the
-//     connection.
-//  7. Errors of the handler cause a panic: writer or body used after ServeHTTP returned, a second
-//     WriteHeader, an invalid status, a negative or malformed Content-Length, two tasks in one Write.
-//  8. A panic with http.ErrAbortHandler breaks the connection. Any other panic is passed on and ends the run.
+//  1. The handler runs in a task of the server's Env. If the node is killed, the handler stops immediately
+//     and the client's connection is reset. With Link.Silent the client instead waits until its deadline.
+//  2. The request body arrives at the link's bandwidth, and Read blocks for it. Likewise, Write blocks while
+//     more than Link.Window bytes of the response are in flight.
+//  3. r.Context is cancelled when ServeHTTP returns, when a Write fails and when the client disconnects. As
+//     in net/http, a disconnect is detected only after the body has been read to its end.
+//  4. Expect: 100-continue holds the body back until the handler reads it. A handler that responds first
+//     never receives the body.
+//  5. If the response starts before the body has been read, up to 256 KiB of the remainder are discarded
+//     first; a longer remainder closes the connection after the response. In both cases the body can no
+//     longer be read.
+//  6. Content-Length is enforced: Write rejects excess bytes, and a short response resets the connection.
+//  7. Handler bugs cause a panic: using the writer or the body after ServeHTTP has returned, a second
+//     WriteHeader, an invalid status, a negative or malformed Content-Length, or concurrent Writes.
+//  8. A panic with http.ErrAbortHandler breaks the connection. Any other panic propagates and fails the run.
 //
-// Not modelled: keep-alive (each request has a connection of its own, without handshake), pipelining, HTTP/2,
-// Hijack, full duplex; loss between client and server; headers that net/http adds (Date, sniffed types).
+// Not modelled: keep-alive (each request has its own connection, without a handshake), pipelining, HTTP/2,
+// Hijack, full duplex, packet loss between client and server, and headers that net/http adds (Date, sniffed
+// content types).
 //
-// A Client may be used by many tasks of its Env.
+// A Client may be used by any number of tasks of its Env.
 package wire

@@ -10,29 +10,29 @@ import (
 )
 
 const (
-	// drainMax is the number of body bytes that net/http reads and drops before an early answer.
+	// drainMax is the number of unread body bytes that net/http discards before an early response.
 	drainMax = 256 << 10
-	// holdMax is the number of answer bytes that are buffered to determine the length of the body.
-	holdMax = 2048
-	// headBytes is the assumed size of a head.
+	// bufferMax is the number of response bytes that are buffered in order to determine Content-Length.
+	bufferMax = 2048
+	// headBytes is the assumed wire size of a status line and headers.
 	headBytes = 512
 )
 
-// head is the head of an answer.
-type head struct {
+// responseHead is the status and headers of a response.
+type responseHead struct {
 	status int
 	header http.Header
-	length int64 // as announced, -1 if it was not
-	body   int64 // bytes that follow, -1 for until the end
+	length int64 // Content-Length, or -1 if absent
+	body   int64 // body bytes that follow; -1 means until the end of the stream
 }
 
-// serve runs the handler in a task of the server.
-func (x *exchange) serve(h http.Handler) {
+// runHandler runs the handler. It must be called in a task of the server.
+func (x *exchange) runHandler(h http.Handler) {
 	ctx, cancel := x.server.WithCancel(x.server.Background())
-	x.hangUp = cancel
-	x.request = x.incoming(ctx)
-	x.w = &writer{x: x, header: http.Header{}, length: -1}
-	x.noticed()
+	x.cancelRequest = cancel
+	x.request = x.serverRequest(ctx)
+	x.w = &responseWriter{x: x, header: http.Header{}, length: -1}
+	x.cancelIfDisconnected()
 	finished := false
 	defer func() {
 		if x.server.Dead() {
@@ -45,51 +45,52 @@ func (x *exchange) serve(h http.Handler) {
 		if v == nil && !finished {
 			return // the run is being stopped
 		}
-		x.returned(v != nil)
+		x.onHandlerReturn(v != nil)
 	}()
 	h.ServeHTTP(x.w, x.request)
-	x.w.finish()
+	x.w.finishResponse()
 	finished = true
 }
 
-// returned ends the server's side after the handler has returned.
-func (x *exchange) returned(aborted bool) {
-	x.w.over, x.body.over = true, true
-	x.hangUp()
+// onHandlerReturn closes the server's side after the handler has returned or aborted.
+func (x *exchange) onHandlerReturn(aborted bool) {
+	x.w.handlerDone, x.body.handlerDone = true, true
+	x.cancelRequest()
 	if aborted {
-		x.down.end(ErrReset)
+		x.down.closeWith(ErrReset)
 	} else {
-		x.down.end(io.EOF) // the client detects an early end
+		x.down.closeWith(io.EOF) // the client detects a truncated body
 	}
 	x.c.Sched.After(x.c.Link.Delay, func() { // a client that still sends learns that the connection is closed
-		if !x.whole {
-			x.up.breakOff()
+		if !x.requestSent {
+			x.up.reset()
 		}
 	})
 }
 
-// noticed ends the request's context if the client has disconnected and net/http would detect it.
-func (x *exchange) noticed() {
-	if x.gone && x.hangUp != nil && x.body.ended {
-		x.hangUp()
+// cancelIfDisconnected cancels the request context if the client has disconnected and net/http would have
+// detected it.
+func (x *exchange) cancelIfDisconnected() {
+	if x.clientGone && x.cancelRequest != nil && x.body.ended {
+		x.cancelRequest()
 	}
 }
 
-// body is the request's body on the server.
-type body struct {
-	x      *exchange
-	left   int64 // remaining bytes, -1: until the end
-	ended  bool  // read to its end
-	closed bool  // by Close or by an answer
-	asked  bool  // 100 was sent
-	over   bool  // ServeHTTP has returned
-	busy   bool
+// requestBody is the server-side reader of the request body.
+type requestBody struct {
+	x            *exchange
+	remaining    int64 // remaining bytes, -1: until the end
+	ended        bool  // read to its end
+	closed       bool  // by Close or by the start of the response
+	continueSent bool  // 100 Continue has been sent
+	handlerDone  bool  // ServeHTTP has returned
+	busy         bool
 }
 
 // Read implements io.Reader.
-func (b *body) Read(p []byte) (int, error) {
+func (b *requestBody) Read(p []byte) (int, error) {
 	switch {
-	case b.over:
+	case b.handlerDone:
 		panic("wire: the body was read after ServeHTTP had returned")
 	case b.busy:
 		panic("wire: two tasks read one body")
@@ -99,27 +100,27 @@ func (b *body) Read(p []byte) (int, error) {
 	return b.read(p)
 }
 
-func (b *body) read(p []byte) (int, error) {
+func (b *requestBody) read(p []byte) (int, error) {
 	if b.ended {
 		return 0, io.EOF
 	}
-	if b.x.req.Expect && !b.asked {
-		b.asked = true
-		b.x.down.push(segment{head: &head{status: http.StatusContinue}}, headBytes)
+	if b.x.req.Expect && !b.continueSent {
+		b.continueSent = true
+		b.x.down.pushSegment(segment{head: &responseHead{status: http.StatusContinue}}, headBytes)
 	}
-	if b.left > 0 {
-		p = p[:min(int64(len(p)), b.left)]
+	if b.remaining > 0 {
+		p = p[:min(int64(len(p)), b.remaining)]
 	}
 	b.busy = true
 	n, err := b.x.up.read(rt.Forever, p)
 	b.busy = false
-	if b.left > 0 {
-		b.left -= int64(n)
+	if b.remaining > 0 {
+		b.remaining -= int64(n)
 	}
 	switch {
-	case b.left == 0, err == io.EOF && b.left < 0:
+	case b.remaining == 0, err == io.EOF && b.remaining < 0:
 		b.ended = true
-		b.x.noticed()
+		b.x.cancelIfDisconnected()
 		if n == 0 {
 			return 0, io.EOF
 		}
@@ -131,17 +132,17 @@ func (b *body) read(p []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (b *body) Close() error {
-	if b.over {
+func (b *requestBody) Close() error {
+	if b.handlerDone {
 		panic("wire: the body was closed after ServeHTTP had returned")
 	}
 	b.closed = true
 	return nil
 }
 
-// drain reads and drops the rest of the body before an answer, unless it is too large.
-func (b *body) drain() {
-	if b.ended || b.closed || b.x.req.Expect && !b.asked || b.left > drainMax {
+// discardRest discards the unread part of the body before a response, unless it exceeds drainMax.
+func (b *requestBody) discardRest() {
+	if b.ended || b.closed || b.x.req.Expect && !b.continueSent || b.remaining > drainMax {
 		b.closed = true
 		return
 	}
@@ -156,28 +157,28 @@ func (b *body) drain() {
 	}
 }
 
-// writer is the http.ResponseWriter.
-type writer struct {
-	x       *exchange
-	header  http.Header
-	status  int // 0 before WriteHeader
-	length  int64
-	written int64
-	kept    http.Header // as it was at WriteHeader
-	held    []byte
-	sent    bool // the head is on the line
-	over    bool // ServeHTTP has returned
-	busy    bool
+// responseWriter implements http.ResponseWriter.
+type responseWriter struct {
+	x           *exchange
+	header      http.Header
+	status      int // 0 before WriteHeader
+	length      int64
+	written     int64
+	sentHeader  http.Header // snapshot of header taken at WriteHeader
+	buffered    []byte
+	headSent    bool // the status and headers have been sent
+	handlerDone bool // ServeHTTP has returned
+	busy        bool
 }
 
 // Header implements http.ResponseWriter.
-func (w *writer) Header() http.Header {
-	w.check()
+func (w *responseWriter) Header() http.Header {
+	w.checkUsable()
 	return w.header
 }
 
-func (w *writer) check() {
-	if w.over {
+func (w *responseWriter) checkUsable() {
+	if w.handlerDone {
 		panic("wire: the ResponseWriter was used after ServeHTTP had returned")
 	}
 	if w.busy {
@@ -186,8 +187,8 @@ func (w *writer) check() {
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *writer) WriteHeader(status int) {
-	w.check()
+func (w *responseWriter) WriteHeader(status int) {
+	w.checkUsable()
 	if status < 100 || status > 999 {
 		panic("wire: invalid status " + strconv.Itoa(status))
 	}
@@ -195,11 +196,11 @@ func (w *writer) WriteHeader(status int) {
 		panic("wire: second WriteHeader: " + strconv.Itoa(status) + " after " + strconv.Itoa(w.status))
 	}
 	if status < 200 {
-		w.x.down.push(segment{head: &head{status: status, header: w.header.Clone()}}, headBytes)
+		w.x.down.pushSegment(segment{head: &responseHead{status: status, header: w.header.Clone()}}, headBytes)
 		return
 	}
-	w.status, w.kept = status, w.header.Clone()
-	if text := w.kept.Get("Content-Length"); text != "" {
+	w.status, w.sentHeader = status, w.header.Clone()
+	if text := w.sentHeader.Get("Content-Length"); text != "" {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 {
 			panic("wire: invalid Content-Length " + strconv.Quote(text))
@@ -209,13 +210,13 @@ func (w *writer) WriteHeader(status int) {
 }
 
 // bodyAllowed reports whether the status has a body.
-func (w *writer) bodyAllowed() bool {
+func (w *responseWriter) bodyAllowed() bool {
 	return w.status >= 200 && w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
 // Write implements http.ResponseWriter.
-func (w *writer) Write(p []byte) (int, error) {
-	w.check()
+func (w *responseWriter) Write(p []byte) (int, error) {
+	w.checkUsable()
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -232,8 +233,8 @@ func (w *writer) Write(p []byte) (int, error) {
 	if w.x.req.Method == http.MethodHead {
 		return len(p), nil
 	}
-	if !w.sent && w.length < 0 && len(w.held)+len(p) <= holdMax {
-		w.held = append(w.held, p...)
+	if !w.headSent && w.length < 0 && len(w.buffered)+len(p) <= bufferMax {
+		w.buffered = append(w.buffered, p...)
 		return len(p), nil
 	}
 	w.busy = true
@@ -241,40 +242,40 @@ func (w *writer) Write(p []byte) (int, error) {
 	w.flushHead(-1)
 	n, err := w.x.down.write(rt.Forever, p)
 	if err != nil {
-		w.x.hangUp()
+		w.x.cancelRequest()
 	}
 	return n, err
 }
 
-// flushHead sends the head and the buffered bytes. whole is the length of the body, if it is known.
-func (w *writer) flushHead(whole int64) {
-	if w.sent {
+// flushHead sends the headers and any buffered bytes. bodyLength is the length of the body, or -1 if unknown.
+func (w *responseWriter) flushHead(bodyLength int64) {
+	if w.headSent {
 		return
 	}
-	w.sent = true
-	w.x.body.drain()
-	hd := &head{status: w.status, header: w.kept, length: w.length, body: w.length}
-	if w.length < 0 && w.bodyAllowed() && whole >= 0 {
-		hd.length, hd.body = whole, whole
+	w.headSent = true
+	w.x.body.discardRest()
+	hd := &responseHead{status: w.status, header: w.sentHeader, length: w.length, body: w.length}
+	if w.length < 0 && w.bodyAllowed() && bodyLength >= 0 {
+		hd.length, hd.body = bodyLength, bodyLength
 		if hd.header.Get("Content-Length") == "" && w.x.req.Method != http.MethodHead {
-			hd.header.Set("Content-Length", strconv.FormatInt(whole, 10))
+			hd.header.Set("Content-Length", strconv.FormatInt(bodyLength, 10))
 		}
 	}
 	if !w.bodyAllowed() || w.x.req.Method == http.MethodHead {
 		hd.body = 0
 	}
 	if w.x.down.broken == nil {
-		w.x.down.push(segment{head: hd}, headBytes)
+		w.x.down.pushSegment(segment{head: hd}, headBytes)
 	}
-	if len(w.held) > 0 {
-		w.x.down.write(rt.Forever, w.held)
-		w.held = nil
+	if len(w.buffered) > 0 {
+		w.x.down.write(rt.Forever, w.buffered)
+		w.buffered = nil
 	}
 }
 
 // Flush implements http.Flusher.
-func (w *writer) Flush() {
-	w.check()
+func (w *responseWriter) Flush() {
+	w.checkUsable()
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -284,30 +285,30 @@ func (w *writer) Flush() {
 }
 
 // SetReadDeadline is called by http.ResponseController. The time is on the server's wall clock.
-func (w *writer) SetReadDeadline(t time.Time) error {
-	w.check()
-	w.x.up.readBy = w.deadline(t)
+func (w *responseWriter) SetReadDeadline(t time.Time) error {
+	w.checkUsable()
+	w.x.up.readDeadline = w.virtualDeadline(t)
 	w.x.up.canRead.Unpark()
 	return nil
 }
 
 // SetWriteDeadline is called by http.ResponseController. The time is on the server's wall clock.
-func (w *writer) SetWriteDeadline(t time.Time) error {
-	w.check()
-	w.x.down.writeBy = w.deadline(t)
+func (w *responseWriter) SetWriteDeadline(t time.Time) error {
+	w.checkUsable()
+	w.x.down.writeDeadline = w.virtualDeadline(t)
 	w.x.down.canWrite.Unpark()
 	return nil
 }
 
-func (w *writer) deadline(t time.Time) time.Duration {
+func (w *responseWriter) virtualDeadline(t time.Time) time.Duration {
 	if t.IsZero() {
 		return 0
 	}
 	return max(w.x.c.Sched.Now()+t.Sub(w.x.server.Wall()), 1)
 }
 
-// finish sends the rest of the answer after the handler has returned.
-func (w *writer) finish() {
+// finishResponse sends the rest of the response after the handler has returned.
+func (w *responseWriter) finishResponse() {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -315,6 +316,6 @@ func (w *writer) finish() {
 }
 
 var (
-	_ http.ResponseWriter = (*writer)(nil)
-	_ http.Flusher        = (*writer)(nil)
+	_ http.ResponseWriter = (*responseWriter)(nil)
+	_ http.Flusher        = (*responseWriter)(nil)
 )

@@ -14,44 +14,45 @@ import (
 var ErrReset = errors.New("wire: connection reset by peer")
 
 // errDeadline is returned by Read and Write after a deadline of http.ResponseController.
-var errDeadline error = timeout{}
+var errDeadline error = timeoutError{}
 
-// timeout is an error like the time-outs of package net.
-type timeout struct{}
+// timeoutError mimics the timeout errors of package net.
+type timeoutError struct{}
 
 // Error describes the error.
-func (timeout) Error() string { return "wire: i/o timeout" }
+func (timeoutError) Error() string { return "wire: i/o timeout" }
 
 // Timeout marks the error as a time-out.
-func (timeout) Timeout() bool { return true }
+func (timeoutError) Timeout() bool { return true }
 
 // segmentMax is the maximum size of a segment, in bytes.
 const segmentMax = 16 << 10
 
-// segment is a piece of a stream, or its end, with its arrival time.
+// segment is a unit of transfer on a stream, with its arrival time. It carries data, response headers or the
+// end of the stream.
 type segment struct {
 	at   time.Duration
 	data []byte
-	head *head // an answer's head instead of data
-	end  error // the end of the stream instead of data
+	head *responseHead // response headers instead of data
+	end  error         // the end of the stream instead of data
 }
 
 // stream is one direction of a connection. One task writes and one reads.
 type stream struct {
-	s        *sched.Sched
-	delay    time.Duration
-	rate     int64 // bytes per second, 0 for no limit
-	window   int
-	line     time.Duration // time at which the link is free again
-	segments []segment
-	first    int // segments[first:] are in flight
-	buffered int
-	broken   error
-	ended    bool
-	canRead  rt.Waiter
-	canWrite rt.Waiter
-	// readBy and writeBy are deadlines of the run; 0 means none.
-	readBy, writeBy time.Duration
+	s          *sched.Sched
+	delay      time.Duration
+	rate       int64 // bytes per second, 0 for no limit
+	window     int
+	linkFreeAt time.Duration // time at which the link is free again
+	segments   []segment
+	first      int // segments[first:] are in flight
+	buffered   int
+	broken     error
+	ended      bool
+	canRead    rt.Waiter
+	canWrite   rt.Waiter
+	// readDeadline and writeDeadline are in virtual time; 0 means none.
+	readDeadline, writeDeadline time.Duration
 }
 
 func newStream(s *sched.Sched, from, to *sched.Env, l Link, rate int64) *stream {
@@ -61,22 +62,22 @@ func newStream(s *sched.Sched, from, to *sched.Env, l Link, rate int64) *stream 
 	}
 }
 
-// push sends a segment of n bytes.
-func (t *stream) push(g segment, n int) {
-	t.line = max(t.line, t.s.Now())
+// pushSegment queues a segment that occupies n bytes on the link.
+func (t *stream) pushSegment(g segment, n int) {
+	t.linkFreeAt = max(t.linkFreeAt, t.s.Now())
 	if t.rate > 0 {
-		t.line += time.Duration(int64(n) * int64(time.Second) / t.rate)
+		t.linkFreeAt += time.Duration(int64(n) * int64(time.Second) / t.rate)
 	}
-	g.at = t.line + t.delay
+	g.at = t.linkFreeAt + t.delay
 	t.segments = append(t.segments, g)
 	t.canRead.Unpark()
 }
 
-// write sends a copy of p, and waits for room.
+// write sends a copy of p, blocking while the window is full.
 func (t *stream) write(ctx context.Context, p []byte) (n int, err error) {
 	for n < len(p) {
 		for t.broken == nil && t.buffered >= t.window {
-			if err := t.wait(ctx, t.canWrite, t.writeBy, 0); err != nil {
+			if err := t.waitUntil(ctx, t.canWrite, t.writeDeadline, 0); err != nil {
 				return n, err
 			}
 		}
@@ -88,22 +89,22 @@ func (t *stream) write(ctx context.Context, p []byte) (n int, err error) {
 		}
 		size := min(segmentMax, len(p)-n)
 		t.buffered += size
-		t.push(segment{data: append([]byte(nil), p[n:n+size]...)}, size)
+		t.pushSegment(segment{data: append([]byte(nil), p[n:n+size]...)}, size)
 		n += size
 	}
 	return n, nil
 }
 
-// end closes the stream after all data that were written: then the reader gets err.
-func (t *stream) end(err error) {
+// closeWith ends the stream. The reader gets err after all data written so far.
+func (t *stream) closeWith(err error) {
 	if !t.ended && t.broken == nil {
 		t.ended = true
-		t.push(segment{end: err}, 0)
+		t.pushSegment(segment{end: err}, 0)
 	}
 }
 
-// next returns the first segment, and waits until it has arrived.
-func (t *stream) next(ctx context.Context) (*segment, error) {
+// nextSegment waits for the oldest segment to arrive and returns it without removing it.
+func (t *stream) nextSegment(ctx context.Context) (*segment, error) {
 	for {
 		if t.broken != nil {
 			return nil, t.broken
@@ -116,7 +117,7 @@ func (t *stream) next(ctx context.Context) (*segment, error) {
 			}
 			arrives = g.at
 		}
-		if err := t.wait(ctx, t.canRead, t.readBy, arrives); err != nil {
+		if err := t.waitUntil(ctx, t.canRead, t.readDeadline, arrives); err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +128,7 @@ func (t *stream) read(ctx context.Context, p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	g, err := t.next(ctx)
+	g, err := t.nextSegment(ctx)
 	switch {
 	case err != nil:
 		return 0, err
@@ -140,13 +141,13 @@ func (t *stream) read(ctx context.Context, p []byte) (int, error) {
 	g.data = g.data[n:]
 	t.buffered -= n
 	if len(g.data) == 0 {
-		t.pop()
+		t.popSegment()
 	}
 	t.canWrite.Unpark()
 	return n, nil
 }
 
-func (t *stream) pop() {
+func (t *stream) popSegment() {
 	t.segments[t.first] = segment{}
 	t.first++
 	if t.first == len(t.segments) {
@@ -154,8 +155,9 @@ func (t *stream) pop() {
 	}
 }
 
-// wait parks until an event, until the time at (0: none), or until the deadline by.
-func (t *stream) wait(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
+// waitUntil parks until w is unparked, the time at is reached or the deadline by passes. Zero disables either
+// time.
+func (t *stream) waitUntil(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
 	until := at
 	if by > 0 && (until == 0 || by < until) {
 		until = by
@@ -172,8 +174,8 @@ func (t *stream) wait(ctx context.Context, w rt.Waiter, by, at time.Duration) er
 	return nil
 }
 
-// breakOff ends the stream for both sides at once; data in flight are lost.
-func (t *stream) breakOff() {
+// reset breaks the stream immediately for both sides, discarding data in flight.
+func (t *stream) reset() {
 	if t.broken != nil {
 		return
 	}
@@ -182,7 +184,7 @@ func (t *stream) breakOff() {
 	t.canWrite.Unpark()
 }
 
-// readerFunc is a reader that waits with its own context.
+// readerFunc adapts a function to io.Reader.
 type readerFunc func(p []byte) (int, error)
 
 // Read implements io.Reader.

@@ -75,10 +75,10 @@ func TestEcho(t *testing.T) {
 			}
 			got, err := io.ReadAll(resp.Body)
 			resp.Close()
-			if err != nil || string(got) != body || resp.Header.Get("X-Seen") != "yes" || !resp.Whole() {
+			if err != nil || string(got) != body || resp.Header.Get("X-Seen") != "yes" || !resp.RequestSent() {
 				t.Errorf("%d bytes: got %d, %v", size, len(got), err)
 			}
-			if size <= holdMax && resp.Length != int64(size) {
+			if size <= bufferMax && resp.Length != int64(size) {
 				t.Errorf("length %d, want %d", resp.Length, size)
 			}
 			took, least := w.s.Now()-start, 20*time.Millisecond+2*time.Duration(size)*time.Second>>20
@@ -89,8 +89,8 @@ func TestEcho(t *testing.T) {
 	}
 }
 
-// TestMistakes: every error of a handler ends the run.
-func TestMistakes(t *testing.T) {
+// TestHandlerBugsPanic checks that every misuse of the HTTP API by a handler fails the run.
+func TestHandlerBugsPanic(t *testing.T) {
 	tests := []struct {
 		name string
 		f    func(w *world, rw http.ResponseWriter, r *http.Request)
@@ -144,7 +144,7 @@ func TestMistakes(t *testing.T) {
 	}
 }
 
-func TestLengthIsKept(t *testing.T) {
+func TestContentLengthIsEnforced(t *testing.T) {
 	w := newWorld(t, link)
 	w.must(func() {
 		long := http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
@@ -197,8 +197,8 @@ func TestAbort(t *testing.T) {
 	})
 }
 
-// TestEarlyAnswer: the handler answers before it has read the body.
-func TestEarlyAnswer(t *testing.T) {
+// TestResponseBeforeBodyIsRead has the handler respond before it reads the request body.
+func TestResponseBeforeBodyIsRead(t *testing.T) {
 	w := newWorld(t, link)
 	for _, size := range []int{1000, 1 << 20} {
 		w.must(func() {
@@ -218,8 +218,8 @@ func TestEarlyAnswer(t *testing.T) {
 			if late != http.ErrBodyReadAfterClose {
 				t.Errorf("a read behind the answer: %v", late)
 			}
-			if resp.Whole() != (size == 1000) {
-				t.Errorf("%d bytes: sent whole %v", size, resp.Whole())
+			if resp.RequestSent() != (size == 1000) {
+				t.Errorf("%d bytes: sent whole %v", size, resp.RequestSent())
 			}
 		})
 	}
@@ -245,7 +245,7 @@ func TestExpectContinue(t *testing.T) {
 		req.Body = io.MultiReader(readerFunc(func([]byte) (int, error) { touched = true; return 0, io.EOF }))
 		deny := http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(403) })
 		resp, err = w.c.Do(w.server, deny, req, time.Minute)
-		if err != nil || resp.Status != 403 || touched || resp.Whole() {
+		if err != nil || resp.Status != 403 || touched || resp.RequestSent() {
 			t.Errorf("%v, body touched %v", err, touched)
 		}
 		resp.Close()
@@ -269,7 +269,7 @@ func TestKill(t *testing.T) {
 			_, err := w.c.Do(w.server, h, put(strings.Repeat("x", 1<<20)), 10*time.Second)
 			took := w.s.Now() - start
 			var e *Error
-			if !errors.As(err, &e) || e.Whole {
+			if !errors.As(err, &e) || e.RequestSent {
 				t.Errorf("got %v", err)
 			}
 			if silent != errors.Is(err, context.DeadlineExceeded) || silent != (took == 10*time.Second) {
@@ -286,8 +286,9 @@ func TestKill(t *testing.T) {
 	}
 }
 
-// TestClientGoes: the request's context ends only where net/http detects a disconnected client.
-func TestClientGoes(t *testing.T) {
+// TestClientDisconnect checks that the request context is cancelled only where net/http would detect the
+// disconnect.
+func TestClientDisconnect(t *testing.T) {
 	w := newWorld(t, link)
 	w.must(func() {
 		var ctxErr, writeErr error
@@ -334,7 +335,7 @@ func TestAbandonedBody(t *testing.T) {
 		}))
 		req.Length = 100_000
 		var e *Error
-		if _, err := w.c.Do(w.server, h, req, time.Minute); !errors.As(err, &e) || e.Whole ||
+		if _, err := w.c.Do(w.server, h, req, time.Minute); !errors.As(err, &e) || e.RequestSent ||
 			!errors.Is(err, giveUp) {
 			t.Error(err)
 		}
@@ -364,7 +365,7 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
-// TestHeadRequest announces a length and sends nothing.
+// TestHeadRequest checks that a HEAD response has a Content-Length but no body.
 func TestHeadRequest(t *testing.T) {
 	w := newWorld(t, link)
 	w.must(func() {
@@ -385,8 +386,8 @@ func TestHeadRequest(t *testing.T) {
 	})
 }
 
-// TestKillWithoutBody: the server may act on a request with an empty body before the client has detected that
-// there is nothing to send.
+// TestKillWithoutBody checks that the server may act on a request with an empty body before the client has
+// found the body to be empty.
 func TestKillWithoutBody(t *testing.T) {
 	w := newWorld(t, link)
 	w.must(func() {
@@ -400,7 +401,7 @@ func TestKillWithoutBody(t *testing.T) {
 		req.Body, req.Expect = strings.NewReader(""), true
 		_, err := w.c.Do(w.server, h, req, time.Minute)
 		var e *Error
-		if !errors.As(err, &e) || !e.Whole || !acted {
+		if !errors.As(err, &e) || !e.RequestSent || !acted {
 			t.Errorf("acted %v, %v", acted, err)
 		}
 	})

@@ -1,5 +1,5 @@
-// Command goimap runs one step of the mail scenario with the client of go-imap: goimap STEP.
-// ../../DESIGN.md says what the steps do.
+// Command goimap runs one step of the mail scenario with the go-imap client. Usage: goimap STEP. The steps
+// are described in ../../DESIGN.md.
 package main
 
 import (
@@ -18,7 +18,8 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 )
 
-// session is a connection, and the numbers of messages that the server tells it unasked.
+// session is an IMAP connection, with a channel that receives the message counts from unsolicited EXISTS
+// responses.
 type session struct {
 	*imapclient.Client
 	exists chan uint32
@@ -59,19 +60,19 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func show(title string, values ...any) {
+func printSection(title string, values ...any) {
 	fmt.Println(">", title)
 	for _, v := range values {
 		fmt.Printf("%s\n", must(json.Marshal(v)))
 	}
 }
 
-func flags(m *imapclient.FetchMessageBuffer) []imap.Flag {
+func sortedFlags(m *imapclient.FetchMessageBuffer) []imap.Flag {
 	isRecent := func(f imap.Flag) bool { return f == `\Recent` }
 	return slices.Sorted(slices.Values(slices.DeleteFunc(m.Flags, isRecent)))
 }
 
-func (s session) inbox() *imap.SelectData {
+func (s session) selectInbox() *imap.SelectData {
 	return must(s.Select("INBOX", &imap.SelectOptions{CondStore: true}).Wait())
 }
 
@@ -84,9 +85,9 @@ func (s session) look() {
 		mailboxes = append(mailboxes,
 			fmt.Sprintln(m.Mailbox, *m.Status.NumMessages, *m.Status.NumUnseen, *m.Status.Size))
 	}
-	show("mailboxes", slices.Sorted(slices.Values(mailboxes)))
-	s.inbox()
-	// These three are sent before any answer is read.
+	printSection("mailboxes", slices.Sorted(slices.Values(mailboxes)))
+	s.selectInbox()
+	// These three commands are pipelined: all are sent before any response is read.
 	structures := s.Fetch(everyUID, &imap.FetchOptions{Envelope: true, Flags: true, RFC822Size: true,
 		InternalDate: true, BodyStructure: &imap.FetchItemBodyStructure{Extended: true}})
 	noodles := s.UIDSearch(&imap.SearchCriteria{Body: []string{"noodles"}},
@@ -94,15 +95,15 @@ func (s session) look() {
 	unseen := s.UIDSearch(&imap.SearchCriteria{NotFlag: []imap.Flag{imap.FlagSeen}},
 		&imap.SearchOptions{ReturnMin: true, ReturnMax: true, ReturnCount: true})
 	for _, m := range must(structures.Collect()) {
-		show(fmt.Sprint("message ", m.UID), flags(m), m.RFC822Size, m.InternalDate, m.Envelope,
+		printSection(fmt.Sprint("message ", m.UID), sortedFlags(m), m.RFC822Size, m.InternalDate, m.Envelope,
 			m.BodyStructure)
 	}
 	found := must(unseen.Wait())
-	show("searches", must(noodles.Wait()).AllUIDs(), found.Min, found.Max, found.Count)
+	printSection("searches", must(noodles.Wait()).AllUIDs(), found.Min, found.Max, found.Count)
 	part := &imap.FetchItemBodySection{Part: []int{2}, Peek: true}
 	options := &imap.FetchOptions{BodySection: []*imap.FetchItemBodySection{part}}
 	for _, m := range must(s.Fetch(imap.UIDSetNum(2, 3, 5), options).Collect()) {
-		show(fmt.Sprint("part 2 of ", m.UID), fmt.Sprintf("%x", sha256.Sum256(m.FindBodySection(part))))
+		printSection(fmt.Sprint("part 2 of ", m.UID), fmt.Sprintf("%x", sha256.Sum256(m.FindBodySection(part))))
 	}
 }
 
@@ -120,42 +121,42 @@ func (s session) change() {
 	for _, a := range appends {
 		uids = append(uids, must(a.Wait()).UID)
 	}
-	show("appended", uids)
-	s.inbox()
+	printSection("appended", uids)
+	s.selectInbox()
 	add := func(f imap.Flag) *imap.StoreFlags {
 		return &imap.StoreFlags{Op: imap.StoreFlagsAdd, Silent: true, Flags: []imap.Flag{f}}
 	}
 	check(s.Store(imap.UIDSetNum(2, 4), add(imap.FlagAnswered), nil).Close())
 	moved := must(s.Move(imap.UIDSetNum(7), "Archive").Wait())
-	show("moved", moved.SourceUIDs.String(), moved.DestUIDs.String())
+	printSection("moved", moved.SourceUIDs.String(), moved.DestUIDs.String())
 	check(s.Store(imap.UIDSetNum(8), add(imap.FlagDeleted), nil).Close())
-	show("expunged", must(s.UIDExpunge(imap.UIDSetNum(8)).Collect()))
-	check(os.WriteFile("cache.json", must(json.Marshal(s.inbox())), 0o600))
+	printSection("expunged", must(s.UIDExpunge(imap.UIDSetNum(8)).Collect()))
+	check(os.WriteFile("cache.json", must(json.Marshal(s.selectInbox())), 0o600))
 }
 
 func (s session) resync() {
 	var before imap.SelectData
 	check(json.Unmarshal(must(os.ReadFile("cache.json")), &before))
-	now := s.inbox()
+	now := s.selectInbox()
 	if now.UIDValidity != before.UIDValidity || now.HighestModSeq <= before.HighestModSeq {
 		log.Panicf("SELECT said %+v, and now says %+v", before, now)
 	}
-	show("counts", now.NumMessages, now.UIDNext)
+	printSection("counts", now.NumMessages, now.UIDNext)
 	options := &imap.FetchOptions{Flags: true, ChangedSince: before.HighestModSeq}
 	for _, m := range must(s.Fetch(everyUID, options).Collect()) {
-		show(fmt.Sprint("changed ", m.UID), flags(m), m.ModSeq > before.HighestModSeq)
+		printSection(fmt.Sprint("changed ", m.UID), sortedFlags(m), m.ModSeq > before.HighestModSeq)
 	}
 }
 
 func (s session) idle() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	s.inbox()
+	s.selectInbox()
 	idle := must(s.Idle())
 	check(exec.CommandContext(ctx, os.Getenv("MAIN"), "swaks", "deliver", "Delivered during IDLE").Run())
 	select {
 	case count := <-s.exists:
-		show("told during IDLE", count)
+		printSection("told during IDLE", count)
 	case <-ctx.Done():
 		log.Panic("IDLE told nothing")
 	}

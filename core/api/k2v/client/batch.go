@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Insertion is one write of a batch; a nil Value deletes.
+// Insertion is one write in a batch. A nil Value deletes the item.
 type Insertion struct {
 	PK    string `json:"pk"`
 	SK    string `json:"sk"`
@@ -15,40 +15,40 @@ type Insertion struct {
 	Value Value  `json:"v"`
 }
 
-// InsertBatch writes values. It is not atomic: after an error some may have been written.
+// InsertBatch writes several values. It is not atomic: after an error, some of them may have been written.
 func (c *Client) InsertBatch(ctx context.Context, list []Insertion) error {
-	return c.document(ctx, "POST", "", nil, list, nil)
+	return c.doJSON(ctx, "POST", "", nil, list, nil)
 }
 
-// Search asks for items of a partition key, in order of their sort keys. Zero fields do not bound.
+// Search selects items of one partition key, ordered by sort key. Zero fields impose no limit.
 type Search struct {
 	PK            string `json:"partitionKey"`
 	Prefix        string `json:"prefix,omitempty"`
 	Start         string `json:"start,omitempty"` // inclusive
 	End           string `json:"end,omitempty"`   // exclusive
 	Limit         int    `json:"limit,omitempty"`
-	Reverse       bool   `json:"reverse,omitempty"` // downwards, from Start to End
+	Reverse       bool   `json:"reverse,omitempty"` // descending from Start to End
 	SingleItem    bool   `json:"singleItem,omitempty"`
 	ConflictsOnly bool   `json:"conflictsOnly,omitempty"`
 	Tombstones    bool   `json:"tombstones,omitempty"`
-	Nearest       bool   `json:"nearest,omitempty"` // from one replica, which may lack acknowledged writes
+	Nearest       bool   `json:"nearest,omitempty"` // read from a single replica, which may miss acknowledged writes
 }
 
-// Found is what a search found. If More, NextStart is the first that was left.
-type Found struct {
+// SearchResult is the result of a Search. If More is set, NextStart is the first sort key of the next page.
+type SearchResult struct {
 	Items     []Item
 	More      bool
 	NextStart string
 }
 
-// foundItem is an item in a document.
-type foundItem struct {
+// itemJSON is the JSON representation of an item in a response.
+type itemJSON struct {
 	SK string  `json:"sk"`
 	CT Token   `json:"ct"`
 	V  []Value `json:"v"`
 }
 
-func items(list []foundItem) []Item {
+func toItems(list []itemJSON) []Item {
 	out := make([]Item, len(list))
 	for i, f := range list {
 		out[i] = Item{f.SK, f.CT, f.V}
@@ -56,24 +56,24 @@ func items(list []foundItem) []Item {
 	return out
 }
 
-// ReadBatch makes searches, answered in their order.
-func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]Found, error) {
-	var answers []struct {
-		Items     []foundItem `json:"items"`
-		More      bool        `json:"more"`
-		NextStart string      `json:"nextStart"`
+// ReadBatch runs several searches and returns their results in the same order.
+func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]SearchResult, error) {
+	var results []struct {
+		Items     []itemJSON `json:"items"`
+		More      bool       `json:"more"`
+		NextStart string     `json:"nextStart"`
 	}
-	if err := c.document(ctx, "POST", "", url.Values{"search": {""}}, list, &answers); err != nil {
+	if err := c.doJSON(ctx, "POST", "", url.Values{"search": {""}}, list, &results); err != nil {
 		return nil, err
 	}
-	out := make([]Found, len(answers))
-	for i, a := range answers {
-		out[i] = Found{items(a.Items), a.More, a.NextStart}
+	out := make([]SearchResult, len(results))
+	for i, a := range results {
+		out[i] = SearchResult{toItems(a.Items), a.More, a.NextStart}
 	}
 	return out, nil
 }
 
-// Deletion deletes the items of a partition key that lie in a range.
+// Deletion selects a range of items of one partition key for DeleteBatch.
 type Deletion struct {
 	PK         string `json:"partitionKey"`
 	Prefix     string `json:"prefix,omitempty"`
@@ -82,39 +82,40 @@ type Deletion struct {
 	SingleItem bool   `json:"singleItem,omitempty"`
 }
 
-// DeleteBatch deletes what it finds, and returns how many items each deletion deleted. What is written
-// meanwhile survives.
+// DeleteBatch deletes the selected items and returns the number deleted for each Deletion. Concurrent writes
+// survive.
 func (c *Client) DeleteBatch(ctx context.Context, list []Deletion) ([]int, error) {
-	var answers []struct {
+	var results []struct {
 		DeletedItems int `json:"deletedItems"`
 	}
-	if err := c.document(ctx, "POST", "", url.Values{"delete": {""}}, list, &answers); err != nil {
+	if err := c.doJSON(ctx, "POST", "", url.Values{"delete": {""}}, list, &results); err != nil {
 		return nil, err
 	}
-	out := make([]int, len(answers))
-	for i, a := range answers {
+	out := make([]int, len(results))
+	for i, a := range results {
 		out[i] = a.DeletedItems
 	}
 	return out, nil
 }
 
-// Partition is a line of the index.
+// Partition is an index entry: the item counts of one partition key.
 type Partition struct {
 	PK        string `json:"pk"`
 	Entries   int64  `json:"entries"`   // live items
-	Conflicts int64  `json:"conflicts"` // items with several values
+	Conflicts int64  `json:"conflicts"` // items with concurrent values
 	Values    int64  `json:"values"`    // live values
-	Bytes     int64  `json:"bytes"`     // of them
+	Bytes     int64  `json:"bytes"`     // total size of the live values
 }
 
-// Index is a page of the index. If More, NextStart is the first that was left.
+// Index is one page of the partition key index. If More is set, NextStart is the first partition key of the
+// next page.
 type Index struct {
 	Partitions []Partition `json:"partitionKeys"`
 	More       bool        `json:"more"`
 	NextStart  string      `json:"nextStart"`
 }
 
-// ReadIndex lists partition keys; of a Search, Prefix, Start, End, Limit and Reverse count.
+// ReadIndex lists partition keys. It uses only the Prefix, Start, End, Limit and Reverse fields of s.
 func (c *Client) ReadIndex(ctx context.Context, s Search) (page Index, err error) {
 	q := url.Values{}
 	for _, p := range []struct{ name, value string }{{"prefix", s.Prefix}, {"start", s.Start},
@@ -129,23 +130,25 @@ func (c *Client) ReadIndex(ctx context.Context, s Search) (page Index, err error
 	if s.Reverse {
 		q.Set("reverse", "true")
 	}
-	err = c.document(ctx, "GET", "", q, nil, &page)
+	err = c.doJSON(ctx, "GET", "", q, nil, &page)
 	return page, err
 }
 
-// News is what PollRange returns: new items, and the marker that has seen them. If More, ask again at once.
-type News struct {
+// RangeChanges is the result of PollRange: the changed items, and a marker that covers them. If More is set,
+// the caller should poll again immediately.
+type RangeChanges struct {
 	Items  []Item
 	Marker string
 	More   bool
 }
 
-// PollRange waits until items of a range of sort keys are new to a marker, for up to wait; of a Search, PK,
-// Prefix, Start and End count. Without a marker it returns what is there at once. It may return nothing but a
-// newer marker when the time is over. With wait 0 it returns what is new by now, after one round trip.
+// PollRange waits up to wait for items in a range of sort keys to change after marker. It uses only the PK,
+// Prefix, Start and End fields of s. With an empty marker it returns the current items immediately. On
+// timeout it may return a newer marker without items. With a wait of 0 it returns the changes so far after
+// one round trip.
 //
-// Errors: ErrNothingNew when the time is over, ErrMarkerExpired; *Error.
-func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait time.Duration) (News, error) {
+// Errors: ErrNotModified on timeout; ErrMarkerExpired; *Error.
+func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait time.Duration) (RangeChanges, error) {
 	body := struct {
 		Prefix  string `json:"prefix,omitempty"`
 		Start   string `json:"start,omitempty"`
@@ -154,10 +157,10 @@ func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait ti
 		Marker  string `json:"seenMarker,omitempty"`
 	}{s.Prefix, s.Start, s.End, int(wait / time.Second), marker}
 	var a struct {
-		SeenMarker string      `json:"seenMarker"`
-		Items      []foundItem `json:"items"`
-		More       bool        `json:"more"`
+		SeenMarker string     `json:"seenMarker"`
+		Items      []itemJSON `json:"items"`
+		More       bool       `json:"more"`
 	}
-	err := c.document(ctx, "POST", s.PK, url.Values{"poll_range": {""}}, body, &a)
-	return News{items(a.Items), a.SeenMarker, a.More}, err
+	err := c.doJSON(ctx, "POST", s.PK, url.Values{"poll_range": {""}}, body, &a)
+	return RangeChanges{toItems(a.Items), a.SeenMarker, a.More}, err
 }

@@ -18,41 +18,42 @@ import (
 	"granary/core/s3/auth"
 )
 
-// Doer carries requests: an *http.Client, or what stands for one.
+// Doer sends HTTP requests. *http.Client implements it.
 type Doer interface {
 	Do(*http.Request) (*http.Response, error)
 }
 
-// answerMax bounds an answer, in bytes.
-const answerMax = 256 << 20
+// responseMax is the maximum size of a response body, in bytes.
+const responseMax = 256 << 20
 
-// Client makes requests about one bucket. All fields must be set; but without Key, Secret and Region it does
-// not sign, and HTTP must. Safe for concurrent use if HTTP is.
+// Client sends K2V requests for one bucket. All fields are required, except that Key, Secret and Region may
+// be empty if HTTP signs the requests itself. It is safe for concurrent use if HTTP is.
 type Client struct {
 	HTTP     Doer
-	Endpoint string // as a URL: http://127.0.0.1:3904
+	Endpoint string // base URL, such as http://127.0.0.1:3904
 	Bucket   string
 	Region   string
 	Key      auth.KeyID
 	Secret   auth.Secret
-	// Now is the time that requests are signed with. The caller gives it, time.Now in a program.
+	// Now returns the time used to sign requests. It is time.Now outside the simulator.
 	Now func() time.Time
 }
 
-// Token is the causality token of what was read; it is opaque. Empty: nothing was read.
+// Token is an opaque causality token that identifies the values a client has read. It is empty if the client
+// has read none.
 type Token string
 
-// Value is one of the concurrent values of an item; nil is a deletion.
+// Value is one of the concurrent values of an item. nil is a tombstone.
 type Value []byte
 
-// Item is what was read of an item. Several values were written without knowledge of each other.
+// Item is the result of reading an item. It has several Values if they were written concurrently.
 type Item struct {
 	SortKey string
 	Token   Token
 	Values  []Value
 }
 
-// Error is what the server refused a request with.
+// Error is an error response from the server.
 type Error struct {
 	Status  int
 	Code    string `json:"code"`
@@ -62,36 +63,38 @@ type Error struct {
 // Error implements error.
 func (e *Error) Error() string { return fmt.Sprintf("k2v: %s (%d): %s", e.Code, e.Status, e.Message) }
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors, for use with errors.Is.
 var (
-	ErrNoSuchItem = errors.New("no such item")
-	ErrNothingNew = errors.New("nothing new")
-	// ErrMarkerExpired: deletions since the marker may have been forgotten; read the range again, without it.
+	ErrNoSuchItem  = errors.New("no such item")
+	ErrNotModified = errors.New("nothing new")
+	// ErrMarkerExpired means that deletions since the marker may have been garbage-collected. Read the range
+	// again without a marker.
 	ErrMarkerExpired = errors.New("marker expired")
-	// ErrPrecondition: the condition of a write does not hold, and nothing was written.
+	// ErrPrecondition means that the condition of a write does not hold, and the write had no effect.
 	ErrPrecondition = errors.New("the precondition does not hold")
 )
 
-// Is matches the kinds of errors above.
+// Is reports whether the error's code corresponds to the sentinel error target.
 func (e *Error) Is(target error) bool {
 	return target == ErrNoSuchItem && e.Code == "NoSuchKey" ||
 		target == ErrMarkerExpired && e.Code == "MarkerExpired" ||
 		target == ErrPrecondition && e.Code == "PreconditionFailed"
 }
 
-// Answer is a whole response.
-type Answer struct {
+// Response is an HTTP response with its complete body.
+type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Raw signs and makes any request; target is path and query, escaped. What is refused is an answer, no error.
-func (c *Client) Raw(ctx context.Context, method, target string, header http.Header, body []byte) (Answer,
+// Raw signs and sends an arbitrary request. target is the escaped path and query. An HTTP error status is
+// returned as a Response, not as an error.
+func (c *Client) Raw(ctx context.Context, method, target string, header http.Header, body []byte) (Response,
 	error) {
 	u, err := url.Parse(strings.TrimSuffix(c.Endpoint, "/") + target)
 	if err != nil {
-		return Answer{}, fmt.Errorf("k2v: endpoint %q: %w", c.Endpoint, err)
+		return Response{}, fmt.Errorf("k2v: endpoint %q: %w", c.Endpoint, err)
 	}
 	if header == nil {
 		header = http.Header{}
@@ -107,24 +110,25 @@ func (c *Client) Raw(ctx context.Context, method, target string, header http.Hea
 		Header: header, ContentLength: req.ContentLength}, c.Now(),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	defer resp.Body.Close()
-	a := Answer{Status: resp.StatusCode, Header: resp.Header}
-	if a.Body, err = io.ReadAll(io.LimitReader(resp.Body, answerMax)); err != nil {
+	a := Response{Status: resp.StatusCode, Header: resp.Header}
+	if a.Body, err = io.ReadAll(io.LimitReader(resp.Body, responseMax)); err != nil {
 		return a, fmt.Errorf("k2v: read the answer: %w", err)
 	}
 	return a, nil
 }
 
-// ask makes a request. pk is empty for one about the bucket.
-func (c *Client) ask(ctx context.Context, method, pk string, query url.Values, header http.Header,
+// doRequest sends a request and converts error responses to errors. pk is empty for a request on the whole
+// bucket.
+func (c *Client) doRequest(ctx context.Context, method, pk string, query url.Values, header http.Header,
 	body []byte) (
-	Answer, error) {
+	Response, error) {
 	target := "/" + auth.EscapePath(c.Bucket)
 	if pk != "" {
 		target += "/" + auth.EscapePath(pk)
@@ -137,7 +141,7 @@ func (c *Client) ask(ctx context.Context, method, pk string, query url.Values, h
 	case err != nil:
 		return a, err
 	case a.Status == http.StatusNotModified:
-		return a, ErrNothingNew
+		return a, ErrNotModified
 	case a.Status >= 300:
 		e := &Error{Status: a.Status}
 		if json.Unmarshal(a.Body, e) != nil || e.Code == "" {
@@ -148,8 +152,9 @@ func (c *Client) ask(ctx context.Context, method, pk string, query url.Values, h
 	return a, nil
 }
 
-// document is ask with a document to send, and one to read.
-func (c *Client) document(ctx context.Context, method, pk string, query url.Values, in, out any) error {
+// doJSON is like doRequest, but encodes in as the JSON request body and decodes the response into out. Either
+// may be nil.
+func (c *Client) doJSON(ctx context.Context, method, pk string, query url.Values, in, out any) error {
 	var body []byte
 	if in != nil {
 		var err error
@@ -157,7 +162,7 @@ func (c *Client) document(ctx context.Context, method, pk string, query url.Valu
 			return err
 		}
 	}
-	a, err := c.ask(ctx, method, pk, query, http.Header{"Content-Type": {"application/json"}}, body)
+	a, err := c.doRequest(ctx, method, pk, query, http.Header{"Content-Type": {"application/json"}}, body)
 	if err != nil || out == nil {
 		return err
 	}
@@ -167,9 +172,9 @@ func (c *Client) document(ctx context.Context, method, pk string, query url.Valu
 	return nil
 }
 
-// item is ask for one item.
-func (c *Client) item(ctx context.Context, pk string, query url.Values) (Item, error) {
-	a, err := c.ask(ctx, "GET", pk, query, http.Header{"Accept": {"application/json"}}, nil)
+// getItem sends a GET request for one item and decodes its values and causality token.
+func (c *Client) getItem(ctx context.Context, pk string, query url.Values) (Item, error) {
+	a, err := c.doRequest(ctx, "GET", pk, query, http.Header{"Accept": {"application/json"}}, nil)
 	if err != nil {
 		return Item{}, err
 	}
@@ -180,57 +185,58 @@ func (c *Client) item(ctx context.Context, pk string, query url.Values) (Item, e
 	return item, nil
 }
 
-// Read returns an item.
+// Read returns an item's values and causality token.
 //
-// Errors: ErrNoSuchItem if it was never written; *Error.
+// Errors: ErrNoSuchItem if the item was never written; *Error.
 func (c *Client) Read(ctx context.Context, pk, sk string) (Item, error) {
-	return c.item(ctx, pk, url.Values{"sort_key": {sk}})
+	return c.getItem(ctx, pk, url.Values{"sort_key": {sk}})
 }
 
-// Poll waits until an item has changed since token, for up to wait, in whole seconds from 1 to 600. An empty
-// token waits for its creation.
+// Poll waits up to wait for an item to change after token. wait is in whole seconds, from 1 to 600. An empty
+// token waits for the item to be created.
 //
-// Errors: ErrNothingNew when the time is over; *Error.
+// Errors: ErrNotModified on timeout; *Error.
 func (c *Client) Poll(ctx context.Context, pk, sk string, token Token, wait time.Duration) (Item, error) {
 	if token == "" {
 		token = emptyToken
 	}
-	return c.item(ctx, pk, url.Values{"sort_key": {sk}, "causality_token": {string(token)},
-		"timeout": {seconds(wait)}})
+	return c.getItem(ctx, pk, url.Values{"sort_key": {sk}, "causality_token": {string(token)},
+		"timeout": {formatSeconds(wait)}})
 }
 
-// emptyToken is that of having seen nothing.
+// emptyToken is the causality token of a client that has read no values.
 const emptyToken = "AAAAAAAAAAA"
 
-func seconds(d time.Duration) string { return strconv.Itoa(int(d / time.Second)) }
+func formatSeconds(d time.Duration) string { return strconv.Itoa(int(d / time.Second)) }
 
-// Insert writes a value in place of what was read with token; a nil value deletes. It returns the token of
-// the new value if nothing stands beside it, else an empty one.
+// Insert writes a value that supersedes the values covered by token. A nil value deletes the item. It returns
+// the new value's token, or an empty token if concurrent values remain.
 //
-// Errors: *Error; what is not an *Error of a status below 500 may have happened.
+// Errors: *Error. The write may have taken effect unless the error is an *Error with a status below 500.
 func (c *Client) Insert(ctx context.Context, pk, sk string, token Token, v Value) (Token, error) {
 	header := http.Header{}
 	if token != "" {
 		header.Set(k2v.TokenHeader, string(token))
 	}
-	return c.insert(ctx, pk, sk, header, v)
+	return c.writeItem(ctx, pk, sk, header, v)
 }
 
-// Condition is what must be true of an item for a write to happen: Absent or Token.
+// Condition is the precondition of a conditional write. Exactly one of Absent and Token must be set.
 type Condition struct {
-	// Absent: the item was never written, or only deletions are left.
+	// Absent requires that the item was never written or has only tombstones.
 	Absent bool
-	// Token covers all values that the item has.
+	// Token requires that this token covers all current values of the item.
 	Token Token
-	// Request is a random text, the same for each attempt of one write. An attempt after a successful one
-	// succeeds, too. Empty: it may get ErrPrecondition because of the client's own write.
+	// Request is a random idempotency key that must be the same for all attempts of one write. A retry of a
+	// successful attempt then succeeds too. If it is empty, a retry may get ErrPrecondition because of the
+	// client's own write.
 	Request string
 }
 
-// InsertIf is Insert under a condition. Of several clients with the same token one at most succeeds. With
-// ErrPrecondition it returns the present token.
+// InsertIf is a conditional Insert. Of several clients that use the same token, at most one succeeds. With
+// ErrPrecondition it returns the item's current token.
 //
-// Errors: ErrPrecondition; ErrNoSuchItem if the item of the token is gone; those of Insert.
+// Errors: ErrPrecondition; ErrNoSuchItem if the token's item no longer exists; the errors of Insert.
 func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Condition, v Value) (Token, error) {
 	header := http.Header{}
 	if condition.Absent {
@@ -242,14 +248,14 @@ func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Conditio
 	if condition.Request != "" {
 		header.Set("Amz-Sdk-Invocation-Id", condition.Request)
 	}
-	return c.insert(ctx, pk, sk, header, v)
+	return c.writeItem(ctx, pk, sk, header, v)
 }
 
-func (c *Client) insert(ctx context.Context, pk, sk string, header http.Header, v Value) (Token, error) {
+func (c *Client) writeItem(ctx context.Context, pk, sk string, header http.Header, v Value) (Token, error) {
 	method := "PUT"
 	if v == nil {
 		method = "DELETE"
 	}
-	a, err := c.ask(ctx, method, pk, url.Values{"sort_key": {sk}}, header, v)
+	a, err := c.doRequest(ctx, method, pk, url.Values{"sort_key": {sk}}, header, v)
 	return Token(a.Header.Get(k2v.TokenHeader)), err
 }

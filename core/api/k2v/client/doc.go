@@ -1,6 +1,7 @@
-// Package client speaks the K2V API: over an *http.Client against a server, or over anything else that
-// answers requests, as in the simulator.
+// Package client is a Go client for the K2V API. It works over an *http.Client or any other [Doer], such as
+// the simulator's.
 //
-// To update an item, a client sends the token that it got when reading. Values that others wrote meanwhile
-// are kept beside the new one, and the next reader gets and merges all of them: see [Client.Update].
+// To update an item, a client sends the causality token that it received when reading. Values that other
+// clients wrote in the meantime are kept as concurrent values, and the next reader receives and merges all of
+// them: see [Client.Update].
 package client

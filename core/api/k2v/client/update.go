@@ -5,12 +5,11 @@ import (
 	"errors"
 )
 
-// Update reads an item, makes one value of its values by merge, and writes that with the token of what was
-// read. If others wrote meanwhile, their values stay beside it, until a later Update merges them: nothing
-// is lost, and nobody waits. merge gets the values as they are, none if the item was never written; a nil
-// result deletes.
+// Update reads an item, merges its values into one, and writes the result with the token of the read. Values
+// written concurrently are kept until a later Update merges them, so no write is lost and no client blocks.
+// merge receives the current values, or none if the item was never written. A nil result deletes the item.
 //
-// Errors: those of Read and Insert.
+// Errors: the errors of Read and Insert.
 func (c *Client) Update(ctx context.Context, pk, sk string, merge func([]Value) Value) (Token, error) {
 	item, err := c.Read(ctx, pk, sk)
 	if err != nil && !errors.Is(err, ErrNoSuchItem) {

@@ -1,6 +1,7 @@
-// Package k2vtest is the suite that every K2V endpoint passes, in the simulator and over real HTTP: a
-// story of requests and the whole answers to them, in testdata/answers.txt, and scenes of what is too long
-// for a story. testdata/rows.txt lists what is promised; a promise that nothing shows fails the suite.
+// Package k2vtest is the conformance suite for K2V endpoints, run both in the simulator and over real HTTP.
+// It replays the script of requests and expected responses in testdata/answers.txt, and then runs checks that
+// are too large for the script. testdata/rows.txt lists the API's guarantees, and the suite fails if any of
+// them is not exercised.
 package k2vtest
 
 import (
@@ -27,25 +28,25 @@ import (
 //go:embed testdata/answers.txt
 var story string
 
-// World is the endpoint of one of three replicas, with a bucket named "bucket" that Reader may only read and
-// Writer only write.
+// World is the system under test: the K2V endpoint of one of three replicas, with a bucket named "bucket".
+// Reader has only read permission on the bucket, and Writer only write permission.
 type World struct {
 	Ctx    context.Context
 	Client *client.Client
 	Reader *client.Client
 	Writer *client.Client
-	// Go runs f beside the caller, and returns how to wait for its end.
+	// Go runs f concurrently and returns a function that waits for it.
 	Go func(f func()) (wait func())
-	// Settle sends what the index does not know yet to it.
-	Settle func()
-	// SetCORS sets the bucket's rules.
+	// FlushIndex propagates pending item counts to the partition key index.
+	FlushIndex func()
+	// SetCORS sets the bucket's CORS rules.
 	SetCORS func(cors.Rules) error
-	// CutOff takes the other replicas away, for good.
-	CutOff func()
+	// IsolateNode permanently disconnects the other replicas.
+	IsolateNode func()
 }
 
-// Keys makes the keys of Reader and Writer.
-func Keys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err error) {
+// CreateKeys creates the access keys for World.Reader and World.Writer, and grants them their permissions.
+func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err error) {
 	for _, k := range []struct {
 		name string
 		key  *bucket.Key
@@ -54,7 +55,7 @@ func Keys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err 
 		if *k.key, err = b.CreateKey(ctx, k.name, false); err != nil {
 			return reader, writer, err
 		}
-		_, err = b.Change(ctx, "bucket", k.key.ID, func(g *bucket.Grant) {
+		_, err = b.ChangeGrant(ctx, "bucket", k.key.ID, func(g *bucket.Grant) {
 			g.Read, g.Write = k.may.Read, k.may.Write
 		})
 		if err != nil {
@@ -64,7 +65,7 @@ func Keys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err 
 	return reader, writer, nil
 }
 
-// SetCORS sets the rules of the bucket.
+// SetCORS sets the CORS rules of the test bucket.
 func SetCORS(ctx context.Context, s *bucket.Store, rules cors.Rules) error {
 	b, err := s.ByName(ctx, "bucket")
 	if err != nil {
@@ -73,46 +74,48 @@ func SetCORS(ctx context.Context, s *bucket.Store, rules cors.Rules) error {
 	return s.SetCORS(ctx, b, rules)
 }
 
-// Run tells the story, compares the answers, plays the scenes, and checks that nothing promised was left out.
-// It returns the story as it went, for the file.
+// Run replays the script, compares the responses, runs the remaining checks, and verifies that every
+// guarantee was exercised. It returns the actual transcript, for updating the script file.
 //
-// A block is a request: method and target; headers; and a body behind "| ". "reader" or "writer" before the
-// method has it signed by that client, "unsigned" by nobody; "later" has it run beside the next block.
-// "settle" and "cors", with rules, are blocks that have no answer. "$name." in a request stands for a token
-// or marker that a line "keep name" kept of an earlier answer; a line "row names" says what the block shows.
-// Behind "=> " is the answer, in which tokens and markers are masked.
+// The script consists of blocks separated by blank lines. A block is a request: the method and target,
+// headers, and body lines prefixed with "| ". "reader" or "writer" before the method signs the request with
+// that client, and "unsigned" sends it unsigned. "later" runs it concurrently with the next block. "settle",
+// and "cors" followed by rules, are directives without a response. "$name." in a request expands to the token
+// or marker that a line "keep name" saved from an earlier response. A line "row names" lists the guarantees
+// that the block exercises. The expected response follows "=> ", with tokens and markers masked.
 func Run(t *testing.T, w World) string {
 	t.Helper()
-	s := &teller{t: t, w: w, rows: newRows(t)}
-	var told []string
+	s := &runner{t: t, w: w, coverage: newCoverage(t)}
+	var transcript []string
 	for block := range strings.SplitSeq(strings.TrimSpace(story), "\n\n") {
-		got := s.block(block)
-		if told = append(told, got); got != block {
+		got := s.runBlock(block)
+		if transcript = append(transcript, got); got != block {
 			t.Errorf("%s\n\ndiffers from the story, which has\n\n%s\n\nThe flag -update of the test in "+
 				"sim/world rewrites it.", got, block)
 		}
 	}
-	for _, scene := range []func(*teller){keyLimits, valueLimits, batchLimits, pages, withoutQuorum} {
+	for _, scene := range []func(*runner){checkKeyLimits, checkValueLimits, checkBatchLimits, checkPagination,
+		checkWithoutQuorum} {
 		scene(s)
 	}
-	s.rows.check()
-	return strings.Join(told, "\n\n") + "\n"
+	s.coverage.reportUncovered()
+	return strings.Join(transcript, "\n\n") + "\n"
 }
 
-type teller struct {
-	t     *testing.T
-	w     World
-	rows  *rows
-	kept  []kept        // newest first
-	later func() string // ends the block that runs beside
+type runner struct {
+	t              *testing.T
+	w              World
+	coverage       *coverage
+	saved          []savedToken  // newest first
+	waitBackground func() string // waits for the block that runs concurrently
 }
 
-// kept is a token or marker that the story named.
-type kept struct{ name, value string }
+// savedToken is a causality token or poll marker that the script saved under a name.
+type savedToken struct{ name, value string }
 
-// block tells one block and returns it with the answer that came.
-func (s *teller) block(text string) string {
-	var asked []string
+// runBlock executes one block of the script and returns it with the actual response.
+func (s *runner) runBlock(text string) string {
+	var requestLines []string
 	body, keep := []string(nil), ""
 	header := http.Header{}
 	line := ""
@@ -120,9 +123,9 @@ func (s *teller) block(text string) string {
 		if strings.HasPrefix(l, "=> ") || strings.HasPrefix(l, "   ") {
 			continue
 		}
-		asked = append(asked, l)
+		requestLines = append(requestLines, l)
 		filled := l
-		for _, k := range s.kept {
+		for _, k := range s.saved {
 			filled = strings.ReplaceAll(filled, "$"+k.name+".", k.value)
 		}
 		name, value, isHeader := strings.Cut(filled, ": ")
@@ -133,7 +136,7 @@ func (s *teller) block(text string) string {
 		case strings.HasPrefix(l, "keep "):
 			keep = l[5:]
 		case strings.HasPrefix(l, "row "):
-			s.rows.show(strings.Fields(l[4:])...)
+			s.coverage.markCovered(strings.Fields(l[4:])...)
 		case line == "":
 			line = filled
 		case isHeader:
@@ -145,32 +148,32 @@ func (s *teller) block(text string) string {
 	if line == "" {
 		return text
 	}
-	if s.prepare(line) {
+	if s.runDirective(line) {
 		return text
 	}
-	head := strings.Join(asked, "\n")
-	send, rest := s.signer(line)
+	head := strings.Join(requestLines, "\n")
+	send, rest := s.senderFor(line)
 	rest, later := strings.CutPrefix(rest, "later ")
 	method, target, _ := strings.Cut(rest, " ")
-	ask := func() string { return s.ask(send, method, target, header, strings.Join(body, "\n"), keep) }
+	ask := func() string { return s.sendRequest(send, method, target, header, strings.Join(body, "\n"), keep) }
 	if line == "wait" {
-		return head + s.later()
+		return head + s.waitBackground()
 	}
 	if later {
 		answer := ""
 		wait := s.w.Go(func() { answer = ask() })
-		s.later = func() string { wait(); return answer }
+		s.waitBackground = func() string { wait(); return answer }
 		return head
 	}
 	return head + ask()
 }
 
-// prepare does what a block without answer says.
-func (s *teller) prepare(line string) bool {
+// runDirective executes a "settle" or "cors" directive, and reports whether the line was one.
+func (s *runner) runDirective(line string) bool {
 	rules, isCORS := strings.CutPrefix(line, "cors ")
 	switch {
 	case line == "settle":
-		s.w.Settle()
+		s.w.FlushIndex()
 	case isCORS:
 		var list cors.Rules
 		err := json.Unmarshal([]byte(rules), &list)
@@ -186,12 +189,12 @@ func (s *teller) prepare(line string) bool {
 	return true
 }
 
-// sender makes a request.
-type sender func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Answer,
+// sender sends a raw K2V request.
+type sender func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response,
 	error)
 
-// signer returns who makes the request of a line, and the rest of the line.
-func (s *teller) signer(line string) (sender, string) {
+// senderFor returns the sender that a request line selects, and the rest of the line.
+func (s *runner) senderFor(line string) (sender, string) {
 	who, rest, _ := strings.Cut(line, " ")
 	switch who {
 	case "reader":
@@ -199,26 +202,26 @@ func (s *teller) signer(line string) (sender, string) {
 	case "writer":
 		return s.w.Writer.Raw, rest
 	case "unsigned":
-		return s.unsigned, rest
+		return s.sendUnsigned, rest
 	}
 	return s.w.Client.Raw, line
 }
 
-// unsigned makes a request as a browser makes a preflight.
-func (s *teller) unsigned(ctx context.Context, method, target string, header http.Header, _ []byte) (
-	client.Answer, error) {
+// sendUnsigned sends a request without a signature, as a browser does for a CORS preflight.
+func (s *runner) sendUnsigned(ctx context.Context, method, target string, header http.Header, _ []byte) (
+	client.Response, error) {
 	u, err := url.Parse(s.w.Client.Endpoint + target)
 	if err != nil {
-		return client.Answer{}, err
+		return client.Response{}, err
 	}
 	req := &http.Request{Method: method, URL: u, Host: u.Host, Header: header, Body: http.NoBody}
 	resp, err := s.w.Client.HTTP.Do(req.WithContext(ctx))
 	if err != nil {
-		return client.Answer{}, err
+		return client.Response{}, err
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	return client.Answer{Status: resp.StatusCode, Header: resp.Header, Body: b}, err
+	return client.Response{Status: resp.StatusCode, Header: resp.Header, Body: b}, err
 }
 
 var (
@@ -226,7 +229,7 @@ var (
 	errorPath = regexp.MustCompile(`"region":"[^"]*"`)
 )
 
-func (s *teller) ask(send sender, method, target string, header http.Header, body, keep string) string {
+func (s *runner) sendRequest(send sender, method, target string, header http.Header, body, keep string) string {
 	a, err := send(s.w.Ctx, method, target, header, []byte(body))
 	if err != nil {
 		return "\n=> " + err.Error()
@@ -234,11 +237,11 @@ func (s *teller) ask(send sender, method, target string, header http.Header, bod
 	token := a.Header.Get(k2v.TokenHeader)
 	text := string(a.Body)
 	if keep != "" {
-		k := kept{keep, token}
+		k := savedToken{keep, token}
 		if m := masked.FindStringSubmatch(text); m != nil {
 			k.value = m[2]
 		}
-		s.kept = append([]kept{k}, s.kept...)
+		s.saved = append([]savedToken{k}, s.saved...)
 	}
 	out := fmt.Sprintf("\n=> %d", a.Status)
 	if ct := a.Header.Get("Content-Type"); ct != "" && method != "HEAD" {

@@ -11,8 +11,8 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// refused checks that a request was refused with a status, code and text.
-func (s *teller) refused(what string, status int, code, text string, err error) {
+// expectError checks that a request failed with the given status, code and message text.
+func (s *runner) expectError(what string, status int, code, text string, err error) {
 	s.t.Helper()
 	var e *client.Error
 	if !errors.As(err, &e) || e.Status != status || e.Code != code || !strings.Contains(e.Message, text) {
@@ -20,24 +20,24 @@ func (s *teller) refused(what string, status int, code, text string, err error) 
 	}
 }
 
-// good checks that a request succeeded.
-func (s *teller) good(what string, err error) {
+// expectSuccess checks that a request succeeded.
+func (s *runner) expectSuccess(what string, err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Errorf("%s: %v", what, err)
 	}
 }
 
-func one(pk, sk string, v client.Value) []client.Insertion {
+func singleInsertion(pk, sk string, v client.Value) []client.Insertion {
 	return []client.Insertion{{PK: pk, SK: sk, Value: v}}
 }
 
-// keyLimits: the longest keys work, and every operation refuses longer ones.
-func keyLimits(s *teller) {
+// checkKeyLimits checks that keys of the maximum length work, and that every operation rejects longer keys.
+func checkKeyLimits(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	most, over, x := strings.Repeat("k", 1024), strings.Repeat("k", 1025), client.Value("x")
 	_, err := c.Insert(ctx, most, most, "", x)
-	s.good("the longest keys", err)
+	s.expectSuccess("the longest keys", err)
 	item, err := c.Read(ctx, most, most)
 	if err != nil || string(item.Values[0]) != "x" {
 		s.t.Errorf("under the longest keys: %q, %v", item.Values, err)
@@ -59,8 +59,8 @@ func keyLimits(s *teller) {
 		{"InsertItem", "sort key", insert("a", over, x)},
 		{"DeleteItem", "partition key", insert(over, "a", nil)},
 		{"DeleteItem", "sort key", insert("a", over, nil)},
-		{"InsertBatch", "[0].pk", c.InsertBatch(ctx, one(over, "a", x))},
-		{"InsertBatch", "[0].sk", c.InsertBatch(ctx, one("a", over, x))},
+		{"InsertBatch", "[0].pk", c.InsertBatch(ctx, singleInsertion(over, "a", x))},
+		{"InsertBatch", "[0].sk", c.InsertBatch(ctx, singleInsertion("a", over, x))},
 		{"ReadIndex", "prefix", list(client.Search{Prefix: over})},
 		{"ReadIndex", "start", list(client.Search{Start: over})},
 		{"ReadIndex", "end", list(client.Search{End: over})},
@@ -74,13 +74,14 @@ func keyLimits(s *teller) {
 		{"PollRange", "partition key", follow(client.Search{PK: over})},
 		{"PollRange", "prefix", follow(client.Search{PK: "a", Prefix: over})},
 	} {
-		s.refused(tt.what+" with a long "+tt.field, 400, "InvalidRequest", tt.field+": 1025 bytes", tt.err)
+		s.expectError(tt.what+" with a long "+tt.field, 400, "InvalidRequest", tt.field+": 1025 bytes", tt.err)
 	}
-	s.rows.show("limit/pk", "limit/sk")
+	s.coverage.markCovered("limit/pk", "limit/sk")
 }
 
-// valueLimits: the longest value works, a longer one is refused, and so is what fills an item.
-func valueLimits(s *teller) {
+// checkValueLimits checks that a value of the maximum size works, and that larger values and writes that
+// overfill an item are rejected.
+func checkValueLimits(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	over := make(client.Value, 1<<20+1)
 	most := over[1:]
@@ -88,42 +89,43 @@ func valueLimits(s *teller) {
 		_, err := c.Insert(ctx, "limits", "big", token, v)
 		return err
 	}
-	s.refused("a value of 1 MiB and a byte", 400, "InvalidRequest", "value: more than 1048576 bytes",
+	s.expectError("a value of 1 MiB and a byte", 400, "InvalidRequest", "value: more than 1048576 bytes",
 		insert("", over))
-	s.refused("such a value in a batch", 400, "InvalidRequest", "1048577 bytes; at most 1048576",
-		c.InsertBatch(ctx, one("limits", "big", over)))
-	s.good("a value of 1 MiB", insert("", most))
-	s.rows.show("limit/value")
+	s.expectError("such a value in a batch", 400, "InvalidRequest", "1048577 bytes; at most 1048576",
+		c.InsertBatch(ctx, singleInsertion("limits", "big", over)))
+	s.expectSuccess("a value of 1 MiB", insert("", most))
+	s.coverage.markCovered("limit/value")
 	_, err := c.InsertIf(ctx, "limits", "if", client.Condition{Absent: true}, over[:128<<10+1])
-	s.refused("a value of 128 KiB and a byte under a condition", 400, "InvalidRequest", "at most 131072", err)
+	s.expectError("a value of 128 KiB and a byte under a condition", 400, "InvalidRequest", "at most 131072", err)
 	_, err = c.InsertIf(ctx, "limits", "if", client.Condition{Absent: true}, over[:128<<10])
-	s.good("a value of 128 KiB under a condition", err)
-	s.rows.show("limit/condition")
-	s.refused("another beside it", 409, "ItemFull", "causality token", insert("", most))
+	s.expectSuccess("a value of 128 KiB under a condition", err)
+	s.coverage.markCovered("limit/condition")
+	s.expectError("another beside it", 409, "ItemFull", "causality token", insert("", most))
 	item, err := c.Read(ctx, "limits", "big")
 	if err != nil || len(item.Values) != 1 || len(item.Values[0]) != 1<<20 {
 		s.t.Errorf("the full item has %d values, %v", len(item.Values), err)
 	}
-	s.good("another in its place", insert(item.Token, most))
-	s.rows.show("limit/full-bytes")
+	s.expectSuccess("another in its place", insert(item.Token, most))
+	s.coverage.markCovered("limit/full-bytes")
 	again := make([]client.Search, 65)
 	for i := range again {
 		again[i] = client.Search{PK: "limits", Start: "big", SingleItem: true}
 	}
 	_, err = c.ReadBatch(ctx, again)
-	s.refused("searches that find 65 MiB", 400, "InvalidRequest", "more than 67108864 bytes", err)
-	s.rows.show("limit/answer")
+	s.expectError("searches that find 65 MiB", 400, "InvalidRequest", "more than 67108864 bytes", err)
+	s.coverage.markCovered("limit/answer")
 	var many []client.Insertion
 	for i := range 1001 {
-		many = append(many, one("limits", "many", client.Value(fmt.Sprint(i)))...)
+		many = append(many, singleInsertion("limits", "many", client.Value(fmt.Sprint(i)))...)
 	}
-	s.refused("1,001 values of one item", 409, "ItemFull", "at most 1000", c.InsertBatch(ctx, many))
-	s.good("1,000 values of one item", c.InsertBatch(ctx, many[:1000]))
-	s.rows.show("limit/full-values")
+	s.expectError("1,001 values of one item", 409, "ItemFull", "at most 1000", c.InsertBatch(ctx, many))
+	s.expectSuccess("1,000 values of one item", c.InsertBatch(ctx, many[:1000]))
+	s.coverage.markCovered("limit/full-values")
 }
 
-// batchLimits: of each kind of batch, and of its body; and a marker that is too long.
-func batchLimits(s *teller) {
+// checkBatchLimits checks the limits on the length of each kind of batch, on the request body and on poll
+// markers.
+func checkBatchLimits(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const over = 10_001
 	insertions, searches, deletions := make([]client.Insertion, over), make([]client.Search, over),
@@ -132,35 +134,35 @@ func batchLimits(s *teller) {
 		insertions[i] = client.Insertion{PK: "nothing", SK: fmt.Sprint(i), Value: client.Value("x")}
 		searches[i].PK, deletions[i].PK = "nothing", "nothing"
 	}
-	s.refused("an InsertBatch of 10,001", 400, "InvalidRequest", "more than 10000 writes",
+	s.expectError("an InsertBatch of 10,001", 400, "InvalidRequest", "more than 10000 writes",
 		c.InsertBatch(ctx, insertions))
 	_, err := c.ReadBatch(ctx, searches)
-	s.refused("a ReadBatch of 10,001", 400, "InvalidRequest", "more than 10000 searches", err)
+	s.expectError("a ReadBatch of 10,001", 400, "InvalidRequest", "more than 10000 searches", err)
 	_, err = c.DeleteBatch(ctx, deletions)
-	s.refused("a DeleteBatch of 10,001", 400, "InvalidRequest", "more than 10000 searches", err)
+	s.expectError("a DeleteBatch of 10,001", 400, "InvalidRequest", "more than 10000 searches", err)
 	found, err := c.ReadBatch(ctx, searches[:1])
 	if err != nil || len(found[0].Items) > 0 {
 		s.t.Errorf("after a batch that was refused: %+v, %v", found, err)
 	}
-	// The answer comes before the body is sent.
+	// The server responds before the body is sent.
 	header := http.Header{"Expect": {"100-continue"}}
 	a, err := c.Raw(ctx, "POST", "/bucket", header, make([]byte, 32<<20+1))
 	if err != nil || a.Status != 400 || !strings.Contains(string(a.Body), "body: more than 33554432 bytes") {
 		s.t.Errorf("a body of 32 MiB and a byte: %d %s, %v", a.Status, a.Body, err)
 	}
-	s.rows.show("limit/body")
+	s.coverage.markCovered("limit/body")
 	_, err = c.PollRange(ctx, client.Search{PK: "nothing"}, strings.Repeat("A", 3<<20), time.Second)
-	s.refused("a marker of more than 2 MiB", 400, "InvalidRequest", "seenMarker: 3145728 bytes", err)
-	s.rows.show("limit/marker")
+	s.expectError("a marker of more than 2 MiB", 400, "InvalidRequest", "seenMarker: 3145728 bytes", err)
+	s.coverage.markCovered("limit/marker")
 }
 
-// pages: the greatest batch works, and what it wrote is found page by page; so is the index. Who followed the
-// partition from before is told all of it, however much that is.
-func pages(s *teller) {
+// checkPagination checks that a batch of the maximum size works, and that its items and the index can be read
+// page by page. A client that began polling the partition before the batch receives all the items.
+func checkPagination(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most, page = 10_000, 1500
 	before, err := c.PollRange(ctx, client.Search{PK: "pages"}, "", time.Second)
-	s.good("a marker of nothing", err)
+	s.expectSuccess("a marker of nothing", err)
 	items, keys := make([]client.Insertion, most), make([]client.Insertion, page+1)
 	for i := range items {
 		items[i] = client.Insertion{PK: "pages", SK: fmt.Sprintf("%05d", i), Value: client.Value("x")}
@@ -168,10 +170,10 @@ func pages(s *teller) {
 	for i := range keys {
 		keys[i] = client.Insertion{PK: fmt.Sprintf("pages/%05d", i), SK: "x", Value: client.Value("x")}
 	}
-	s.good("a batch of 10,000", c.InsertBatch(ctx, items))
-	s.rows.show("limit/batch")
-	s.good("a batch of 1,501 partition keys", c.InsertBatch(ctx, keys))
-	s.w.Settle()
+	s.expectSuccess("a batch of 10,000", c.InsertBatch(ctx, items))
+	s.coverage.markCovered("limit/batch")
+	s.expectSuccess("a batch of 1,501 partition keys", c.InsertBatch(ctx, keys))
+	s.w.FlushIndex()
 	found, err := c.ReadBatch(ctx, []client.Search{{PK: "pages"}, {PK: "pages", Limit: page}})
 	if err != nil || len(found[0].Items) != most || found[0].More {
 		s.t.Errorf("without limit: %d, %v", len(found[0].Items), err)
@@ -187,9 +189,9 @@ func pages(s *teller) {
 	if err != nil || len(index.Partitions) != page || index.NextStart != "pages/01500" || !index.More {
 		s.t.Errorf("the first page of the index: %d, %q, %v", len(index.Partitions), index.NextStart, err)
 	}
-	largePages(s)
-	s.rows.show("limit/page")
-	told := map[string]bool{}
+	checkLargePages(s)
+	s.coverage.markCovered("limit/page")
+	received := map[string]bool{}
 	for news := before; ; {
 		news, err = c.PollRange(ctx, client.Search{PK: "pages"}, news.Marker, time.Minute)
 		if err != nil {
@@ -197,25 +199,25 @@ func pages(s *teller) {
 			break
 		}
 		for _, item := range news.Items {
-			told[item.SortKey] = true
+			received[item.SortKey] = true
 		}
 		if !news.More {
 			break
 		}
 	}
-	if len(told) != most {
-		s.t.Errorf("a client that was away was told of %d items of %d", len(told), most)
+	if len(received) != most {
+		s.t.Errorf("a client that was away was told of %d items of %d", len(received), most)
 	}
-	s.rows.show("range/lagging")
+	s.coverage.markCovered("range/lagging")
 }
 
-// largePages: a search without limit ends at 8 MiB, and says where it goes on.
-func largePages(s *teller) {
+// checkLargePages checks that a search without a limit stops at 8 MiB and returns the start of the next page.
+func checkLargePages(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most = 12
 	for i := range most {
 		_, err := c.Insert(ctx, "large", fmt.Sprintf("%02d", i), "", make(client.Value, 1<<20))
-		s.good("a value of 1 MiB", err)
+		s.expectSuccess("a value of 1 MiB", err)
 	}
 	var sizes []int
 	for start, more := "", true; more; {
@@ -231,14 +233,15 @@ func largePages(s *teller) {
 	}
 }
 
-// withoutQuorum: when the other replicas are away every request ends, with an error that says what it was.
-func withoutQuorum(s *teller) {
+// checkWithoutQuorum checks that every operation fails with the appropriate error when the other replicas are
+// unreachable.
+func checkWithoutQuorum(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	token, err := c.Insert(ctx, "alone", "a", "", client.Value("x"))
-	s.good("an item", err)
+	s.expectSuccess("an item", err)
 	news, err := c.PollRange(ctx, client.Search{PK: "alone"}, "", time.Second)
-	s.good("a marker", err)
-	s.w.CutOff()
+	s.expectSuccess("a marker", err)
+	s.w.IsolateNode()
 	asks := []struct {
 		what, row string
 		ask       func() error
@@ -259,7 +262,8 @@ func withoutQuorum(s *teller) {
 			return err
 		}, nil},
 		{"InsertBatch", "write", func() error {
-			return c.InsertBatch(ctx, append(one("alone", "d", client.Value("x")), one("else", "d", nil)...))
+			return c.InsertBatch(ctx, append(singleInsertion("alone", "d", client.Value("x")),
+				singleInsertion("else", "d", nil)...))
 		}, nil},
 		{"DeleteBatch", "write", func() error {
 			_, err := c.DeleteBatch(ctx, []client.Deletion{{PK: "alone"}})
@@ -286,10 +290,10 @@ func withoutQuorum(s *teller) {
 		if errors.As(a.err, &e) && e.Code == "OutcomeUnknown" && a.row == "write" {
 			code, text = "OutcomeUnknown", "the write may have happened"
 		}
-		s.refused(a.what+" without a quorum", 503, code, text, a.err)
+		s.expectError(a.what+" without a quorum", 503, code, text, a.err)
 		if a.what == "InsertItem" && code != "OutcomeUnknown" {
 			s.t.Errorf("an InsertItem that one replica has: %v", a.err)
 		}
-		s.rows.show("error/quorum-" + a.row)
+		s.coverage.markCovered("error/quorum-" + a.row)
 	}
 }

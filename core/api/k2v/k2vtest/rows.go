@@ -10,41 +10,41 @@ import (
 //go:embed testdata/rows.txt
 var rowsFile string
 
-// rows are what an endpoint promises, each under a name, and which of it was shown so far.
-type rows struct {
-	t     *testing.T
-	names []string
-	shown map[string]bool
+// coverage tracks which of the named guarantees in rows.txt have been exercised.
+type coverage struct {
+	t       *testing.T
+	names   []string
+	covered map[string]bool
 }
 
-func newRows(t *testing.T) *rows {
-	r := &rows{t: t, shown: map[string]bool{}}
+func newCoverage(t *testing.T) *coverage {
+	r := &coverage{t: t, covered: map[string]bool{}}
 	for line := range strings.Lines(rowsFile) {
 		if name, text, ok := strings.Cut(strings.TrimSpace(line), " "); ok && name != "#" {
-			if _, twice := r.shown[name]; twice || strings.TrimSpace(text) == "" {
+			if _, twice := r.covered[name]; twice || strings.TrimSpace(text) == "" {
 				t.Errorf("row %s is there twice, or says nothing", name)
 			}
-			r.names, r.shown[name] = append(r.names, name), false
+			r.names, r.covered[name] = append(r.names, name), false
 		}
 	}
 	return r
 }
 
-// show notes that what follows shows these rows.
-func (r *rows) show(names ...string) {
+// markCovered records that the named guarantees are exercised.
+func (r *coverage) markCovered(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
-		if _, ok := r.shown[name]; !ok {
+		if _, ok := r.covered[name]; !ok {
 			r.t.Errorf("there is no row %q in rows.txt", name)
 		}
-		r.shown[name] = true
+		r.covered[name] = true
 	}
 }
 
-// check reports the rows that nothing showed.
-func (r *rows) check() {
+// reportUncovered fails the test for each guarantee that was not exercised.
+func (r *coverage) reportUncovered() {
 	for _, name := range r.names {
-		if !r.shown[name] {
+		if !r.covered[name] {
 			r.t.Errorf("row %s of rows.txt has no test", name)
 		}
 	}

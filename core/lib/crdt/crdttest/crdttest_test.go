@@ -35,8 +35,8 @@ type private struct{ v uint64 } // loses its value on the wire
 
 func (p private) Join(o private) private { return private{max(p.v, o.v)} }
 
-// TestCheckNotices: Check finds each kind of broken lattice.
-func TestCheckNotices(t *testing.T) {
+// TestCheckDetectsBrokenLattices runs Check on types that each violate a lattice law.
+func TestCheckDetectsBrokenLattices(t *testing.T) {
 	var r recorder
 	check := func(name, want string, f func(Reporter)) {
 		r = recorder{}

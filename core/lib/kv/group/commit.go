@@ -8,13 +8,13 @@ import (
 	"granary/core/rt"
 )
 
-// run is the committer's task. It ends when the store is closed and the queue is empty, when the store fails,
-// and with its node.
-func (c *Committer) run(ctx context.Context) error {
+// commitLoop is the committer's task. It returns when the store is closed and the queue is empty, when the
+// store fails, or when the node stops.
+func (c *Committer) commitLoop(ctx context.Context) error {
 	for {
-		more, err := c.takeQueue()
+		more, err := c.drainQueue()
 		if err != nil {
-			c.answerAll(err)
+			c.failPending(err)
 			return nil
 		}
 		if !more {
@@ -23,7 +23,7 @@ func (c *Committer) run(ctx context.Context) error {
 			}
 			continue
 		}
-		if err := rt.Guard(c.env, "kv commit", func() error { return c.commit(ctx) }); err != nil {
+		if err := rt.Guard(c.env, "kv commit", func() error { return c.commitBatch(ctx) }); err != nil {
 			if ctx.Err() != nil {
 				err = fmt.Errorf("%w: the node stops: %w", kv.ErrClosed, err)
 			}
@@ -32,15 +32,15 @@ func (c *Committer) run(ctx context.Context) error {
 	}
 }
 
-// takeQueue moves the queue to taken and reports whether there is work. It fails once no further commit can
-// come.
-func (c *Committer) takeQueue() (more bool, err error) {
+// drainQueue moves the queued updates to pending and reports whether any are pending. It returns an error
+// once no further commit is possible.
+func (c *Committer) drainQueue() (more bool, err error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.taken = append(c.taken, c.queue...)
+	c.pending = append(c.pending, c.queue...)
 	clear(c.queue)
 	c.queue = c.queue[:0]
-	c.backlog = len(c.taken)
+	c.backlog = len(c.pending)
 	switch {
 	case c.err != nil:
 		return false, c.err
@@ -50,15 +50,15 @@ func (c *Committer) takeQueue() (more bool, err error) {
 	return c.backlog > 0, nil
 }
 
-// commit runs updates from the head of taken up to the limits, commits them and answers. On an error it
-// answers none of them. An update's own error waits for the commit too, since it may depend on writes of the
-// same group.
-func (c *Committer) commit(ctx context.Context) error {
+// commitBatch applies pending updates up to the limits of one commit, commits their writes and wakes their
+// callers. If it returns an error, no caller was woken. Even an update that failed waits for the commit,
+// because its error may depend on other writes in the batch.
+func (c *Committer) commitBatch(ctx context.Context) error {
 	n := 0
 	err := c.engine.View(func(base kv.Reader) error {
 		c.writes.Reset(base)
-		for n < min(len(c.taken), UpdatesMax) && c.writes.Bytes() < BytesMax {
-			c.apply(c.taken[n])
+		for n < min(len(c.pending), UpdatesMax) && c.writes.Bytes() < BytesMax {
+			c.applyUpdate(c.pending[n])
 			n++
 		}
 		return nil
@@ -70,20 +70,21 @@ func (c *Committer) commit(ctx context.Context) error {
 		return err
 	}
 	c.env.Sometimes("kv: several updates in one commit", n > 1)
-	if err := c.count(n); err != nil {
+	if err := c.recordCommit(n); err != nil {
 		return err
 	}
-	for _, u := range c.taken[:n] {
-		u.answer()
+	for _, u := range c.pending[:n] {
+		u.complete()
 	}
-	rest := copy(c.taken, c.taken[n:])
-	clear(c.taken[rest:])
-	c.taken = c.taken[:rest]
+	rest := copy(c.pending, c.pending[n:])
+	clear(c.pending[rest:])
+	c.pending = c.pending[:rest]
 	return nil
 }
 
-// count adds a commit of n updates, unless the store failed meanwhile.
-func (c *Committer) count(n int) error {
+// recordCommit counts a commit of n updates. It returns the store's error instead if the store failed during
+// the commit.
+func (c *Committer) recordCommit(n int) error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.err != nil {
@@ -95,10 +96,10 @@ func (c *Committer) count(n int) error {
 	return nil
 }
 
-// apply runs one update against the writes of those before it.
-func (c *Committer) apply(u *update) {
+// applyUpdate runs one update on top of the earlier writes in the batch, and rolls it back if it fails.
+func (c *Committer) applyUpdate(u *update) {
 	if !u.state.CompareAndSwap(queued, started) {
-		return // its caller has stopped waiting
+		return // abandoned by its caller
 	}
 	c.writes.Begin()
 	u.err = rt.Guard(c.env, "kv update", func() error { return u.f(c.writes) })
@@ -107,23 +108,23 @@ func (c *Committer) apply(u *update) {
 	}
 }
 
-// answer wakes the caller, which may reuse u at once.
-func (u *update) answer() {
-	if u.state.CompareAndSwap(started, answered) {
+// complete wakes the caller of Update, which may reuse u immediately.
+func (u *update) complete() {
+	if u.state.CompareAndSwap(started, completed) {
 		u.done.Unpark()
 	}
 }
 
-// answerAll fails all waiting updates.
-func (c *Committer) answerAll(err error) {
-	for _, u := range c.taken {
+// failPending completes all pending updates with err.
+func (c *Committer) failPending(err error) {
+	for _, u := range c.pending {
 		if u.state.CompareAndSwap(queued, started) || u.state.Load() == started {
 			u.err = err
-			u.answer()
+			u.complete()
 		}
 	}
-	clear(c.taken)
-	c.taken = c.taken[:0]
+	clear(c.pending)
+	c.pending = c.pending[:0]
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.backlog = 0

@@ -1,9 +1,9 @@
-// Package group is the group commit of the kv engines. One task takes all queued updates, and runs each on
-// the committed state plus the updates before it. It passes the writes of all to the engine as one commit.
-// All engines share this code. So simulations test the order of updates, the isolation of failed ones and the
-// handling of a failed sync as they ship.
+// Package group implements group commit for the kv engines. A single task takes all queued updates, runs each
+// against the committed state plus the preceding updates, and passes the combined writes to the engine as one
+// commit. Because all engines share this code, simulations exercise the production logic for ordering
+// updates, isolating failed updates and handling a failed fsync.
 //
-// There is no timer. While one commit becomes durable, the next group collects.
+// There is no batching timer: the next batch accumulates while the previous commit is being made durable.
 package group
 
 import (
@@ -19,67 +19,67 @@ import (
 
 // Limits of one commit.
 const (
-	// UpdatesMax is the most updates in one commit.
+	// UpdatesMax is the maximum number of updates in one commit.
 	UpdatesMax = 4096
-	// BytesMax is the size of a commit's writes at which no further update joins it.
+	// BytesMax is the total size of writes at which a commit stops accepting further updates.
 	BytesMax = 4 << 20
 )
 
-// Engine is the part of a store that differs between engines.
+// Engine is the storage backend of a Committer.
 type Engine interface {
-	// View runs f on the committed state. An error fails the store.
+	// View runs f on the committed state. An error permanently fails the store.
 	View(f func(kv.Reader) error) error
-	// Commit makes all the writes durable, then visible to View; or none of them. ctx ends with the store's
-	// node. An error fails the store.
+	// Commit atomically makes the writes durable and then visible to View. ctx is cancelled when the node
+	// stops. An error permanently fails the store.
 	Commit(ctx context.Context, writes *overlay.Overlay) error
 }
 
-// Committer queues updates and commits them. Safe for concurrent use. The queue needs no limit: each of its
-// entries is a task that waits in Update.
+// Committer queues updates and commits them in batches. It is safe for concurrent use. The queue needs no
+// limit, because each entry is a task blocked in Update.
 type Committer struct {
-	env    rt.Env
-	engine Engine
-	failed func(error)
-	tasks  *rt.Group
-	wake   rt.Waiter
-	writes *overlay.Overlay // of the commit in progress
-	taken  []*update        // from the queue, in order; only the committer's task uses it
+	env       rt.Env
+	engine    Engine
+	onFailure func(error)
+	tasks     *rt.Group
+	wake      rt.Waiter
+	writes    *overlay.Overlay // writes of the commit in progress
+	pending   []*update        // dequeued updates in order; owned by commitLoop
 
 	lock    rt.Locker
 	queue   []*update
-	backlog int       // updates in taken that are not answered
-	free    []*update // for reuse
+	backlog int       // number of pending updates
+	free    []*update // free list
 	closed  bool
-	err     error // sticky
+	err     error // first failure; never cleared
 	commits int64
 	updates int64
 }
 
-// update is one call of Update.
+// update is the state of one call of Update.
 type update struct {
 	f     func(kv.Writer) error
 	state atomic.Int32
-	err   error // of f; set before answered
+	err   error // result of f; set before the state is completed
 	done  rt.Waiter
 }
 
-// States of an update. The task that moves it from queued decides its outcome.
+// States of an update. The task that moves it out of queued decides whether it runs.
 const (
 	queued int32 = iota
 	started
-	answered
+	completed
 	abandoned
 )
 
-// New starts a committer over engine. failed, if not nil, is called once, on a task of the committer, when
-// the store fails; the node must then stop.
-func New(env rt.Env, engine Engine, failed func(error)) *Committer {
+// New starts a committer on top of engine. If the store fails, onFailure, unless nil, is called once on a
+// task of the committer; the node must then stop.
+func New(env rt.Env, engine Engine, onFailure func(error)) *Committer {
 	c := &Committer{
-		env: env, engine: engine, failed: failed,
+		env: env, engine: engine, onFailure: onFailure,
 		tasks: rt.NewGroup(env, env.Background()), wake: env.NewWaiter(), lock: env.NewLock(),
 		writes: overlay.New(),
 	}
-	c.tasks.Go("kv commit", c.run)
+	c.tasks.Go("kv commit", c.commitLoop)
 	return c
 }
 
@@ -88,7 +88,7 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	u, err := c.enqueue(f)
+	u, err := c.enqueueUpdate(f)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,8 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 		if u.state.CompareAndSwap(queued, abandoned) {
 			return err
 		}
-		// f has begun. It may still be writing to the caller's variables, and its commit may succeed.
+		// f has started, so wait for the commit: f may still be writing to the caller's variables, and the
+		// commit may succeed.
 		if err := u.done.Park(rt.Forever); err != nil {
 			return err
 		}
@@ -110,10 +111,10 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	return err
 }
 
-func (c *Committer) enqueue(f func(kv.Writer) error) (*update, error) {
+func (c *Committer) enqueueUpdate(f func(kv.Writer) error) (*update, error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if err := c.stopped(); err != nil {
+	if err := c.errLocked(); err != nil {
 		return nil, err
 	}
 	var u *update
@@ -132,14 +133,14 @@ func (c *Committer) enqueue(f func(kv.Writer) error) (*update, error) {
 	return u, nil
 }
 
-// Err is nil while the store works, else ErrClosed or the failure.
+// Err returns nil while the store is usable, and otherwise ErrClosed or the error that failed it.
 func (c *Committer) Err() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return c.stopped()
+	return c.errLocked()
 }
 
-func (c *Committer) stopped() error {
+func (c *Committer) errLocked() error {
 	switch {
 	case c.err != nil:
 		return c.err
@@ -149,8 +150,8 @@ func (c *Committer) stopped() error {
 	return nil
 }
 
-// Fail makes cause the sticky failure, for an engine that finds damage outside View and Commit. The first one
-// counts.
+// Fail permanently fails the store with cause. Engines call it when they find corruption outside View and
+// Commit. Only the first failure is kept.
 func (c *Committer) Fail(cause error) {
 	c.lock.Lock()
 	first := c.err == nil
@@ -165,13 +166,13 @@ func (c *Committer) Fail(cause error) {
 	c.lock.Unlock()
 	if first && errors.Is(err, kv.ErrFailed) {
 		c.env.Error("store failed, the node must stop", "error", err)
-		if c.failed != nil {
-			c.failed(err)
+		if c.onFailure != nil {
+			c.onFailure(err)
 		}
 	}
 }
 
-// Close commits what is queued, then ends the committer. It returns the failure if there was one.
+// Close commits the queued updates and stops the committer. If the store has failed, it returns that error.
 func (c *Committer) Close() error {
 	c.lock.Lock()
 	c.closed = true
@@ -188,7 +189,7 @@ func (c *Committer) Close() error {
 	return nil
 }
 
-// Stats fills in the counters.
+// Stats returns the commit counters and the queue length. The size fields are left to the engine.
 func (c *Committer) Stats() kv.Stats {
 	c.lock.Lock()
 	defer c.lock.Unlock()

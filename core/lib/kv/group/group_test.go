@@ -71,7 +71,7 @@ func putAll(t *testing.T, env rt.Env, c *group.Committer, n, size int) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestCommitSizeLimits(t *testing.T) {
 	tests := []struct {
 		name    string
 		n, size int
@@ -102,9 +102,9 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// The first commit begins at once. The second takes all updates that came meanwhile. So any number of updates
-// takes two latencies.
-func TestLatency(t *testing.T) {
+// The first commit starts immediately and the second takes all updates that arrived during it, so any number
+// of updates completes within two commit latencies.
+func TestUpdatesShareCommits(t *testing.T) {
 	run(t, func(env *sched.Env, e *engine, c *group.Committer) {
 		start := env.Now()
 		putAll(t, env, c, 100, 0)
@@ -114,8 +114,9 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-// An update whose context ends in the queue never runs. One that has begun returns the result of its commit.
-func TestGivingUp(t *testing.T) {
+// An update that is cancelled while queued never runs. An update that has started returns the result of its
+// commit.
+func TestCancelledUpdates(t *testing.T) {
 	run(t, func(env *sched.Env, e *engine, c *group.Committer) {
 		ran := map[string]bool{}
 		put := func(ctx context.Context, name string) error {
@@ -150,7 +151,7 @@ func TestGivingUp(t *testing.T) {
 }
 
 // Updates that only read cause no commit.
-func TestNothingWritten(t *testing.T) {
+func TestReadOnlyUpdatesSkipCommit(t *testing.T) {
 	run(t, func(env *sched.Env, e *engine, c *group.Committer) {
 		err := c.Update(env.Background(), func(w kv.Writer) error { w.Get([]byte("k")); return nil })
 		if err != nil || len(e.sizes) != 0 {

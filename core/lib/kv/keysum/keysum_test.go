@@ -78,9 +78,9 @@ func checkReads(t *testing.T, p *page, keys []byte) (failed int) {
 	return failed
 }
 
-// Whichever bit of whichever key flips, no read returns a wrong result. That includes reads of other keys,
-// whose search the damaged key misdirects.
-func TestNoReadIsWrong(t *testing.T) {
+// No single bit flip in any key causes a read to return a wrong result, including reads of other keys whose
+// search the corrupted key misdirects.
+func TestKeyBitFlipNeverCausesWrongRead(t *testing.T) {
 	for _, keys := range [][]byte{{}, {7}, {1, 2, 4, 5, 8, 11, 12, 14}} {
 		if failed := checkReads(t, newPage(keys...), keys); failed > 0 {
 			t.Errorf("%d reads of the intact page %v failed", failed, keys)

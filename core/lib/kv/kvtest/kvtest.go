@@ -1,4 +1,4 @@
-// Package kvtest is the suite that every kv.Store passes, simulated or real.
+// Package kvtest is the conformance suite for implementations of kv.Store, simulated or real.
 package kvtest
 
 import (
@@ -14,58 +14,58 @@ import (
 	"granary/core/rt"
 )
 
-// T is the part of testing.T and rapid.T that the suite needs.
+// T is the subset of testing.T and rapid.T that the suite uses.
 type T interface {
 	Helper()
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// Harness holds the data of one store. It is empty at first.
+// Harness holds the persistent data of one store, which is initially empty.
 type Harness interface {
-	// Do opens the store on a fresh node, runs f as its task, and closes the store.
+	// Do opens the store on a new node, runs f as a task of that node, and closes the store.
 	Do(t T, f func(env rt.Env, s kv.Store))
 }
 
-// Crasher is a Harness that can also cut the power of its node.
+// Crasher is a Harness that can also simulate a power failure of its node.
 type Crasher interface {
 	Harness
-	// Crash is Do without an orderly end: f, or another task of the node, calls crash, which ends the node
-	// and does not return.
+	// Crash is like Do, but without a clean shutdown: f or another task of the node calls crash, which kills
+	// the node and does not return.
 	Crash(t T, f func(env rt.Env, s kv.Store, crash func()))
 }
 
-// Run runs the suite. open returns a new, empty harness, which reports its faults to t.
+// Run runs the conformance suite. open must return a new, empty harness that reports failures to t.
 func Run(t *testing.T, open func(t T) Harness) {
 	simple := []struct {
 		name string
 		f    func(t *testing.T, env rt.Env, s kv.Store)
 	}{
-		{"an empty value is not an absent one", emptyValue},
-		{"writer keeps no reference to its arguments", argumentsReused},
-		{"bounds of scans", bounds},
-		{"an update reads its own writes", readsOwnWrites},
-		{"limits panic and spoil only their own update", limits},
-		{"errors and panics spoil only their own update", isolation},
-		{"a view does not move", snapshot},
-		{"updates group into fewer commits", grouping},
-		{"an update whose caller has gone never runs", cancelled},
-		{"stats count", stats},
+		{"an empty value is not an absent one", testEmptyValue},
+		{"writer keeps no reference to its arguments", testArgumentsNotRetained},
+		{"bounds of scans", testScanBounds},
+		{"an update reads its own writes", testReadsOwnWrites},
+		{"limits panic and spoil only their own update", testLimits},
+		{"errors and panics spoil only their own update", testFailedUpdateIsolation},
+		{"a view does not move", testSnapshotIsolation},
+		{"updates group into fewer commits", testGroupCommit},
+		{"an update whose caller has gone never runs", testCancelledUpdate},
+		{"stats count", testStats},
 	}
 	for _, tt := range simple {
 		t.Run(tt.name, func(t *testing.T) {
 			open(t).Do(t, func(env rt.Env, s kv.Store) { tt.f(t, env, s) })
 		})
 	}
-	t.Run("close", func(t *testing.T) { closed(t, open(t)) })
-	t.Run("close commits what is queued", func(t *testing.T) { closeDrains(t, open(t)) })
-	t.Run("a model agrees", func(t *testing.T) { model(t, open) })
-	t.Run("a crash keeps what was answered", func(t *testing.T) { crashes(t, open) })
+	t.Run("close", func(t *testing.T) { testClose(t, open(t)) })
+	t.Run("close commits what is queued", func(t *testing.T) { testCloseDrainsQueue(t, open(t)) })
+	t.Run("a model agrees", func(t *testing.T) { testAgainstReference(t, open) })
+	t.Run("a crash keeps what was answered", func(t *testing.T) { testCrashRecovery(t, open) })
 }
 
 var errRefused = errors.New("refused")
 
-func update(t T, env rt.Env, s kv.Store, f func(w kv.Writer)) {
+func mustUpdate(t T, env rt.Env, s kv.Store, f func(w kv.Writer)) {
 	t.Helper()
 	err := s.Update(env.Background(), func(w kv.Writer) error {
 		f(w)
@@ -76,7 +76,7 @@ func update(t T, env rt.Env, s kv.Store, f func(w kv.Writer)) {
 	}
 }
 
-func view(t T, s kv.Store, f func(r kv.Reader)) {
+func mustView(t T, s kv.Store, f func(r kv.Reader)) {
 	t.Helper()
 	err := s.View(func(r kv.Reader) error {
 		f(r)
@@ -87,8 +87,8 @@ func view(t T, s kv.Store, f func(r kv.Reader)) {
 	}
 }
 
-// dump renders the content in [start, end), ascending.
-func dump(r kv.Reader, start, end []byte) string {
+// dumpAscending formats the keys and values in [start, end) in ascending order.
+func dumpAscending(r kv.Reader, start, end []byte) string {
 	var b strings.Builder
 	r.Ascend(start, end, func(k, v []byte) bool {
 		fmt.Fprintf(&b, "%s=%s ", k, v)
@@ -97,8 +97,8 @@ func dump(r kv.Reader, start, end []byte) string {
 	return strings.TrimSpace(b.String())
 }
 
-// dumpDown is dump, descending.
-func dumpDown(r kv.Reader, start, end []byte) string {
+// dumpDescending formats the keys and values in [start, end) in descending order.
+func dumpDescending(r kv.Reader, start, end []byte) string {
 	var b strings.Builder
 	r.Descend(start, end, func(k, v []byte) bool {
 		fmt.Fprintf(&b, "%s=%s ", k, v)
@@ -107,14 +107,14 @@ func dumpDown(r kv.Reader, start, end []byte) string {
 	return strings.TrimSpace(b.String())
 }
 
-func want(t T, what, got, want string) {
+func checkEqual(t T, what, got, want string) {
 	t.Helper()
 	if got != want {
 		t.Errorf("%s: got %q, want %q", what, got, want)
 	}
 }
 
-func emptyValue(t *testing.T, env rt.Env, s kv.Store) {
+func testEmptyValue(t *testing.T, env rt.Env, s kv.Store) {
 	check := func(when string, r kv.Reader) {
 		if v := r.Get([]byte("empty")); v == nil || len(v) != 0 {
 			t.Errorf("%s: empty value reads %v", when, v)
@@ -134,34 +134,34 @@ func emptyValue(t *testing.T, env rt.Env, s kv.Store) {
 			return true
 		})
 	}
-	update(t, env, s, func(w kv.Writer) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("empty"), []byte{})
 		w.Put([]byte("nil"), nil)
 		check("own write", w)
 	})
-	view(t, s, func(r kv.Reader) { check("view", r) })
-	update(t, env, s, func(w kv.Writer) { check("committed, in an update", w) })
+	mustView(t, s, func(r kv.Reader) { check("view", r) })
+	mustUpdate(t, env, s, func(w kv.Writer) { check("committed, in an update", w) })
 }
 
-func argumentsReused(t *testing.T, env rt.Env, s kv.Store) {
-	update(t, env, s, func(w kv.Writer) {
+func testArgumentsNotRetained(t *testing.T, env rt.Env, s kv.Store) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		k, v := []byte("key"), []byte("value")
 		w.Put(k, v)
 		copy(k, "xxx")
 		copy(v, "yyyyy")
-		want(t, "own write", dump(w, nil, nil), "key=value")
+		checkEqual(t, "own write", dumpAscending(w, nil, nil), "key=value")
 	})
-	update(t, env, s, func(w kv.Writer) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("other"), []byte("1"))
 		k := []byte("key")
 		w.Delete(k)
 		copy(k, "xxx")
 	})
-	view(t, s, func(r kv.Reader) { want(t, "view", dump(r, nil, nil), "other=1") })
+	mustView(t, s, func(r kv.Reader) { checkEqual(t, "view", dumpAscending(r, nil, nil), "other=1") })
 }
 
-func bounds(t *testing.T, env rt.Env, s kv.Store) {
-	update(t, env, s, func(w kv.Writer) {
+func testScanBounds(t *testing.T, env rt.Env, s kv.Store) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		for _, k := range []string{"a", "b", "c", "d"} {
 			w.Put([]byte(k), []byte(strings.ToUpper(k)))
 		}
@@ -185,8 +185,8 @@ func bounds(t *testing.T, env rt.Env, s kv.Store) {
 				end = nil
 			}
 			in := fmt.Sprintf(" in [%q %q)", tt.start, tt.end)
-			want(t, "up"+in, dump(r, []byte(tt.start), end), tt.up)
-			want(t, "down"+in, dumpDown(r, []byte(tt.start), end), tt.down)
+			checkEqual(t, "up"+in, dumpAscending(r, []byte(tt.start), end), tt.up)
+			checkEqual(t, "down"+in, dumpDescending(r, []byte(tt.start), end), tt.down)
 		}
 		n := 0
 		r.Ascend(nil, nil, func(_, _ []byte) bool { n++; return n < 2 })
@@ -195,9 +195,9 @@ func bounds(t *testing.T, env rt.Env, s kv.Store) {
 			t.Errorf("scans told to stop after 2 keys each visited %d", n)
 		}
 	}
-	view(t, s, check)
-	update(t, env, s, func(w kv.Writer) { check(w) })
-	update(t, env, s, func(w kv.Writer) { // the same content, half of it in the overlay
+	mustView(t, s, check)
+	mustUpdate(t, env, s, func(w kv.Writer) { check(w) })
+	mustUpdate(t, env, s, func(w kv.Writer) { // the same content, half of it in the overlay
 		w.Put([]byte("aa"), nil)
 		w.Delete([]byte("aa"))
 		w.Delete([]byte("c"))
@@ -207,29 +207,29 @@ func bounds(t *testing.T, env rt.Env, s kv.Store) {
 	})
 }
 
-func readsOwnWrites(t *testing.T, env rt.Env, s kv.Store) {
-	update(t, env, s, func(w kv.Writer) {
+func testReadsOwnWrites(t *testing.T, env rt.Env, s kv.Store) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("a"), []byte("1"))
 		w.Put([]byte("c"), []byte("3"))
 	})
-	update(t, env, s, func(w kv.Writer) {
+	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("b"), []byte("2"))
 		w.Put([]byte("c"), []byte("three"))
 		w.Delete([]byte("a"))
 		w.Delete([]byte("nothing"))
-		want(t, "up", dump(w, nil, nil), "b=2 c=three")
-		want(t, "down", dumpDown(w, nil, nil), "c=three b=2")
+		checkEqual(t, "up", dumpAscending(w, nil, nil), "b=2 c=three")
+		checkEqual(t, "down", dumpDescending(w, nil, nil), "c=three b=2")
 		if w.Get([]byte("a")) != nil {
 			t.Errorf("a deleted key is still there")
 		}
-		want(t, "get", string(w.Get([]byte("c"))), "three")
+		checkEqual(t, "get", string(w.Get([]byte("c"))), "three")
 	})
-	view(t, s, func(r kv.Reader) { want(t, "view", dump(r, nil, nil), "b=2 c=three") })
+	mustView(t, s, func(r kv.Reader) { checkEqual(t, "view", dumpAscending(r, nil, nil), "b=2 c=three") })
 }
 
-func limits(t *testing.T, env rt.Env, s kv.Store) {
+func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 	longest := bytes.Repeat([]byte("k"), kv.KeyMax)
-	update(t, env, s, func(w kv.Writer) { w.Put(longest, make([]byte, 1<<20)) })
+	mustUpdate(t, env, s, func(w kv.Writer) { w.Put(longest, make([]byte, 1<<20)) })
 	bad := []struct {
 		name string
 		f    func(w kv.Writer)
@@ -255,7 +255,7 @@ func limits(t *testing.T, env rt.Env, s kv.Store) {
 			t.Errorf("%s: %v, want a PanicError", tt.name, err)
 		}
 	}
-	view(t, s, func(r kv.Reader) {
+	mustView(t, s, func(r kv.Reader) {
 		if n := len(r.Get(longest)); n != 1<<20 {
 			t.Errorf("longest key has a value of %d bytes", n)
 		}
@@ -265,7 +265,7 @@ func limits(t *testing.T, env rt.Env, s kv.Store) {
 	})
 }
 
-func isolation(t *testing.T, env rt.Env, s kv.Store) {
+func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 	g := rt.NewGroup(env, env.Background())
 	for i := range 30 {
 		g.Go("update", func(ctx context.Context) error {
@@ -291,7 +291,7 @@ func isolation(t *testing.T, env rt.Env, s kv.Store) {
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
-	view(t, s, func(r kv.Reader) {
+	mustView(t, s, func(r kv.Reader) {
 		for i := 1; i < 30; i++ {
 			if got := r.Get(fmt.Appendf(nil, "u%02d", i)) != nil; got != (i%3 == 0) {
 				t.Errorf("update %d applied: %v", i, got)
@@ -304,13 +304,13 @@ func isolation(t *testing.T, env rt.Env, s kv.Store) {
 	})
 }
 
-func snapshot(t *testing.T, env rt.Env, s kv.Store) {
+func testSnapshotIsolation(t *testing.T, env rt.Env, s kv.Store) {
 	g := rt.NewGroup(env, env.Background())
 	for range 4 {
 		g.Go("write", func(ctx context.Context) error {
 			for range 25 {
-				update(t, env, s, func(w kv.Writer) {
-					next := fmt.Appendf(nil, "%d", number(w.Get([]byte("a")))+1)
+				mustUpdate(t, env, s, func(w kv.Writer) {
+					next := fmt.Appendf(nil, "%d", parseNumber(w.Get([]byte("a")))+1)
 					w.Put([]byte("a"), next)
 					w.Put([]byte("z"), next)
 				})
@@ -322,11 +322,11 @@ func snapshot(t *testing.T, env rt.Env, s kv.Store) {
 		g.Go("read", func(ctx context.Context) error {
 			seen := 0
 			for range 100 {
-				view(t, s, func(r kv.Reader) {
-					a := number(r.Get([]byte("a")))
+				mustView(t, s, func(r kv.Reader) {
+					a := parseNumber(r.Get([]byte("a")))
 					for range 3 {
 						runtime.Gosched() //det:ok the real runtime has other goroutines
-						if z := number(r.Get([]byte("z"))); z != a {
+						if z := parseNumber(r.Get([]byte("z"))); z != a {
 							t.Errorf("one view shows a=%d z=%d", a, z)
 						}
 					}
@@ -342,10 +342,10 @@ func snapshot(t *testing.T, env rt.Env, s kv.Store) {
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
-	view(t, s, func(r kv.Reader) { want(t, "sum", string(r.Get([]byte("a"))), "100") })
+	mustView(t, s, func(r kv.Reader) { checkEqual(t, "sum", string(r.Get([]byte("a"))), "100") })
 }
 
-func number(b []byte) int {
+func parseNumber(b []byte) int {
 	n := 0
 	fmt.Sscan(string(b), &n)
 	return n

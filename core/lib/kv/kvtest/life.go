@@ -14,9 +14,9 @@ import (
 	"granary/core/rt"
 )
 
-// grouping delays the first commit until all other updates are queued: in virtual time by its latency, in
-// real time by a slow update. Then one more commit takes them all.
-func grouping(t *testing.T, env rt.Env, s kv.Store) {
+// testGroupCommit delays the first commit until all other updates are queued, using the commit latency in
+// virtual time or a slow update in real time. A single further commit must then take all of them.
+func testGroupCommit(t *testing.T, env rt.Env, s kv.Store) {
 	const tasks = 50
 	g := rt.NewGroup(env, env.Background())
 	put := func(name string, slow func()) {
@@ -52,7 +52,7 @@ func grouping(t *testing.T, env rt.Env, s kv.Store) {
 	}
 }
 
-func cancelled(t *testing.T, env rt.Env, s kv.Store) {
+func testCancelledUpdate(t *testing.T, env rt.Env, s kv.Store) {
 	ctx, cancel := env.WithCancel(env.Background())
 	cancel()
 	err := s.Update(ctx, func(w kv.Writer) error {
@@ -62,8 +62,8 @@ func cancelled(t *testing.T, env rt.Env, s kv.Store) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("update with an ended context: %v", err)
 	}
-	update(t, env, s, func(w kv.Writer) { w.Put([]byte("next"), nil) })
-	view(t, s, func(r kv.Reader) { want(t, "view", dump(r, nil, nil), "next=") })
+	mustUpdate(t, env, s, func(w kv.Writer) { w.Put([]byte("next"), nil) })
+	mustView(t, s, func(r kv.Reader) { checkEqual(t, "view", dumpAscending(r, nil, nil), "next=") })
 
 	ctx, cancel = env.WithCancel(env.Background())
 	err = s.Update(ctx, func(w kv.Writer) error {
@@ -76,10 +76,10 @@ func cancelled(t *testing.T, env rt.Env, s kv.Store) {
 	}
 }
 
-func stats(t *testing.T, env rt.Env, s kv.Store) {
+func testStats(t *testing.T, env rt.Env, s kv.Store) {
 	before := s.Stats()
 	for i := range 5 {
-		update(t, env, s, func(w kv.Writer) { w.Put([]byte{byte(i)}, make([]byte, 1000)) })
+		mustUpdate(t, env, s, func(w kv.Writer) { w.Put([]byte{byte(i)}, make([]byte, 1000)) })
 	}
 	after := s.Stats()
 	if after.Updates-before.Updates != 5 || after.Commits-before.Commits != 5 || after.Queued != 0 {
@@ -90,9 +90,9 @@ func stats(t *testing.T, env rt.Env, s kv.Store) {
 	}
 }
 
-func closed(t *testing.T, h Harness) {
+func testClose(t *testing.T, h Harness) {
 	h.Do(t, func(env rt.Env, s kv.Store) {
-		update(t, env, s, func(w kv.Writer) { w.Put([]byte("k"), []byte("v")) })
+		mustUpdate(t, env, s, func(w kv.Writer) { w.Put([]byte("k"), []byte("v")) })
 		for range 2 {
 			if err := s.Close(); err != nil {
 				t.Errorf("close: %v", err)
@@ -108,11 +108,11 @@ func closed(t *testing.T, h Harness) {
 		}
 	})
 	h.Do(t, func(env rt.Env, s kv.Store) {
-		view(t, s, func(r kv.Reader) { want(t, "reopened", dump(r, nil, nil), "k=v") })
+		mustView(t, s, func(r kv.Reader) { checkEqual(t, "reopened", dumpAscending(r, nil, nil), "k=v") })
 	})
 }
 
-func closeDrains(t *testing.T, h Harness) {
+func testCloseDrainsQueue(t *testing.T, h Harness) {
 	var acked [20]bool
 	h.Do(t, func(env rt.Env, s kv.Store) {
 		g, lock := rt.NewGroup(env, env.Background()), env.NewLock()
@@ -138,7 +138,7 @@ func closeDrains(t *testing.T, h Harness) {
 		g.Wait()
 	})
 	h.Do(t, func(env rt.Env, s kv.Store) {
-		view(t, s, func(r kv.Reader) {
+		mustView(t, s, func(r kv.Reader) {
 			for i, ok := range acked {
 				if got := r.Get([]byte{byte(i)}) != nil; got != ok {
 					t.Errorf("update %d: answered %v, stored %v", i, ok, got)
@@ -148,9 +148,9 @@ func closeDrains(t *testing.T, h Harness) {
 	})
 }
 
-// crashes runs numbered updates and cuts the power. The store must then have a prefix of them that includes
-// all answered ones.
-func crashes(t *testing.T, open func(T) Harness) {
+// testCrashRecovery runs numbered updates and simulates a power failure. The recovered store must contain a
+// prefix of the updates that includes every acknowledged update.
+func testCrashRecovery(t *testing.T, open func(T) Harness) {
 	if _, ok := open(t).(Crasher); !ok {
 		return
 	}
@@ -160,15 +160,15 @@ func crashes(t *testing.T, open func(T) Harness) {
 		for range rapid.IntRange(1, 4).Draw(t, "crashes") {
 			tasks := rapid.IntRange(1, 8).Draw(t, "tasks")
 			after := time.Duration(rapid.IntRange(1, 20_000).Draw(t, "microseconds")) * time.Microsecond
-			numbered(t, h, tasks, after, &acked)
+			writeUntilCrash(t, h, tasks, after, &acked)
 			h.Do(t, func(_ rt.Env, s kv.Store) {
-				view(t, s, func(r kv.Reader) { acked = checkPrefix(t, r, acked) })
+				mustView(t, s, func(r kv.Reader) { acked = checkPrefix(t, r, acked) })
 			})
 		}
 	})
 }
 
-func numbered(t T, h Crasher, tasks int, after time.Duration, acked *int) {
+func writeUntilCrash(t T, h Crasher, tasks int, after time.Duration, acked *int) {
 	h.Crash(t, func(env rt.Env, s kv.Store, crash func()) {
 		g := rt.NewGroup(env, env.Background())
 		for range tasks {
@@ -176,7 +176,7 @@ func numbered(t T, h Crasher, tasks int, after time.Duration, acked *int) {
 				for {
 					var n int
 					err := s.Update(ctx, func(w kv.Writer) error {
-						n = number(w.Get([]byte("n"))) + 1
+						n = parseNumber(w.Get([]byte("n"))) + 1
 						w.Put([]byte("n"), fmt.Appendf(nil, "%d", n))
 						w.Put(fmt.Appendf(nil, "u%06d", n), nil)
 						return nil
@@ -188,10 +188,10 @@ func numbered(t T, h Crasher, tasks int, after time.Duration, acked *int) {
 				}
 			})
 		}
-		// Everything that a view shows is durable, answered or not.
+		// Any update visible to a view must be durable, even before it is acknowledged.
 		g.Go("read", func(ctx context.Context) error {
 			for {
-				view(t, s, func(r kv.Reader) { *acked = max(*acked, number(r.Get([]byte("n")))) })
+				mustView(t, s, func(r kv.Reader) { *acked = max(*acked, parseNumber(r.Get([]byte("n")))) })
 				env.Sleep(ctx, 20*time.Microsecond)
 			}
 		})
@@ -202,7 +202,7 @@ func numbered(t T, h Crasher, tasks int, after time.Duration, acked *int) {
 }
 
 func checkPrefix(t T, r kv.Reader, acked int) int {
-	n := number(r.Get([]byte("n")))
+	n := parseNumber(r.Get([]byte("n")))
 	if n < acked {
 		t.Errorf("update %d was answered, after the crash there are %d", acked, n)
 	}

@@ -15,10 +15,10 @@ import (
 	"granary/core/rt"
 )
 
-// twin is a naive store: a map that is sorted for every scan.
-type twin map[string]string
+// referenceStore is a naive model of a store: a map that is sorted for every scan.
+type referenceStore map[string]string
 
-func (m twin) keys(start, end []byte) []string {
+func (m referenceStore) keysInRange(start, end []byte) []string {
 	var keys []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		if k >= string(start) && (end == nil || k < string(end)) {
@@ -28,7 +28,7 @@ func (m twin) keys(start, end []byte) []string {
 	return keys
 }
 
-// op is one call inside a transaction.
+// op is one read or write inside a transaction.
 type op struct {
 	kind       string // put, delete, get, up, down
 	key, value []byte
@@ -42,11 +42,12 @@ type step struct {
 	ops  []op
 }
 
-// model runs random scripts against the store and its twin.
-func model(t *testing.T, open func(T) Harness) {
+// testAgainstReference runs random scripts against both the store and a referenceStore and compares the
+// results.
+func testAgainstReference(t *testing.T, open func(T) Harness) {
 	rapid.Check(t, func(t *rapid.T) {
 		steps := rapid.SliceOfN(rapid.Custom(drawStep), 1, 25).Draw(t, "steps")
-		h, m := open(t), twin{}
+		h, m := open(t), referenceStore{}
 		for len(steps) > 0 {
 			var diff string
 			h.Do(t, func(env rt.Env, s kv.Store) {
@@ -56,7 +57,7 @@ func model(t *testing.T, open func(T) Harness) {
 					if st.kind == "reopen" {
 						return
 					}
-					diff = m.run(env, s, st)
+					diff = m.runStep(env, s, st)
 				}
 			})
 			if diff != "" {
@@ -92,12 +93,12 @@ func drawOp(t *rapid.T) op {
 	return o
 }
 
-// run executes a step on both and returns the first difference.
-func (m twin) run(env rt.Env, s kv.Store, st step) (diff string) {
+// runStep executes a step on the store and on the reference, and describes the first difference.
+func (m referenceStore) runStep(env rt.Env, s kv.Store, st step) (diff string) {
 	work := maps.Clone(m)
 	f := func(r kv.Reader, w kv.Writer) {
 		for _, o := range st.ops {
-			if d := work.op(r, w, o); d != "" && diff == "" {
+			if d := work.runOp(r, w, o); d != "" && diff == "" {
 				diff = fmt.Sprintf("%s in %s: %s", o.kind, st.kind, d)
 			}
 		}
@@ -129,8 +130,8 @@ func (m twin) run(env rt.Env, s kv.Store, st step) (diff string) {
 	return diff
 }
 
-// op executes one call on both. In a view w is nil, and op skips writes.
-func (m twin) op(r kv.Reader, w kv.Writer, o op) string {
+// runOp executes one operation on the store and on the reference. In a view, w is nil and writes are skipped.
+func (m referenceStore) runOp(r kv.Reader, w kv.Writer, o op) string {
 	switch {
 	case o.kind == "put" && w != nil:
 		w.Put(o.key, o.value)
@@ -144,13 +145,13 @@ func (m twin) op(r kv.Reader, w kv.Writer, o op) string {
 			return fmt.Sprintf("%x is %x (nil %v), want %x (found %v)", o.key, got, got == nil, want, found)
 		}
 	case o.kind == "up", o.kind == "down":
-		return m.scan(r, o)
+		return m.compareScan(r, o)
 	}
 	return ""
 }
 
-func (m twin) scan(r kv.Reader, o op) string {
-	keys := m.keys(o.key, o.end)
+func (m referenceStore) compareScan(r kv.Reader, o op) string {
+	keys := m.keysInRange(o.key, o.end)
 	var got, want strings.Builder
 	visit := func(k, v []byte) bool {
 		o.limit--

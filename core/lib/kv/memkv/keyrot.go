@@ -9,32 +9,31 @@ import (
 	"granary/core/lib/kv/keysum"
 )
 
-// FlipKeyBitFrom flips one bit in the key of a record that draw chooses among those with keys >= from. It
-// reports false if there is none.
+// FlipKeyBitFrom flips one bit in the key of a random record among those with keys >= from, using draw as the
+// source of randomness. It reports false if there is no such record.
 //
-// As in a page on disk, the record stays in its place and misdirects searches. A transaction that meets it
-// fails the store with keysum.ErrDamaged, and the next Open corrects it.
+// As in a corrupted disk page, the record keeps its position and misdirects searches. A transaction that
+// encounters it fails the store with keysum.ErrDamaged, and the next Open corrects it.
 func (m *Image) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
-	p := m.pick(from, draw)
+	p := m.pickRecord(from, draw)
 	if p == nil {
 		return false
 	}
 	if m.flippedKeys == nil {
-		m.flippedKeys = map[*pair][]byte{}
+		m.flippedKeys = map[*record][]byte{}
 	}
 	m.flippedKeys[p] = flipBit(p.key, draw)
 	return true
 }
 
-// flippedCursor implements keysum.Cursor over a tree in which some keys read differently than they were
-// written.
+// flippedCursor implements keysum.Cursor over a tree in which some keys have a flipped bit.
 type flippedCursor struct {
 	tree    *tree
-	flipped map[*pair][]byte
-	at      int
+	flipped map[*record][]byte
+	index   int
 }
 
-func (c *flippedCursor) keyOf(p *pair) []byte {
+func (c *flippedCursor) keyOf(p *record) []byte {
 	if key, ok := c.flipped[p]; ok {
 		return key
 	}
@@ -42,7 +41,7 @@ func (c *flippedCursor) keyOf(p *pair) []byte {
 }
 
 func (c *flippedCursor) moveTo(index int) (key, stored []byte) {
-	c.at = index
+	c.index = index
 	p, ok := c.tree.GetAt(index)
 	if !ok {
 		return nil, nil
@@ -50,7 +49,8 @@ func (c *flippedCursor) moveTo(index int) (key, stored []byte) {
 	return c.keyOf(p), keysum.Seal(p.key, p.value)
 }
 
-// Seek implements keysum.Cursor by a binary search, which a flipped key misleads as it does on disk.
+// Seek implements keysum.Cursor with a binary search, which a corrupted key misdirects just as it would on
+// disk.
 func (c *flippedCursor) Seek(key []byte) (k, stored []byte) {
 	return c.moveTo(sort.Search(c.tree.Len(), func(i int) bool {
 		p, _ := c.tree.GetAt(i)
@@ -59,24 +59,24 @@ func (c *flippedCursor) Seek(key []byte) (k, stored []byte) {
 }
 
 // Next implements keysum.Cursor.
-func (c *flippedCursor) Next() (key, stored []byte) { return c.moveTo(c.at + 1) }
+func (c *flippedCursor) Next() (key, stored []byte) { return c.moveTo(c.index + 1) }
 
 // Prev implements keysum.Cursor.
-func (c *flippedCursor) Prev() (key, stored []byte) { return c.moveTo(c.at - 1) }
+func (c *flippedCursor) Prev() (key, stored []byte) { return c.moveTo(c.index - 1) }
 
 // Last implements keysum.Cursor.
 func (c *flippedCursor) Last() (key, stored []byte) { return c.moveTo(c.tree.Len() - 1) }
 
-// verifyingReader implements kv.Reader as the engine of production does, by package keysum. It is slow, so
-// only stores with flipped keys use it. It ends the transaction's function with a panic when it meets damage.
+// verifyingReader implements kv.Reader through package keysum, like the production engine. It is slow, so it
+// is used only for stores with flipped keys. On corruption it aborts the transaction with a panic.
 type verifyingReader struct {
 	*reader
-	flipped map[*pair][]byte
+	flipped map[*record][]byte
 	damage  error
 }
 
 func (r *verifyingReader) newCursor() keysum.Cursor {
-	r.check()
+	r.checkOpen()
 	return &flippedCursor{tree: r.tree, flipped: r.flipped}
 }
 
@@ -104,12 +104,13 @@ func (r *verifyingReader) Descend(start, end []byte, f func(key, value []byte) b
 	r.abortOn(keysum.Descend(r.newCursor(), start, end, f))
 }
 
-// viewVerified runs f on a verifyingReader, and returns the damage that it met, or else f's error.
-func viewVerified(base *reader, flipped map[*pair][]byte, f func(kv.Reader) error) (err error) {
+// viewVerified runs f on a verifyingReader. It returns the corruption error if the reader found any, and
+// otherwise f's error.
+func viewVerified(base *reader, flipped map[*record][]byte, f func(kv.Reader) error) (err error) {
 	r := &verifyingReader{reader: base, flipped: flipped}
 	defer func() {
 		if r.damage != nil {
-			_ = recover() // nil if the committer has recovered already
+			_ = recover() // nil if the committer has already recovered the panic
 			err = fmt.Errorf("%w: %w", kv.ErrFailed, r.damage)
 		}
 	}()

@@ -1,15 +1,16 @@
-// Package memkv is the kv engine in memory. It is the store of every simulated node, and can crash like a
-// real one.
+// Package memkv is an in-memory kv engine that can simulate crashes. It is the metadata store of every
+// simulated node.
 //
-// An Image is the content of the simulated disk. It outlives the node: Open makes a store of it, and a killed
-// node simply leaves it. The next Open finds the last durable commit. It may also find the commit that was in
-// flight, which is legal since no caller got an answer. Commits take virtual time, and a sync can fail.
+// An Image holds the contents of the simulated disk and outlives the node: Open creates a store on it, and a
+// killed node simply abandons it. The next Open recovers the last durable commit, and possibly the commit
+// that was in flight, which is legal because that commit was never acknowledged. Commits take virtual time,
+// and a sync can fail.
 //
-// The trees are copy-on-write. So a snapshot costs nothing, and a commit only its changes.
+// The trees are copy-on-write, so a snapshot is free and the cost of a commit is proportional to its changes.
 //
-// Under the simulator, a transaction that waits or opens another one panics with rt.Broken, since the engine
-// of production would deadlock. For some transactions the engine overwrites the returned slices when they
-// end. Code that keeps one then reads garbage, as from a reused page.
+// In the simulator, a transaction that blocks or opens another transaction panics with rt.Broken, because the
+// production engine would deadlock. After some transactions the engine overwrites the slices that it
+// returned, so code that retains a slice reads garbage, as it would from a reused page.
 package memkv
 
 import (
@@ -28,71 +29,72 @@ import (
 	"granary/core/rt"
 )
 
-// pair is a key with its value. Neither is ever changed.
-type pair struct{ key, value []byte }
+// record is an immutable key-value pair.
+type record struct{ key, value []byte }
 
-// tree holds pointers, so that a commit copies little.
-type tree = btree.BTreeG[*pair]
+// tree stores pointers to records, which keeps copy-on-write cheap.
+type tree = btree.BTreeG[*record]
 
 func newTree() *tree {
-	return btree.NewBTreeGOptions(func(a, b *pair) bool { return bytes.Compare(a.key, b.key) < 0 },
+	return btree.NewBTreeGOptions(func(a, b *record) bool { return bytes.Compare(a.key, b.key) < 0 },
 		btree.Options{NoLocks: true, Degree: 16})
 }
 
-// state is the content of a store after a commit. It is never changed, only replaced.
-type state struct {
+// snapshot is the immutable content of a store after a commit.
+type snapshot struct {
 	tree  *tree
 	bytes int64
 }
 
-// Image is the durable state of one store. Not safe for concurrent use, except by the store that has it open.
+// Image is the durable state of one store. It is not safe for concurrent use, except through the store that
+// has it open.
 type Image struct {
-	durable  state
-	inFlight state // of the commit in progress; its tree is nil if there is none
+	durable  snapshot
+	inFlight snapshot // result of the commit in progress, if its tree is non-nil
 	owner    *Store
-	// flippedKeys has the keys that records show instead of their own; see FlipKeyBitFrom.
-	flippedKeys map[*pair][]byte
+	// flippedKeys maps records to their corrupted keys; see FlipKeyBitFrom.
+	flippedKeys map[*record][]byte
 }
 
 // NewImage returns an empty image.
-func NewImage() *Image { return &Image{durable: state{tree: newTree()}} }
+func NewImage() *Image { return &Image{durable: snapshot{tree: newTree()}} }
 
 // Copy returns an independent image of the durable state, like a backup taken now.
 // Cost: O(1).
 func (m *Image) Copy() *Image {
-	return &Image{durable: state{tree: m.durable.tree.Copy(), bytes: m.durable.bytes}}
+	return &Image{durable: snapshot{tree: m.durable.tree.Copy(), bytes: m.durable.bytes}}
 }
 
-// Reader reads the current durable state, for checkers that inspect a store from outside. It does not see
-// later commits.
+// Reader returns a reader of the current durable state, for checkers that inspect a store from outside its
+// node. It does not see later commits.
 func (m *Image) Reader() kv.Reader { return &reader{tree: m.durable.tree} }
 
-// FlipBit flips one bit in the value of a record that draw chooses, like bit rot. The store that has the
-// image open sees the change. It reports false if there is no such record.
+// FlipBit simulates bit rot by flipping one bit in the value of a random record, using draw as the source of
+// randomness. An open store sees the change. It reports false if there is no record or its value is empty.
 func (m *Image) FlipBit(draw func() uint64) bool {
 	return m.FlipBitFrom(nil, draw)
 }
 
-// FlipBitFrom is FlipBit among the records with keys >= from.
+// FlipBitFrom is like FlipBit, but chooses among the records with keys >= from.
 func (m *Image) FlipBitFrom(from []byte, draw func() uint64) bool {
-	p := m.pick(from, draw)
+	p := m.pickRecord(from, draw)
 	if p == nil || len(p.value) == 0 {
 		return false
 	}
-	flipped := &pair{key: p.key, value: flipBit(p.value, draw)}
+	flipped := &record{key: p.key, value: flipBit(p.value, draw)}
 	m.durable.tree.Set(flipped)
 	if next := m.inFlight.tree; next != nil {
-		if q, ok := next.Get(p); ok && q == p { // the commit in progress does not change the record
+		if q, ok := next.Get(p); ok && q == p { // not modified by the commit in progress
 			next.Set(flipped)
 		}
 	}
 	return true
 }
 
-// pick returns the record that draw chooses among those with keys >= from; nil if there is none.
-func (m *Image) pick(from []byte, draw func() uint64) *pair {
+// pickRecord returns a random record with a key >= from, or nil if there is none.
+func (m *Image) pickRecord(from []byte, draw func() uint64) *record {
 	n, below := m.durable.tree.Len(), 0
-	m.durable.tree.Scan(func(p *pair) bool {
+	m.durable.tree.Scan(func(p *record) bool {
 		if bytes.Compare(p.key, from) < 0 {
 			below++
 			return true
@@ -106,7 +108,7 @@ func (m *Image) pick(from []byte, draw func() uint64) *pair {
 	return p
 }
 
-// flipBit returns a copy of b in which the bit that draw chooses is flipped.
+// flipBit returns a copy of b with one random bit flipped.
 func flipBit(b []byte, draw func() uint64) []byte {
 	b = bytes.Clone(b)
 	bit := draw() % uint64(8*len(b))
@@ -114,50 +116,50 @@ func flipBit(b []byte, draw func() uint64) []byte {
 	return b
 }
 
-// Options configure a store. The zero value commits at once and never fails.
+// Options configures a store. With the zero value, commits take no time and never fail.
 type Options struct {
-	// Latency returns the duration of a commit by its number of writes, and of bytes in keys and values. nil:
-	// none.
+	// Latency returns the duration of a commit, given its number of writes and their size in bytes. If nil,
+	// commits take no time.
 	Latency func(writes int, bytes int64) time.Duration
-	// Sync is called at the end of every commit. An error fails the store, as a failed fsync does. The next
-	// Open may or may not find that commit. nil: no sync fails.
+	// Sync, if not nil, is called at the end of every commit. An error fails the store, like a failed fsync;
+	// the next Open may or may not recover that commit.
 	Sync func() error
-	// Failed, if not nil, is called once when the store fails; the node must then stop.
-	Failed func(error)
+	// OnFailure, if not nil, is called once when the store fails; the node must then stop.
+	OnFailure func(error)
 }
 
 // Store implements kv.Store over an Image.
 type Store struct {
-	env     rt.Env
-	image   *Image
-	opts    Options
-	commits *group.Committer
+	env       rt.Env
+	image     *Image
+	opts      Options
+	committer *group.Committer
 
-	tx      rt.Locker // held while a transaction's function runs, so that the runtime notices it waiting
-	visible state
-	size    atomic.Int64 // of visible, in bytes
+	tx      rt.Locker // held during a transaction, so that the runtime detects blocking
+	visible snapshot
+	size    atomic.Int64 // size of visible, in bytes
 }
 
-// Open makes a store of the image. A store that had it open before must be closed, or killed with its node;
-// else its commits panic.
+// Open opens a store on the image. Any previous store on the image must have been closed or killed with its
+// node; otherwise its commits panic.
 func Open(env rt.Env, image *Image, opts Options) *Store {
 	if image.inFlight.tree != nil {
 		if survives := env.Buggify("kv: the commit in flight survives the crash", 0.5); survives {
 			image.durable = image.inFlight
 		}
-		image.inFlight = state{}
+		image.inFlight = snapshot{}
 	}
-	image.flippedKeys = nil // as the engine of production corrects them
+	image.flippedKeys = nil // the production engine corrects these on open
 	s := &Store{env: env, image: image, opts: opts, tx: env.NewLock(), visible: image.durable}
 	image.owner = s
 	s.size.Store(s.visible.bytes)
-	s.commits = group.New(env, (*engine)(s), opts.Failed)
+	s.committer = group.New(env, (*engine)(s), opts.OnFailure)
 	return s
 }
 
 // View implements kv.Store.
 func (s *Store) View(f func(kv.Reader) error) error {
-	if err := s.commits.Err(); err != nil {
+	if err := s.committer.Err(); err != nil {
 		return err
 	}
 	return (*engine)(s).View(f)
@@ -165,43 +167,43 @@ func (s *Store) View(f func(kv.Reader) error) error {
 
 // Update implements kv.Store.
 func (s *Store) Update(ctx context.Context, f func(kv.Writer) error) error {
-	return s.commits.Update(ctx, f)
+	return s.committer.Update(ctx, f)
 }
 
 // Stats implements kv.Store.
 func (s *Store) Stats() kv.Stats {
-	stats := s.commits.Stats()
+	stats := s.committer.Stats()
 	stats.SizeBytes = s.size.Load()
 	return stats
 }
 
 // Close implements kv.Store.
 func (s *Store) Close() error {
-	err := s.commits.Close()
+	err := s.committer.Close()
 	s.tx.Lock() // waits for the last View
 	defer s.tx.Unlock()
 	return err
 }
 
-// engine is the Store's interface to its committer.
+// engine is the view of a Store that implements group.Engine.
 type engine Store
 
 // View implements group.Engine.
 func (s *engine) View(f func(kv.Reader) error) error {
-	err := s.view(f)
+	err := s.runView(f)
 	if errors.Is(err, keysum.ErrDamaged) {
 		s.env.Sometimes("kv: a transaction met a damaged key", true)
-		s.commits.Fail(err)
+		s.committer.Fail(err)
 	}
 	return err
 }
 
-func (s *engine) view(f func(kv.Reader) error) error {
+func (s *engine) runView(f func(kv.Reader) error) error {
 	scribble := s.env.Buggify("kv: scribble over what a transaction read", 0.1)
 	s.tx.Lock()
 	defer s.tx.Unlock()
 	r := &reader{tree: s.visible.tree, scribble: scribble}
-	defer r.end()
+	defer r.invalidate()
 	if flipped := s.image.flippedKeys; flipped != nil {
 		return viewVerified(r, flipped, f)
 	}
@@ -213,7 +215,7 @@ func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 	if s.image.owner != (*Store)(s) {
 		rt.Break("kv image opened again while a store still commits to it")
 	}
-	next := s.next(writes)
+	next := s.applyWrites(writes)
 	s.image.inFlight = next
 	if s.opts.Latency != nil {
 		if d := s.opts.Latency(writes.Len(), writes.Bytes()); d > 0 {
@@ -227,7 +229,7 @@ func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 			return err
 		}
 	}
-	s.image.durable, s.image.inFlight = next, state{}
+	s.image.durable, s.image.inFlight = next, snapshot{}
 	s.tx.Lock()
 	defer s.tx.Unlock()
 	s.visible = next
@@ -235,16 +237,16 @@ func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 	return nil
 }
 
-// next returns the visible state with the writes applied to a copy.
-func (s *engine) next(writes *overlay.Overlay) state {
-	next := state{tree: s.visible.tree.Copy(), bytes: s.visible.bytes}
+// applyWrites returns a copy of the visible snapshot with the writes applied.
+func (s *engine) applyWrites(writes *overlay.Overlay) snapshot {
+	next := snapshot{tree: s.visible.tree.Copy(), bytes: s.visible.bytes}
 	writes.Each(func(w overlay.Write) {
-		var old *pair
+		var old *record
 		var found bool
 		if w.Value == nil {
-			old, found = next.tree.Delete(&pair{key: w.Key})
+			old, found = next.tree.Delete(&record{key: w.Key})
 		} else {
-			old, found = next.tree.Set(&pair{key: w.Key, value: w.Value})
+			old, found = next.tree.Set(&record{key: w.Key, value: w.Value})
 			next.bytes += int64(len(w.Key) + len(w.Value))
 		}
 		if found {

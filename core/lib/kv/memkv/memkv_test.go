@@ -118,15 +118,15 @@ func TestCommitInFlight(t *testing.T) {
 	}
 }
 
-// A failed sync fails all waiting calls and all later ones. It is reported once.
-func TestSyncFails(t *testing.T) {
+// A failed sync fails all waiting and all later calls, and is reported once.
+func TestFailedSyncFailsStore(t *testing.T) {
 	p := newPlace(1)
 	broken, told := errors.New("I/O error"), 0
 	env := p.sched.NewEnv(rt.NodeID{1}, "node")
 	syncs := 0
 	s := memkv.Open(env, p.image, memkv.Options{
-		Latency: slow,
-		Failed:  func(error) { told++ },
+		Latency:   slow,
+		OnFailure: func(error) { told++ },
 		Sync: func() error {
 			if syncs++; syncs >= 2 {
 				return broken
@@ -174,7 +174,7 @@ func TestSyncFails(t *testing.T) {
 }
 
 // A transaction that would deadlock in production stops the run.
-func TestForbidden(t *testing.T) {
+func TestDeadlockingTransactionPanics(t *testing.T) {
 	tests := map[string]func(env *sched.Env, s *memkv.Store){
 		"view in update": func(env *sched.Env, s *memkv.Store) {
 			s.Update(env.Background(), func(kv.Writer) error {
@@ -222,8 +222,8 @@ func TestForbidden(t *testing.T) {
 	}
 }
 
-// In some runs, a slice that is kept after its transaction has garbage.
-func TestScribble(t *testing.T) {
+// In some runs, a slice that is retained after its transaction contains garbage.
+func TestRetainedSlicesAreOverwritten(t *testing.T) {
 	garbage := 0
 	for seed := range uint64(40) {
 		p := newPlace(seed)

@@ -8,38 +8,41 @@ import (
 	"granary/core/lib/kv"
 )
 
-// Write is one change. A nil Value deletes Key; an empty one is a present, empty value.
+// Write is a put or a deletion of one key. A nil Value deletes Key; an empty non-nil Value stores an empty
+// value.
 type Write struct{ Key, Value []byte }
 
-// writeBytes is the constant that each write adds to Bytes, besides its key and value.
-const writeBytes = 32
+// writeOverheadBytes is the fixed size that Layer.Bytes counts for each write, in addition to its key and
+// value.
+const writeOverheadBytes = 32
 
-func size(w Write) int64 { return int64(len(w.Key) + len(w.Value) + writeBytes) }
+func writeSize(w Write) int64 { return int64(len(w.Key) + len(w.Value) + writeOverheadBytes) }
 
-// Layer is a set of writes with one for each key, in the order of the keys. Zero is not usable. A Layer that
-// nobody changes may be read concurrently, and copied by one task meanwhile.
+// Layer is an ordered set of writes with at most one write per key. The zero value is not usable. While a
+// Layer is not being modified, it may be read concurrently and copied by one task at a time.
 type Layer struct {
 	tree  *btree.BTreeG[Write]
 	bytes int64
 }
 
-// NewLayer returns a layer without writes.
+// NewLayer returns an empty layer.
 func NewLayer() *Layer {
 	less := func(a, b Write) bool { return bytes.Compare(a.Key, b.Key) < 0 }
 	return &Layer{tree: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: 16})}
 }
 
 // Copy returns an independent layer with the same writes.
-// Cost: O(1). Each of both then copies what it changes.
+//
+// Cost: O(1); the two layers share their tree copy-on-write.
 func (l *Layer) Copy() *Layer { return &Layer{tree: l.tree.Copy(), bytes: l.bytes} }
 
-// Len is the number of keys written.
+// Len returns the number of keys written.
 func (l *Layer) Len() int { return l.tree.Len() }
 
-// Bytes is the size of the writes, with a constant for each.
+// Bytes returns the total size of the keys and values, plus a fixed overhead per write.
 func (l *Layer) Bytes() int64 { return l.bytes }
 
-// Each calls f for every write in the order of the keys. f may keep the slices but not change them.
+// Each calls f for every write in key order. f may retain the slices but must not modify them.
 func (l *Layer) Each(f func(Write)) {
 	l.tree.Scan(func(w Write) bool {
 		f(w)
@@ -47,33 +50,33 @@ func (l *Layer) Each(f func(Write)) {
 	})
 }
 
-// Set adds a write, and returns the one that it replaces. The layer keeps its slices.
+// Set adds a write and returns the previous write to the same key, if any. The layer retains w's slices.
 func (l *Layer) Set(w Write) (prev Write, found bool) {
 	prev, found = l.tree.Set(w)
-	l.bytes += size(w)
+	l.bytes += writeSize(w)
 	if found {
-		l.bytes -= size(prev)
+		l.bytes -= writeSize(prev)
 	}
 	return prev, found
 }
 
-func (l *Layer) remove(key []byte) {
+func (l *Layer) removeWrite(key []byte) {
 	if w, found := l.tree.Delete(Write{Key: key}); found {
-		l.bytes -= size(w)
+		l.bytes -= writeSize(w)
 	}
 }
 
-// Over returns a reader of base with the writes of the layer.
-func (l *Layer) Over(base kv.Reader) kv.Reader { return merged{l, base} }
+// Over returns a reader that shows base with the layer's writes applied.
+func (l *Layer) Over(base kv.Reader) kv.Reader { return mergedReader{l, base} }
 
-// merged implements kv.Reader.
-type merged struct {
+// mergedReader is a kv.Reader that shows a layer's writes on top of a base.
+type mergedReader struct {
 	layer *Layer
 	base  kv.Reader
 }
 
 // Get implements kv.Reader.
-func (r merged) Get(key []byte) []byte {
+func (r mergedReader) Get(key []byte) []byte {
 	if w, found := r.layer.tree.Get(Write{Key: key}); found {
 		return w.Value
 	}

@@ -1,5 +1,5 @@
-// Package overlay holds the writes of an uncommitted transaction on top of the committed state. It is a
-// kv.Writer that reads its own writes, and can undo those of one update.
+// Package overlay buffers the writes of an uncommitted transaction on top of the committed state. An Overlay
+// is a kv.Writer that reads its own writes and can roll back a single update.
 package overlay
 
 import (
@@ -9,25 +9,26 @@ import (
 	"granary/core/lib/kv"
 )
 
-// Overlay implements kv.Writer over a kv.Reader. Zero is not usable. Not safe for concurrent use.
+// Overlay implements kv.Writer on top of a kv.Reader. The zero value is not usable. It is not safe for
+// concurrent use.
 type Overlay struct {
 	*Layer
-	base  kv.Reader
-	undo  []undo
-	scans int // running Ascend and Descend calls, in which writing is forbidden
+	base    kv.Reader
+	undoLog []undoRecord
+	scans   int // Ascend and Descend calls in progress; writes are forbidden if > 0
 }
 
-// undo restores one key of the layer.
-type undo struct {
+// undoRecord holds the previous state of one key in the layer, for Rollback.
+type undoRecord struct {
 	key   []byte
 	prev  Write
 	found bool
 }
 
-// New returns an overlay without writes. Reset gives it a base.
+// New returns an empty overlay. Call Reset to set its base before use.
 func New() *Overlay { return &Overlay{Layer: NewLayer()} }
 
-// Reset drops all writes and continues over base. Slices from Each stay valid and unchanged.
+// Reset discards all writes and sets a new base. Slices obtained from Each remain valid and unchanged.
 func (o *Overlay) Reset(base kv.Reader) {
 	o.base, o.bytes = base, 0
 	o.tree.Clear()
@@ -36,15 +37,15 @@ func (o *Overlay) Reset(base kv.Reader) {
 
 // Begin starts an update. Rollback undoes the writes since Begin.
 func (o *Overlay) Begin() {
-	clear(o.undo)
-	o.undo, o.scans = o.undo[:0], 0
+	clear(o.undoLog)
+	o.undoLog, o.scans = o.undoLog[:0], 0
 }
 
 // Rollback undoes all writes since Begin.
 func (o *Overlay) Rollback() {
-	for i := len(o.undo) - 1; i >= 0; i-- {
-		u := o.undo[i]
-		o.remove(u.key)
+	for i := len(o.undoLog) - 1; i >= 0; i-- {
+		u := o.undoLog[i]
+		o.removeWrite(u.key)
 		if u.found {
 			o.Set(u.prev)
 		}
@@ -61,38 +62,38 @@ func (o *Overlay) Put(key, value []byte) {
 	buf := make([]byte, len(key)+len(value))
 	n := copy(buf, key)
 	copy(buf[n:], value)
-	o.write(Write{Key: buf[:n:n], Value: buf[n:]})
+	o.recordWrite(Write{Key: buf[:n:n], Value: buf[n:]})
 }
 
 // Delete implements kv.Writer.
 func (o *Overlay) Delete(key []byte) {
 	if len(key) == 0 || len(key) > kv.KeyMax {
-		return // cannot be there
+		return // no such key can exist
 	}
-	o.write(Write{Key: bytes.Clone(key)})
+	o.recordWrite(Write{Key: bytes.Clone(key)})
 }
 
-func (o *Overlay) write(w Write) {
+func (o *Overlay) recordWrite(w Write) {
 	if o.scans > 0 {
 		panic("kv write inside a scan of the same transaction")
 	}
 	prev, found := o.Set(w)
-	o.undo = append(o.undo, undo{key: w.Key, prev: prev, found: found})
+	o.undoLog = append(o.undoLog, undoRecord{key: w.Key, prev: prev, found: found})
 }
 
 // Get implements kv.Reader.
-func (o *Overlay) Get(key []byte) []byte { return merged{o.Layer, o.base}.Get(key) }
+func (o *Overlay) Get(key []byte) []byte { return mergedReader{o.Layer, o.base}.Get(key) }
 
 // Ascend implements kv.Reader.
 func (o *Overlay) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	o.scans++
 	defer func() { o.scans-- }()
-	merged{o.Layer, o.base}.Ascend(start, end, f)
+	mergedReader{o.Layer, o.base}.Ascend(start, end, f)
 }
 
 // Descend implements kv.Reader.
 func (o *Overlay) Descend(start, end []byte, f func(key, value []byte) bool) {
 	o.scans++
 	defer func() { o.scans-- }()
-	merged{o.Layer, o.base}.Descend(start, end, f)
+	mergedReader{o.Layer, o.base}.Descend(start, end, f)
 }

@@ -53,7 +53,7 @@ func dump(scan func(start, end []byte, f func(k, v []byte) bool), start, end []b
 
 // After any writes and rollbacks, the overlay reads like its base with the writes applied. Each lists exactly
 // the changes between the two.
-func TestReadsLikeApplied(t *testing.T) {
+func TestOverlayMatchesAppliedWrites(t *testing.T) {
 	key := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 1, 0xff}), 1, 3)
 	rapid.Check(t, func(t *rapid.T) {
 		base := sorted{}
@@ -93,7 +93,7 @@ func TestReadsLikeApplied(t *testing.T) {
 		}
 		applied, size := maps.Clone(base), int64(0)
 		o.Each(func(w Write) {
-			size += int64(len(w.Key)+len(w.Value)) + writeBytes
+			size += int64(len(w.Key)+len(w.Value)) + writeOverheadBytes
 			if w.Value == nil {
 				delete(applied, string(w.Key))
 			} else {
@@ -113,7 +113,7 @@ func same(t *rapid.T, what, got, want string) {
 	}
 }
 
-func TestResetForgets(t *testing.T) {
+func TestResetDropsWrites(t *testing.T) {
 	o := New()
 	o.Reset(sorted{"a": "1"})
 	o.Put([]byte("b"), nil)

@@ -11,15 +11,15 @@ import (
 	"granary/core/rt"
 )
 
-// source gives n bytes of the pattern, counts what was taken, and may end badly.
-type source struct {
+// bodySource is a body reader that records how much was read and can end with an error.
+type bodySource struct {
 	data   []byte
 	at     atomic.Int64
-	err    error // instead of io.EOF
+	err    error // returned instead of io.EOF
 	closed *rt.Future[bool]
 }
 
-func (s *source) Read(p []byte) (int, error) {
+func (s *bodySource) Read(p []byte) (int, error) {
 	at := s.at.Load()
 	if int(at) == len(s.data) {
 		if s.err != nil {
@@ -32,31 +32,31 @@ func (s *source) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (s *source) Close() error {
+func (s *bodySource) Close() error {
 	if s.closed != nil {
 		s.closed.Set(true, nil)
 	}
 	return nil
 }
 
-// mirror answers with the body it got.
-func mirror(_ context.Context, _ rt.NodeID, req *text, r io.Reader) (*text, rpc.Body, error) {
+// echoBody is a handler that responds with the request's message and body.
+func echoBody(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 	all, err := io.ReadAll(r)
 	return req, rpc.Bytes(all), err
 }
 
-func bodyLarge(e *env) {
-	p := e.pair(func(p *pair) { rpc.HandleBody(p.b, methodBulk, mirror) }, nil)
+func testLargeBodies(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) { rpc.HandleBody(p.b, methodBulk, echoBody) }, nil)
 	var fs []func()
 	for i, size := range []int{0, 1, 65_527, 65_528, 1 << 20, 5_000_001} {
 		for _, stream := range []bool{false, true} {
 			fs = append(fs, func() {
-				data := pattern(i, size)
+				data := testData(i, size)
 				b := rpc.Bytes(data)
 				if stream {
-					b = rpc.Stream(&source{data: data})
+					b = rpc.Stream(&bodySource{data: data})
 				}
-				req := &text{N: i, Data: pattern(i, 100_000)}
+				req := &testMessage{N: i, Data: testData(i, 100_000)}
 				resp, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, req, b)
 				if err != nil {
 					e.Errorf("body of %d bytes: %v", size, err)
@@ -70,34 +70,34 @@ func bodyLarge(e *env) {
 			})
 		}
 	}
-	e.together(fs...)
-	e.close(p)
+	e.runConcurrently(fs...)
+	e.closePair(p)
 }
 
-func bodySlow(e *env) {
+func testSlowReader(e *testEnv) {
 	const size = 8 << 20
-	src := &source{data: pattern(1, size)}
-	p := e.pair(func(p *pair) {
+	src := &bodySource{data: testData(1, size)}
+	p := e.newPair(func(p *endpointPair) {
 		rpc.Handle(p.b, methodEcho, echo)
 		rpc.HandleBody(p.b, methodBulk,
-			func(_ context.Context, _ rt.NodeID, req *text, _ io.Reader) (*text, rpc.Body, error) {
+			func(_ context.Context, _ rt.NodeID, req *testMessage, _ io.Reader) (*testMessage, rpc.Body, error) {
 				if req.N == 0 {
 					return req, rpc.Body{}, nil
 				}
 				return req, rpc.Stream(src), nil
 			})
 	}, func(c *rpc.Config) { c.BulkConnsMax = 1 })
-	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{N: 1}, rpc.Body{})
+	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
 		return
 	}
 	window := int64(rpc.DefaultConfig().BulkWindowBytes)
 	for i := range 30 {
-		if _, err := methodBulk.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+		if _, err := methodBulk.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 			e.Errorf("another call on the same connection: %v", err)
 		}
-		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 			e.Errorf("another call: %v", err)
 		}
 		if n := src.at.Load(); n > window {
@@ -109,20 +109,20 @@ func bodySlow(e *env) {
 		e.Errorf("%d bytes came, %v", len(got), err)
 	}
 	r.Close()
-	e.close(p)
+	e.closePair(p)
 }
 
-func bodyAnsweredEarly(e *env) {
-	p := e.pair(func(p *pair) {
+func testEarlyResponse(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) {
 		rpc.HandleBody(p.b, methodBulk,
-			func(_ context.Context, _ rt.NodeID, req *text, r io.Reader) (*text, rpc.Body, error) {
+			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 				_, err := io.ReadFull(r, make([]byte, req.N))
 				return req, rpc.Body{}, err
 			})
 	}, nil)
 	for _, n := range []int{0, 1000, 3 << 20} {
-		src := &source{data: pattern(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
-		_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{N: n}, rpc.Stream(src))
+		src := &bodySource{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
+		_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: n}, rpc.Stream(src))
 		if err != nil {
 			e.Errorf("CallBody: %v", err)
 			continue
@@ -135,52 +135,52 @@ func bodyAnsweredEarly(e *env) {
 			e.Errorf("%d bytes were taken for %d, want at most %d", at, n, most)
 		}
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func bodyBroken(e *env) {
+func testBodyReadError(e *testEnv) {
 	broken := errors.New("disk on fire")
 	seen := rt.NewFuture[error](e.rt())
-	p := e.pair(func(p *pair) {
+	p := e.newPair(func(p *endpointPair) {
 		rpc.HandleBody(p.b, methodBulk,
-			func(_ context.Context, _ rt.NodeID, req *text, r io.Reader) (*text, rpc.Body, error) {
+			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 				if req.N == 1 {
 					_, err := io.Copy(io.Discard, r)
 					seen.Set(err, nil)
 					return req, rpc.Body{}, err
 				}
-				return req, rpc.Stream(&source{data: pattern(1, 700_000), err: errKnown}), nil
+				return req, rpc.Stream(&bodySource{data: testData(1, 700_000), err: errRegistered}), nil
 			})
 	}, nil)
-	src := &source{data: pattern(1, 500_000), err: broken}
-	_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{N: 1}, rpc.Stream(src))
+	src := &bodySource{data: testData(1, 500_000), err: broken}
+	_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.Stream(src))
 	if !errors.Is(err, broken) || errors.Is(err, rpc.ErrUnsent) {
 		e.Errorf("Call with a broken body: %v", err)
 	}
 	if err, _ := seen.Get(e.ctx()); err == nil {
 		e.Errorf("the handler took a broken body for whole")
 	}
-	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{N: 2}, rpc.Body{})
+	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 2}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
 		return
 	}
-	if _, err := io.Copy(io.Discard, r); !errors.Is(err, errKnown) {
+	if _, err := io.Copy(io.Discard, r); !errors.Is(err, errRegistered) {
 		e.Errorf("reading a broken answer: %v, want the handler's error", err)
 	}
 	r.Close()
-	e.close(p)
+	e.closePair(p)
 }
 
-func bodyClosed(e *env) {
-	src := &source{data: pattern(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
-	p := e.pair(func(p *pair) {
+func testBodyClosedEarly(e *testEnv) {
+	src := &bodySource{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
+	p := e.newPair(func(p *endpointPair) {
 		rpc.HandleBody(p.b, methodBulk,
-			func(_ context.Context, _ rt.NodeID, req *text, _ io.Reader) (*text, rpc.Body, error) {
+			func(_ context.Context, _ rt.NodeID, req *testMessage, _ io.Reader) (*testMessage, rpc.Body, error) {
 				return req, rpc.Stream(src), nil
 			})
 	}, nil)
-	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{}, rpc.Body{})
+	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
 		return
@@ -196,5 +196,5 @@ func bodyClosed(e *env) {
 	if n := src.at.Load(); n == int64(len(src.data)) {
 		e.Errorf("all was sent although nobody read it")
 	}
-	e.close(p)
+	e.closePair(p)
 }

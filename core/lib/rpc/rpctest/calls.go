@@ -12,51 +12,51 @@ import (
 	"granary/core/rt"
 )
 
-// text is the message of the tests, both ways.
-type text struct {
+// testMessage is the request and response type of all test methods.
+type testMessage struct {
 	N    int    `cbor:"1,keyasint"`
 	Data []byte `cbor:"2,keyasint"`
 }
 
 var (
-	methodEcho    = rpc.NewMethod[text, text]("rpctest.echo", rpc.Meta)
-	methodBulk    = rpc.NewMethod[text, text]("rpctest.bulk", rpc.Bulk)
-	methodMissing = rpc.NewMethod[text, text]("rpctest.missing", rpc.Meta)
-	methodFail    = rpc.NewMethod[text, text]("rpctest.fail", rpc.Meta)
-	methodWait    = rpc.NewMethod[text, text]("rpctest.wait", rpc.Meta)
+	methodEcho    = rpc.NewMethod[testMessage, testMessage]("rpctest.echo", rpc.Meta)
+	methodBulk    = rpc.NewMethod[testMessage, testMessage]("rpctest.bulk", rpc.Bulk)
+	methodMissing = rpc.NewMethod[testMessage, testMessage]("rpctest.missing", rpc.Meta)
+	methodFail    = rpc.NewMethod[testMessage, testMessage]("rpctest.fail", rpc.Meta)
+	methodWait    = rpc.NewMethod[testMessage, testMessage]("rpctest.wait", rpc.Meta)
 )
 
-// errKnown is a registered error, errStranger is not.
+// errRegistered has a wire code; errUnregistered does not.
 var (
-	errKnown    = rpc.RegisterError("rpctest.known", errors.New("a known error"))
-	errStranger = errors.New("an error of nobody")
+	errRegistered   = rpc.RegisterError("rpctest.known", errors.New("a known error"))
+	errUnregistered = errors.New("an error of nobody")
 )
 
-func echo(_ context.Context, _ rt.NodeID, req *text) (*text, error) { return req, nil }
+func echo(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) { return req, nil }
 
-func fail(_ context.Context, _ rt.NodeID, req *text) (*text, error) {
+func failingHandler(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) {
 	switch req.N {
 	case 0:
 		return nil, nil
 	case 1:
-		return nil, fmt.Errorf("row 7: %w", errKnown)
+		return nil, fmt.Errorf("row 7: %w", errRegistered)
 	case 2:
-		return nil, errStranger
+		return nil, errUnregistered
 	case 3:
 		panic("the handler's own fault")
 	}
-	return &text{Data: make([]byte, rpc.MessageMax)}, nil
+	return &testMessage{Data: make([]byte, rpc.MessageMax)}, nil
 }
 
-func callEcho(e *env) {
+func testEcho(e *testEnv) {
 	from := rt.NewFuture[rt.NodeID](e.rt())
-	p := e.pair(func(p *pair) {
-		rpc.Handle(p.b, methodEcho, func(ctx context.Context, id rt.NodeID, req *text) (*text, error) {
+	p := e.newPair(func(p *endpointPair) {
+		rpc.Handle(p.b, methodEcho, func(ctx context.Context, id rt.NodeID, req *testMessage) (*testMessage, error) {
 			from.Set(id, nil)
 			return echo(ctx, id, req)
 		})
 	}, nil)
-	resp, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{N: 5, Data: []byte("granary")})
+	resp, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{N: 5, Data: []byte("granary")})
 	if err != nil || resp.N != 5 || string(resp.Data) != "granary" {
 		e.Errorf("Call = %+v, %v", resp, err)
 	}
@@ -66,11 +66,11 @@ func callEcho(e *env) {
 	if !p.a.Connected(p.idb) || p.b.Connected(p.ida) {
 		e.Errorf("connected: %t and %t, want true and false", p.a.Connected(p.idb), p.b.Connected(p.ida))
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func callMany(e *env) {
-	p := e.pair(func(p *pair) {
+func testConcurrentCalls(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) {
 		for _, ep := range []*rpc.Endpoint{p.a, p.b} {
 			rpc.Handle(ep, methodEcho, echo)
 			rpc.Handle(ep, methodBulk, echo)
@@ -87,24 +87,24 @@ func callMany(e *env) {
 			if i%3 == 0 {
 				m = methodBulk
 			}
-			data := pattern(i, i*i*i%300_000)
+			data := testData(i, i*i*i%300_000)
 			if i == 60 {
-				data = pattern(i, 3<<20)
+				data = testData(i, 3<<20)
 			}
-			resp, err := m.Call(e.ctx(), ep, to, &text{N: i, Data: data})
+			resp, err := m.Call(e.ctx(), ep, to, &testMessage{N: i, Data: data})
 			if err != nil || resp.N != i || !bytes.Equal(resp.Data, data) {
 				e.Errorf("call %d of %d bytes: %v", i, len(data), err)
 			}
 		})
 	}
-	e.together(fs...)
-	e.close(p)
+	e.runConcurrently(fs...)
+	e.closePair(p)
 }
 
-func callErrors(e *env) {
-	p := e.pair(func(p *pair) { rpc.Handle(p.b, methodFail, fail) }, nil)
+func testCallErrors(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) { rpc.Handle(p.b, methodFail, failingHandler) }, nil)
 	call := func(n int) error {
-		_, err := methodFail.Call(e.ctx(), p.a, p.idb, &text{N: n})
+		_, err := methodFail.Call(e.ctx(), p.a, p.idb, &testMessage{N: n})
 		return err
 	}
 	want := func(what string, err error, is ...error) {
@@ -120,17 +120,17 @@ func callErrors(e *env) {
 	if err := call(0); err != nil {
 		e.Errorf("a nil answer: %v", err)
 	}
-	want("registered", call(1), rpc.ErrRemote, errKnown)
-	if err := call(2); errors.Is(err, errStranger) || !errors.Is(err, rpc.ErrRemote) {
+	want("registered", call(1), rpc.ErrRemote, errRegistered)
+	if err := call(2); errors.Is(err, errUnregistered) || !errors.Is(err, rpc.ErrRemote) {
 		e.Errorf("unregistered: %v", err)
 	}
 	want("panic", call(3), rpc.ErrRemote, rpc.ErrInternal)
 	want("answer too large", call(4), rpc.ErrRemote, rpc.ErrTooLarge)
-	_, err := methodMissing.Call(e.ctx(), p.a, p.idb, &text{})
+	_, err := methodMissing.Call(e.ctx(), p.a, p.idb, &testMessage{})
 	want("missing", err, rpc.ErrUnknownMethod, rpc.ErrUnsent)
-	_, err = methodEcho.Call(e.ctx(), p.a, p.idb, &text{Data: make([]byte, rpc.MessageMax)})
+	_, err = methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{Data: make([]byte, rpc.MessageMax)})
 	want("question too large", err, rpc.ErrTooLarge, rpc.ErrUnsent)
-	_, err = methodEcho.Call(e.ctx(), p.a, rt.NodeID{9}, &text{})
+	_, err = methodEcho.Call(e.ctx(), p.a, rt.NodeID{9}, &testMessage{})
 	want("unknown peer", err, rpc.ErrUnknownPeer, rpc.ErrUnsent)
 	p.permit.Store(false)
 	want("refused", call(0), rpc.ErrRefused, rpc.ErrUnsent)
@@ -140,43 +140,43 @@ func callErrors(e *env) {
 	}
 	ctx, cancel := e.rt().WithCancel(e.ctx())
 	cancel()
-	_, err = methodFail.Call(ctx, p.a, p.idb, &text{})
+	_, err = methodFail.Call(ctx, p.a, p.idb, &testMessage{})
 	want("ended context", err, rpc.ErrUnsent, context.Canceled)
-	e.close(p)
-	_, err = methodFail.Call(e.ctx(), p.a, p.idb, &text{})
+	e.closePair(p)
+	_, err = methodFail.Call(e.ctx(), p.a, p.idb, &testMessage{})
 	want("closed endpoint", err, rpc.ErrUnsent, rpc.ErrClosed)
 }
 
-func callSelf(e *env) {
+func testLocalCall(e *testEnv) {
 	for _, encode := range []bool{false, true} {
 		w := e.w.Nodes[0]
 		cfg := rpc.DefaultConfig()
-		cfg.Clock, cfg.EncodeSelf = &clock{}, encode
+		cfg.Clock, cfg.EncodeSelf = &fakeClock{}, encode
 		ep := rpc.New(w.Env, w.Transport, cfg)
-		rpc.Handle(ep, methodFail, fail)
+		rpc.Handle(ep, methodFail, failingHandler)
 		rpc.HandleBody(ep, methodBulk,
-			func(_ context.Context, _ rt.NodeID, req *text, r io.Reader) (*text, rpc.Body, error) {
+			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 				all, err := io.ReadAll(r)
 				return req, rpc.Bytes(all), err
 			})
-		req := &text{N: 3}
+		req := &testMessage{N: 3}
 		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrInternal) {
 			e.Errorf("encode %t: panic: %v", encode, err)
 		}
-		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), &text{N: 1}); !errors.Is(err, errKnown) {
+		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), &testMessage{N: 1}); !errors.Is(err, errRegistered) {
 			e.Errorf("encode %t: error: %v", encode, err)
 		}
 		if _, err := methodMissing.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrUnknownMethod) {
 			e.Errorf("encode %t: missing: %v", encode, err)
 		}
-		resp, r, err := methodBulk.CallBody(e.ctx(), ep, ep.Self(), req, rpc.Bytes(pattern(1, 1000)))
+		resp, r, err := methodBulk.CallBody(e.ctx(), ep, ep.Self(), req, rpc.Bytes(testData(1, 1000)))
 		if err != nil {
 			e.Errorf("encode %t: %v", encode, err)
 			return
 		}
 		got, err := io.ReadAll(r)
 		r.Close()
-		if err != nil || !bytes.Equal(got, pattern(1, 1000)) {
+		if err != nil || !bytes.Equal(got, testData(1, 1000)) {
 			e.Errorf("encode %t: body of %d bytes, %v", encode, len(got), err)
 		}
 		if (resp == req) == encode {
@@ -188,17 +188,17 @@ func callSelf(e *env) {
 	}
 }
 
-func callEnvelope(e *env) {
-	p := e.pair(func(p *pair) { rpc.Handle(p.b, methodEcho, echo) }, nil)
+func testEnvelope(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) { rpc.Handle(p.b, methodEcho, echo) }, nil)
 	p.clocks[0].last.Store(5000)
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("Call: %v", err)
 	}
 	if got := p.clocks[1].Last(); got != 5000 {
 		e.Errorf("the callee's clock is at %d, want 5000", got)
 	}
 	p.clocks[1].last.Store(9000)
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("Call: %v", err)
 	}
 	if got := p.clocks[0].Last(); got != 9000 {
@@ -210,55 +210,57 @@ func callEnvelope(e *env) {
 	if a, b := p.seen[0].Load(), p.seen[1].Load(); a != 8 || b != 7 {
 		e.Errorf("layouts seen: %d and %d, want 8 and 7", a, b)
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func callOverload(e *env) { overload(e, 0, func(c *rpc.Config) { c.RequestsMax = 3 }) }
+func testRequestLimit(e *testEnv) { checkOverload(e, 0, func(c *rpc.Config) { c.RequestsMax = 3 }) }
 
-func callShare(e *env) {
-	overload(e, 2<<20-10_000, func(c *rpc.Config) { c.InboundMaxBytes = 8 << 20 })
+func testPeerMemoryLimit(e *testEnv) {
+	checkOverload(e, 2<<20-10_000, func(c *rpc.Config) { c.InboundMaxBytes = 8 << 20 })
 }
 
-// overload expects that three requests of a size leave no room for a fourth.
-func overload(e *env, size int, limit func(*rpc.Config)) {
+// checkOverload verifies that with three requests of the given size in progress, a fourth is rejected as
+// overloaded.
+func checkOverload(e *testEnv, size int, limit func(*rpc.Config)) {
 	gate := rt.NewFuture[int](e.rt())
 	entered := rt.NewQueue[int](e.rt(), 10)
-	p := e.pair(func(p *pair) {
+	p := e.newPair(func(p *endpointPair) {
 		rpc.Handle(p.b, methodEcho, echo)
-		rpc.Handle(p.b, methodWait, func(ctx context.Context, _ rt.NodeID, req *text) (*text, error) {
+		rpc.Handle(p.b, methodWait, func(ctx context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) {
 			entered.TryPut(req.N)
 			_, err := gate.Get(ctx)
 			return req, err
 		})
 	}, limit)
 	wait := func() {
-		if _, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{Data: pattern(1, size)}); err != nil {
+		if _, err := methodWait.Call(e.ctx(), p.a, p.idb, &testMessage{Data: testData(1, size)}); err != nil {
 			e.Errorf("a waiting call: %v", err)
 		}
 	}
-	e.together(wait, wait, wait, func() {
+	e.runConcurrently(wait, wait, wait, func() {
 		for range 3 {
 			entered.Get(e.ctx())
 		}
-		_, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{Data: pattern(1, 100_000)})
+		_, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{Data: testData(1, 100_000)})
 		if !errors.Is(err, rpc.ErrOverloaded) || !errors.Is(err, rpc.ErrUnsent) {
 			e.Errorf("a fourth request: %v, want ErrOverloaded", err)
 		}
 		gate.Set(1, nil)
 	})
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("afterwards: %v", err)
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-// waiting is a pair whose node 1 waits in methodWait until its context ends, and then says why.
-func (e *env) waiting() (p *pair, entered *rt.Future[time.Duration], left *rt.Future[error]) {
+// newBlockingPair returns endpoints where node 1's handler for methodWait blocks until its context is done.
+// entered receives the handler's remaining time, and left the context's error.
+func (e *testEnv) newBlockingPair() (p *endpointPair, entered *rt.Future[time.Duration], left *rt.Future[error]) {
 	entered, left = rt.NewFuture[time.Duration](e.rt()), rt.NewFuture[error](e.rt())
 	b := e.w.Nodes[1].Env
-	p = e.pair(func(p *pair) {
+	p = e.newPair(func(p *endpointPair) {
 		rpc.Handle(p.b, methodEcho, echo)
-		rpc.Handle(p.b, methodWait, func(ctx context.Context, _ rt.NodeID, _ *text) (*text, error) {
+		rpc.Handle(p.b, methodWait, func(ctx context.Context, _ rt.NodeID, _ *testMessage) (*testMessage, error) {
 			d, _ := b.Remaining(ctx)
 			entered.Set(d, nil)
 			err := b.NewWaiter().Park(ctx)
@@ -269,15 +271,15 @@ func (e *env) waiting() (p *pair, entered *rt.Future[time.Duration], left *rt.Fu
 	return p, entered, left
 }
 
-func callDeadline(e *env) {
-	p, entered, left := e.waiting()
+func testDeadline(e *testEnv) {
+	p, entered, left := e.newBlockingPair()
 	const limit = 400 * time.Millisecond
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("echo: %v", err)
 	}
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), limit)
 	defer cancel()
-	_, err := methodWait.Call(ctx, p.a, p.idb, &text{})
+	_, err := methodWait.Call(ctx, p.a, p.idb, &testMessage{})
 	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, rpc.ErrUnsent) {
 		e.Errorf("Call = %v, want it sent, and its deadline exceeded", err)
 	}
@@ -287,15 +289,15 @@ func callDeadline(e *env) {
 	if why, _ := left.Get(e.ctx()); why == nil {
 		e.Errorf("the handler's context did not end")
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func callCancel(e *env) {
-	p, entered, left := e.waiting()
+func testCancellation(e *testEnv) {
+	p, entered, left := e.newBlockingPair()
 	ctx, cancel := e.rt().WithCancel(e.ctx())
-	e.together(
+	e.runConcurrently(
 		func() {
-			_, err := methodWait.Call(ctx, p.a, p.idb, &text{})
+			_, err := methodWait.Call(ctx, p.a, p.idb, &testMessage{})
 			if !errors.Is(err, rpc.ErrUnknown) || !errors.Is(err, context.Canceled) {
 				e.Errorf("Call = %v, want ErrUnknown and Canceled", err)
 			}
@@ -308,8 +310,8 @@ func callCancel(e *env) {
 	if why, _ := left.Get(e.ctx()); !errors.Is(why, context.Canceled) {
 		e.Errorf("the handler's context: %v, want Canceled", why)
 	}
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("the connection after it: %v", err)
 	}
-	e.close(p)
+	e.closePair(p)
 }

@@ -12,11 +12,11 @@ import (
 	"granary/core/rt"
 )
 
-func failReconnect(e *env) {
-	p, entered, left := e.waiting()
-	e.together(
+func testReconnect(e *testEnv) {
+	p, entered, left := e.newBlockingPair()
+	e.runConcurrently(
 		func() {
-			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{})
+			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &testMessage{})
 			if !errors.Is(err, rpc.ErrUnknown) || !errors.Is(err, rpc.ErrConnLost) {
 				e.Errorf("a call whose connection was closed: %v, want ErrUnknown and ErrConnLost", err)
 			}
@@ -30,37 +30,37 @@ func failReconnect(e *env) {
 		e.Errorf("the handler's context: %v, want Canceled", why)
 	}
 	for range 3 {
-		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); err != nil {
+		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 			e.Errorf("a call after it: %v", err)
 		}
 		p.a.Disconnect(p.idb)
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-// failRotate has connections replaced after every third call; no call may notice.
-func failRotate(e *env) {
-	p := e.pair(func(p *pair) {
+// testConnRotation replaces connections after every third call and checks that no call fails.
+func testConnRotation(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) {
 		rpc.Handle(p.b, methodEcho, echo)
-		rpc.HandleBody(p.b, methodBulk, mirror)
+		rpc.HandleBody(p.b, methodBulk, echoBody)
 	}, func(c *rpc.Config) { c.CallsPerConn = 3 })
 	var fs []func()
 	for i := range 4 {
 		fs = append(fs, func() {
 			for n := range 10 {
-				e.rotating(p, pattern(n, 10_000*i))
+				e.checkEchoCalls(p, testData(n, 10_000*i))
 			}
 		})
 	}
-	e.together(fs...)
-	e.close(p)
+	e.runConcurrently(fs...)
+	e.closePair(p)
 }
 
-func (e *env) rotating(p *pair, data []byte) {
-	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{Data: data}); err != nil {
+func (e *testEnv) checkEchoCalls(p *endpointPair, data []byte) {
+	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{Data: data}); err != nil {
 		e.Errorf("call: %v", err)
 	}
-	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &text{}, rpc.Bytes(data))
+	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.Bytes(data))
 	if err != nil {
 		e.Errorf("body: %v", err)
 		return
@@ -71,11 +71,11 @@ func (e *env) rotating(p *pair, data []byte) {
 	}
 }
 
-func failDead(e *env) {
-	p, entered, _ := e.waiting()
-	e.together(
+func testDeadPeer(e *testEnv) {
+	p, entered, _ := e.newBlockingPair()
+	e.runConcurrently(
 		func() {
-			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{})
+			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &testMessage{})
 			if err == nil || errors.Is(err, rpc.ErrUnsent) {
 				e.Errorf("a call whose peer died: %v", err)
 			}
@@ -85,22 +85,22 @@ func failDead(e *env) {
 			p.b.Close()
 		},
 	)
-	p.a.Disconnect(p.idb) // it may not have noticed
+	p.a.Disconnect(p.idb) // node 0 may not have detected the close yet
 	for range 3 {
-		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &text{}); !errors.Is(err, rpc.ErrUnsent) {
+		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); !errors.Is(err, rpc.ErrUnsent) {
 			e.Errorf("a call of a dead peer: %v, want ErrUnsent", err)
 		}
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func failSilence(e *env) {
-	p, entered, left := e.waiting()
+func testSilentPeer(e *testEnv) {
+	p, entered, left := e.newBlockingPair()
 	var failed time.Duration
 	var start time.Duration
-	e.together(
+	e.runConcurrently(
 		func() {
-			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &text{})
+			_, err := methodWait.Call(e.ctx(), p.a, p.idb, &testMessage{})
 			failed = e.rt().Now()
 			if !errors.Is(err, rpc.ErrUnknown) || !errors.Is(err, rpc.ErrSilent) {
 				e.Errorf("a call over a dead line: %v, want ErrUnknown and ErrSilent", err)
@@ -121,7 +121,7 @@ func failSilence(e *env) {
 	e.w.Cut(false)
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), time.Minute)
 	defer cancel()
-	if _, err := methodEcho.Call(ctx, p.a, p.idb, &text{}); err != nil {
+	if _, err := methodEcho.Call(ctx, p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("a call after healing: %v", err)
 	}
 	if err := e.rt().Sleep(e.ctx(), 3*time.Second); err != nil {
@@ -130,18 +130,18 @@ func failSilence(e *env) {
 	if rtt, ok := p.a.RTT(p.idb); !ok || rtt.Mean <= 0 || rtt.Mean > time.Second {
 		e.Errorf("round trip: %v, %t", rtt, ok)
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-// storm makes calls of every kind in both directions while contexts end and connections break. What
-// succeeds must be right, and in the end nothing may be left in hand.
-func storm(e *env) {
-	p := e.pair(func(p *pair) {
+// testStorm makes calls of every kind in both directions while contexts expire and connections break.
+// Successful calls must return correct results, and no resources may be leaked.
+func testStorm(e *testEnv) {
+	p := e.newPair(func(p *endpointPair) {
 		for i, ep := range []*rpc.Endpoint{p.a, p.b} {
 			env := e.w.Nodes[i].Env
 			rpc.Handle(ep, methodEcho, echo)
-			rpc.HandleBody(ep, methodBulk, mirror)
-			rpc.Handle(ep, methodWait, func(ctx context.Context, _ rt.NodeID, _ *text) (*text, error) {
+			rpc.HandleBody(ep, methodBulk, echoBody)
+			rpc.Handle(ep, methodWait, func(ctx context.Context, _ rt.NodeID, _ *testMessage) (*testMessage, error) {
 				return nil, env.NewWaiter().Park(ctx)
 			})
 		}
@@ -159,14 +159,14 @@ func storm(e *env) {
 			}
 		})
 	}
-	e.together(fs...)
+	e.runConcurrently(fs...)
 	if p.done.Load() == 0 {
 		e.Errorf("not one call of the storm succeeded")
 	}
-	e.close(p)
+	e.closePair(p)
 }
 
-func (e *env) stormCall(p *pair, r *rand.Rand, n int) {
+func (e *testEnv) stormCall(p *endpointPair, r *rand.Rand, n int) {
 	ep, to := p.a, p.idb
 	if r.IntN(2) == 0 {
 		ep, to = p.b, p.ida
@@ -174,20 +174,20 @@ func (e *env) stormCall(p *pair, r *rand.Rand, n int) {
 	limit := []int{5_000, 80_000, 500_000}[r.IntN(3)]
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), time.Duration(r.IntN(limit))*time.Microsecond)
 	defer cancel()
-	data := pattern(n, r.IntN(1<<r.IntN(20)))
+	data := testData(n, r.IntN(1<<r.IntN(20)))
 	var err error
 	switch n := r.IntN(80); {
 	case n == 0:
 		ep.Disconnect(to)
 	case n < 4:
-		if _, err = methodWait.Call(ctx, ep, to, &text{}); err == nil {
+		if _, err = methodWait.Call(ctx, ep, to, &testMessage{}); err == nil {
 			e.Errorf("a call that waits for ever succeeded")
 		}
 	case n < 44:
 		err = e.stormBody(ctx, ep, to, r, data)
 	default:
-		var resp *text
-		resp, err = methodEcho.Call(ctx, ep, to, &text{Data: data})
+		var resp *testMessage
+		resp, err = methodEcho.Call(ctx, ep, to, &testMessage{Data: data})
 		if err == nil && !bytes.Equal(resp.Data, data) {
 			e.Errorf("call %d: the answer differs", n)
 		}
@@ -200,14 +200,14 @@ func (e *env) stormCall(p *pair, r *rand.Rand, n int) {
 	}
 }
 
-func (e *env) stormBody(
+func (e *testEnv) stormBody(
 	ctx context.Context, ep *rpc.Endpoint, to rt.NodeID, r *rand.Rand, data []byte,
 ) error {
 	b := rpc.Bytes(data)
 	if r.IntN(2) == 0 {
-		b = rpc.Stream(&source{data: data})
+		b = rpc.Stream(&bodySource{data: data})
 	}
-	_, body, err := methodBulk.CallBody(ctx, ep, to, &text{Data: data[:len(data)/3]}, b)
+	_, body, err := methodBulk.CallBody(ctx, ep, to, &testMessage{Data: data[:len(data)/3]}, b)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,8 @@
-// Package rpctest is the suite that every rpc.Transport passes, by itself and under an rpc.Endpoint.
+// Package rpctest is the conformance suite for implementations of rpc.Transport, both on their own and under
+// an rpc.Endpoint.
 //
-// It waits for events, never for time: a deadline it sets is one that must pass. So it means the same in
-// virtual and in real time.
+// The tests wait for events rather than for time to pass, and set only deadlines that are meant to expire, so
+// they behave the same in virtual and in real time.
 package rpctest
 
 import (
@@ -22,76 +23,76 @@ type Node struct {
 	Transport rpc.Transport
 }
 
-// World is where one test runs.
+// World is the two-node environment in which one test runs.
 type World struct {
 	Nodes [2]Node
-	// Run runs f as a task of Nodes[0] and returns when f has.
+	// Run runs f as a task of Nodes[0] and returns when f has finished.
 	Run func(f func())
-	// Cut makes the network between the nodes lose everything, silently, or heals it. nil where that cannot
-	// be done.
+	// Cut(true) makes the network silently drop all traffic between the nodes, and Cut(false) heals it. Cut
+	// is nil if the network does not support this.
 	Cut func(on bool)
 }
 
-// Run runs the suite, with a new world for each test.
+// Run runs the conformance suite, with a new World for each test.
 func Run(t *testing.T, make func(t *testing.T) World) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := make(t)
 			if tt.cuts && w.Cut == nil {
-				return // the simulator covers it
+				return // covered in the simulator
 			}
-			w.Run(func() { tt.f(&env{T: t, w: w}) })
+			w.Run(func() { tt.f(&testEnv{T: t, w: w}) })
 		})
 	}
 }
 
-// Storm runs the test "storm" alone, for a sweep over seeds.
+// Storm runs only the randomized stress test, for use in a sweep over seeds.
 func Storm(t *testing.T, w World) {
-	w.Run(func() { storm(&env{T: t, w: w}) })
+	w.Run(func() { testStorm(&testEnv{T: t, w: w}) })
 }
 
 var tests = []struct {
 	name string
-	f    func(*env)
+	f    func(*testEnv)
 	cuts bool
 }{
-	{"transport: streams are whole and in order", streams, false},
-	{"transport: identities are proved and refused", identities, false},
-	{"transport: nobody answers", unreachable, false},
-	{"transport: close ends what waits", transportClose, false},
-	{"call: question and answer", callEcho, false},
-	{"call: many at once, of all sizes", callMany, false},
-	{"call: errors keep their meaning", callErrors, false},
-	{"call: to the node itself", callSelf, false},
-	{"call: clocks and layouts meet", callEnvelope, false},
-	{"call: too much is refused", callOverload, false},
-	{"call: one peer leaves memory to others", callShare, false},
-	{"call: the deadline arrives", callDeadline, false},
-	{"call: giving up arrives", callCancel, false},
-	{"body: large, both ways", bodyLarge, false},
-	{"body: a slow reader holds up nobody and fills no memory", bodySlow, false},
-	{"body: an answer ends the question", bodyAnsweredEarly, false},
-	{"body: a broken one does not look whole", bodyBroken, false},
-	{"body: closing early arrives", bodyClosed, false},
-	{"failure: a lost connection is replaced", failReconnect, false},
-	{"failure: a used-up connection is replaced", failRotate, false},
-	{"failure: a peer that breaks the rules is cut", hostile, false},
-	{"failure: a dead peer fails calls", failDead, false},
-	{"failure: silence is noticed", failSilence, true},
-	{"storm: nothing is left over", storm, false},
+	{"transport: streams are whole and in order", testByteStreams, false},
+	{"transport: identities are proved and refused", testAuthentication, false},
+	{"transport: nobody answers", testUnreachable, false},
+	{"transport: close ends what waits", testTransportClose, false},
+	{"call: question and answer", testEcho, false},
+	{"call: many at once, of all sizes", testConcurrentCalls, false},
+	{"call: errors keep their meaning", testCallErrors, false},
+	{"call: to the node itself", testLocalCall, false},
+	{"call: clocks and layouts meet", testEnvelope, false},
+	{"call: too much is refused", testRequestLimit, false},
+	{"call: one peer leaves memory to others", testPeerMemoryLimit, false},
+	{"call: the deadline arrives", testDeadline, false},
+	{"call: giving up arrives", testCancellation, false},
+	{"body: large, both ways", testLargeBodies, false},
+	{"body: a slow reader holds up nobody and fills no memory", testSlowReader, false},
+	{"body: an answer ends the question", testEarlyResponse, false},
+	{"body: a broken one does not look whole", testBodyReadError, false},
+	{"body: closing early arrives", testBodyClosedEarly, false},
+	{"failure: a lost connection is replaced", testReconnect, false},
+	{"failure: a used-up connection is replaced", testConnRotation, false},
+	{"failure: a peer that breaks the rules is cut", testProtocolViolations, false},
+	{"failure: a dead peer fails calls", testDeadPeer, false},
+	{"failure: silence is noticed", testSilentPeer, true},
+	{"storm: nothing is left over", testStorm, false},
 }
 
-// env is a test at work.
-type env struct {
+// testEnv holds the testing.T and the World of a running test.
+type testEnv struct {
 	*testing.T
 	w World
 }
 
-func (e *env) rt() rt.Env           { return e.w.Nodes[0].Env }
-func (e *env) ctx() context.Context { return e.rt().Background() }
+func (e *testEnv) rt() rt.Env           { return e.w.Nodes[0].Env }
+func (e *testEnv) ctx() context.Context { return e.rt().Background() }
 
-// together runs fs at once and waits for all.
-func (e *env) together(fs ...func()) {
+// runConcurrently runs each function in its own task and waits for all of them.
+func (e *testEnv) runConcurrently(fs ...func()) {
 	g := rt.NewGroup(e.rt(), e.ctx())
 	for i, f := range fs {
 		g.Go(fmt.Sprintf("test %d", i), func(context.Context) error {
@@ -104,22 +105,22 @@ func (e *env) together(fs ...func()) {
 	}
 }
 
-// pair is two endpoints that know each other.
-type pair struct {
+// endpointPair is two endpoints with routes to each other.
+type endpointPair struct {
 	a, b     *rpc.Endpoint
 	ida, idb rt.NodeID
-	clocks   [2]*clock
-	seen     [2]atomic.Uint64 // the last foreign layout that each was told of
+	clocks   [2]*fakeClock
+	seen     [2]atomic.Uint64 // last version passed to each node's OnLayout
 	permit   atomic.Bool
-	done     atomic.Int64 // calls of the storm that succeeded
+	done     atomic.Int64 // successful calls in testStorm
 }
 
-// clock is a counter.
-type clock struct{ last atomic.Uint64 }
+// fakeClock implements rpc.Clock with a plain counter.
+type fakeClock struct{ last atomic.Uint64 }
 
-func (c *clock) Last() hlc.Stamp { return hlc.Stamp(c.last.Load()) }
+func (c *fakeClock) Last() hlc.Stamp { return hlc.Stamp(c.last.Load()) }
 
-func (c *clock) Merge(s hlc.Stamp) {
+func (c *fakeClock) Merge(s hlc.Stamp) {
 	for {
 		old := c.last.Load()
 		if uint64(s) <= old || c.last.CompareAndSwap(old, uint64(s)) {
@@ -128,14 +129,15 @@ func (c *clock) Merge(s hlc.Stamp) {
 	}
 }
 
-// pair makes the endpoints; setup gives them their handlers before they start.
-func (e *env) pair(setup func(p *pair), tune func(*rpc.Config)) *pair {
-	p := &pair{}
+// newPair creates and starts the two endpoints. setup registers handlers before they start, and tune adjusts
+// their configuration.
+func (e *testEnv) newPair(setup func(p *endpointPair), tune func(*rpc.Config)) *endpointPair {
+	p := &endpointPair{}
 	p.permit.Store(true)
 	var eps [2]*rpc.Endpoint
 	for i, n := range e.w.Nodes {
 		other := e.w.Nodes[1-i].Transport
-		p.clocks[i] = &clock{}
+		p.clocks[i] = &fakeClock{}
 		p.clocks[i].last.Store(uint64(1000 * (i + 1)))
 		cfg := rpc.DefaultConfig()
 		cfg.Clock, cfg.Feature = p.clocks[i], uint32(10+i)
@@ -163,8 +165,8 @@ func (e *env) pair(setup func(p *pair), tune func(*rpc.Config)) *pair {
 	return p
 }
 
-// close closes both ends and checks that nothing is left in hand.
-func (e *env) close(p *pair) {
+// closePair closes both endpoints and checks that they leaked no resources.
+func (e *testEnv) closePair(p *endpointPair) {
 	p.a.Close()
 	p.b.Close()
 	for _, ep := range []*rpc.Endpoint{p.a, p.b} {
@@ -174,14 +176,14 @@ func (e *env) close(p *pair) {
 	}
 }
 
-// guest is an identity that is no node's.
-func guest() (rpc.Identity, rt.NodeID) {
+// guestIdentity returns an identity that belongs to neither node.
+func guestIdentity() (rpc.Identity, rt.NodeID) {
 	id := rpc.Identity{Seed: [32]byte{1, 2, 3}}
 	return id, rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
-// pattern is n bytes that differ from place to place and from seed to seed.
-func pattern(seed, n int) []byte {
+// testData returns n pseudo-random bytes determined by seed.
+func testData(seed, n int) []byte {
 	p := make([]byte, n)
 	x := uint32(seed)*2654435761 + 1
 	for i := range p {

@@ -59,7 +59,7 @@ func options(seed uint64) sched.Options {
 	return sched.Options{Seed: seed, Shuffle: seed%2 == 0, YieldPerMille: int(seed%4) * 50}
 }
 
-// The storm, in many orders of events.
+// TestStorm runs the stress test under many schedules.
 func TestStorm(t *testing.T) {
 	for seed := range uint64(20) {
 		s := sched.New(options(seed))
@@ -85,8 +85,8 @@ func FuzzConnection(f *testing.F) {
 	})
 }
 
-// The same seed is the same run.
-func TestSameSeedSameHash(t *testing.T) {
+// Two runs with the same seed have the same trace hash.
+func TestSameSeedSameTrace(t *testing.T) {
 	var hash [2]uint64
 	for i := range hash {
 		s := sched.New(options(7))

@@ -9,11 +9,11 @@ import (
 	"granary/core/rt"
 )
 
-// join opens a connection from node 0 to node 1 and returns both ends.
-func (e *env) join(class rpc.Class) (near, far rpc.Conn) {
+// connectNodes opens a transport connection from node 0 to node 1 and returns both ends.
+func (e *testEnv) connectNodes(class rpc.Class) (near, far rpc.Conn) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
 	b.Admit(func(id rt.NodeID) bool { return id == a.Self() })
-	e.together(
+	e.runConcurrently(
 		func() {
 			var err error
 			to := rpc.Target{Addr: b.Addr(), Peer: b.Self(), Class: class}
@@ -37,10 +37,10 @@ func (e *env) join(class rpc.Class) (near, far rpc.Conn) {
 	return near, far
 }
 
-func streams(e *env) {
+func testByteStreams(e *testEnv) {
 	for _, class := range []rpc.Class{rpc.Meta, rpc.Bulk} {
-		near, far := e.join(class)
-		there, back := pattern(1, 3<<20), pattern(2, 2<<20)
+		near, far := e.connectNodes(class)
+		there, back := testData(1, 3<<20), testData(2, 2<<20)
 		write := func(c rpc.Conn, p []byte) func() {
 			return func() {
 				for n := 1; len(p) > 0; n = n*3 + 1 {
@@ -61,7 +61,7 @@ func streams(e *env) {
 				}
 			}
 		}
-		e.together(write(near, there), read(far, there), write(far, back), read(near, back))
+		e.runConcurrently(write(near, there), read(far, there), write(far, back), read(near, back))
 		near.Close()
 		if n, err := far.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 			e.Errorf("Read after the other end closed = %d, %v, want EOF", n, err)
@@ -70,13 +70,13 @@ func streams(e *env) {
 		if _, err := far.Write([]byte{1}); err == nil {
 			e.Errorf("Write after Close succeeded")
 		}
-		far.Close() // twice is harmless
+		far.Close() // Close is idempotent
 	}
 }
 
-func identities(e *env) {
+func testAuthentication(e *testEnv) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
-	id, key := guest()
+	id, key := guestIdentity()
 	dial := func(t rpc.Target) error {
 		t.Addr = b.Addr()
 		c, err := a.Dial(e.ctx(), t)
@@ -105,7 +105,7 @@ func identities(e *env) {
 	c.Close()
 }
 
-func unreachable(e *env) {
+func testUnreachable(e *testEnv) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
 	addr := b.Addr()
 	b.Close()
@@ -123,10 +123,10 @@ func unreachable(e *env) {
 	}
 }
 
-func transportClose(e *env) {
-	near, far := e.join(rpc.Meta)
+func testTransportClose(e *testEnv) {
+	near, far := e.connectNodes(rpc.Meta)
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
-	e.together(
+	e.runConcurrently(
 		func() {
 			if _, err := b.Accept(e.ctx()); !errors.Is(err, rpc.ErrClosed) {
 				e.Errorf("Accept of a closed transport: %v, want ErrClosed", err)

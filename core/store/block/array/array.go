@@ -10,10 +10,10 @@ import (
 	"granary/core/store/block"
 )
 
-// failuresMax is how many Reads of a disk must fail in a row before the disk is taken out of use.
-const failuresMax = 16
+// readFailuresMax is the number of consecutive failed reads after which a disk is taken offline.
+const readFailuresMax = 16
 
-// Array is a Disk made of several. Safe for concurrent use.
+// Array is a block.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
 type Array struct {
 	env     rt.Env
 	ids     []string
@@ -21,18 +21,18 @@ type Array struct {
 	names   []string
 	disks   []block.Disk
 
-	lock     rt.Locker
-	failed   []error // by disk; nil: in use
-	failures []int   // consecutive failed reads, by disk
-	watch    func()
+	lock      rt.Locker
+	failed    []error // per disk, why it is offline; nil while in use
+	failures  []int   // consecutive failed reads, by disk
+	onFailure func()
 }
 
 var _ block.MultiDisk = (*Array)(nil)
 
-// New makes an array of disks. Each part needs a unique ID, a Name and a Weight. It has a Disk, or the reason
-// in Failed why that could not be opened.
+// New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
+// Disk or, in Failed, the reason why it could not be opened. New fails if no disk is usable.
 func New(env rt.Env, parts []block.Part) (*Array, error) {
-	a := &Array{env: env, lock: env.NewLock(), watch: func() {}}
+	a := &Array{env: env, lock: env.NewLock(), onFailure: func() {}}
 	var reasons []error
 	for _, p := range parts {
 		if slices.Contains(a.ids, p.ID) {
@@ -70,40 +70,41 @@ func (a *Array) Parts() []block.Part {
 func (a *Array) Watch(f func()) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	a.watch = f
+	a.onFailure = f
 }
 
 // Home implements block.MultiDisk.
 func (a *Array) Home(h block.Hash) int {
-	if places := a.preferred(h); len(places) > 0 {
+	if places := a.preferredDisks(h); len(places) > 0 {
 		return places[0]
 	}
 	return -1
 }
 
-// preferred returns the disks in use in a block's order of preference.
-func (a *Array) preferred(h block.Hash) []int {
-	places := order(a.ids, a.weights, h)
+// preferredDisks returns the indexes of the disks in use, in the block's order of preference.
+func (a *Array) preferredDisks(h block.Hash) []int {
+	places := rankDisks(a.ids, a.weights, h)
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	return slices.DeleteFunc(places, func(i int) bool { return a.failed[i] != nil })
 }
 
-// Fail takes a disk out of use, unless it is the last one. It reports whether another disk is in use.
+// Fail takes a disk offline, unless it is the last disk in use. It reports whether another disk remains in
+// use.
 func (a *Array) Fail(id string, cause error) bool {
 	i := slices.Index(a.ids, id)
 	if i < 0 {
 		rt.Break("array: no disk %q", id)
 	}
 	a.lock.Lock()
-	first, left := a.failed[i] == nil, false
+	first, othersInUse := a.failed[i] == nil, false
 	for at, err := range a.failed {
-		left = left || at != i && err == nil
+		othersInUse = othersInUse || at != i && err == nil
 	}
-	if first = first && left; first {
+	if first = first && othersInUse; first {
 		a.failed[i] = cause
 	}
-	watch := a.watch
+	watch := a.onFailure
 	a.lock.Unlock()
 	if first {
 		a.env.Error("a disk is out of use until the node starts again", "disk", id, "at", a.names[i],
@@ -112,12 +113,12 @@ func (a *Array) Fail(id string, cause error) bool {
 		a.env.Sometimes("disk of several failed", true)
 		watch()
 	}
-	return left
+	return othersInUse
 }
 
-// absentError is the error for a block that is on no disk in use: ErrNotFound, with the reason if a disk is
-// out of use.
-func (a *Array) absentError() error {
+// notFoundError returns the error for a block that is on no disk in use: block.ErrNotFound, annotated with
+// the cause if a disk is offline.
+func (a *Array) notFoundError() error {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	for i, err := range a.failed {
@@ -132,7 +133,7 @@ func (a *Array) absentError() error {
 // Write implements block.Disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 	var full error
-	for _, i := range a.preferred(h) {
+	for _, i := range a.preferredDisks(h) {
 		err := a.disks[i].Write(ctx, h, data)
 		switch {
 		case err == nil:
@@ -158,10 +159,10 @@ func (a *Array) noDiskError(op string, h block.Hash) error {
 	return fmt.Errorf("%s block %v: %w: every disk is out of use", op, h, block.ErrDisk)
 }
 
-// removeOthers removes a block from all disks but one. A failure is left to the scrub, since the block is
-// stored.
+// removeOthers removes a block from every disk except keep. Failures are only logged, since the block is
+// stored and the scrub will clean up.
 func (a *Array) removeOthers(ctx context.Context, h block.Hash, keep int) error {
-	for _, i := range a.preferred(h) {
+	for _, i := range a.preferredDisks(h) {
 		if i == keep {
 			continue
 		}
@@ -176,7 +177,7 @@ func (a *Array) removeOthers(ctx context.Context, h block.Hash, keep int) error 
 // Read implements block.Disk.
 func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	var failure error
-	for _, i := range a.preferred(h) {
+	for _, i := range a.preferredDisks(h) {
 		got, err := a.disks[i].Read(ctx, h, dst)
 		if err == nil || errors.Is(err, block.ErrNotFound) {
 			a.lock.Lock()
@@ -194,17 +195,17 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 		}
 	}
 	if failure == nil {
-		failure = a.absentError()
+		failure = a.notFoundError()
 	}
 	return dst, fmt.Errorf("read block %v: %w", h, failure)
 }
 
-// recordFailure counts a failed Read. It takes the disk out of use after failuresMax, or at once if the disk
-// cannot report its space.
+// recordFailure counts a failed read. It takes the disk offline after readFailuresMax consecutive failures,
+// or immediately if the disk cannot report its usage either.
 func (a *Array) recordFailure(ctx context.Context, i int, cause error) {
 	a.lock.Lock()
 	a.failures[i]++
-	out := a.failures[i] >= failuresMax
+	out := a.failures[i] >= readFailuresMax
 	a.lock.Unlock()
 	if _, err := a.disks[i].Usage(ctx); out || errors.Is(err, block.ErrDisk) {
 		a.Fail(a.ids[i], cause)
@@ -214,7 +215,7 @@ func (a *Array) recordFailure(ctx context.Context, i int, cause error) {
 // Remove implements block.Disk.
 func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 	var failed error
-	for _, i := range a.preferred(h) {
+	for _, i := range a.preferredDisks(h) {
 		if err := a.disks[i].Remove(ctx, h); err != nil {
 			failed = err
 		}
@@ -244,7 +245,7 @@ func (a *Array) List(ctx context.Context, after block.Hash, limit int) ([]block.
 	return all[:max(0, min(limit, len(all)))], nil
 }
 
-// Usage implements block.Disk: the sum over the disks in use.
+// Usage implements block.Disk. It sums the disks in use, excluding disks that are being drained.
 func (a *Array) Usage(ctx context.Context) (sum block.Usage, err error) {
 	for _, p := range a.Parts() {
 		if p.Failed != nil {
@@ -257,7 +258,7 @@ func (a *Array) Usage(ctx context.Context) (sum block.Usage, err error) {
 		if err != nil {
 			return sum, fmt.Errorf("disk %s: %w", p.Name, err)
 		}
-		if p.Weight > 0 { // 0: the disk is being emptied
+		if p.Weight > 0 { // a weight of 0 means that the disk is being drained
 			sum.Total, sum.Free = sum.Total+u.Total, sum.Free+u.Free
 		}
 	}

@@ -79,7 +79,7 @@ func (m *rig) run(crashAt int, f disktest.Task) (cut bool) {
 	return !done
 }
 
-// An array is a disk.
+// An Array passes the block.Disk conformance suite.
 func TestConformance(t *testing.T) {
 	disktest.Run(t, func(t *testing.T) disktest.Machine {
 		m := newRig(t, 3<<40, 1<<40, 5<<38)
@@ -98,8 +98,8 @@ func TestConformance(t *testing.T) {
 // hash is the nth of many hashes.
 func hash(n int) block.Hash { return block.HashOf([]byte(fmt.Sprint("block ", n))) }
 
-// A disk that is being emptied is room for nothing, neither free nor taken.
-func TestUsageOfWhatIsEmptied(t *testing.T) {
+// A disk that is being drained contributes neither total nor free space.
+func TestUsageExcludesDrainingDisk(t *testing.T) {
 	m := newRig(t, 1, 0)
 	m.images[0].Capacity, m.images[1].Capacity = 4*disk.PageSize, 400*disk.PageSize
 	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
@@ -109,9 +109,9 @@ func TestUsageOfWhatIsEmptied(t *testing.T) {
 	})
 }
 
-// Blocks whose disk is full or dies go to the others. Those of a dead disk are absent. The array fails with
-// its last disk, and not before.
-func TestFullAndDead(t *testing.T) {
+// Blocks whose home disk is full or has failed are written to other disks, and the blocks of a failed disk
+// are absent. The array fails only when its last disk does.
+func TestFullAndFailedDisks(t *testing.T) {
 	m := newRig(t, 1, 1, 1)
 	m.images[0].Capacity = 4 * disk.PageSize
 	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
@@ -183,7 +183,7 @@ func TestMisplaced(t *testing.T) {
 	})
 }
 
-// A disk that is not there is out of use; without any the array is refused, as is one that is there twice.
+// A missing disk starts offline. New fails if no disk is usable or a disk is listed twice.
 func TestNew(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)

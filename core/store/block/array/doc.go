@@ -1,18 +1,19 @@
-// Package array makes one [block.Disk] of several disks of unlike size.
+// Package array combines several disks of different sizes into one [block.Disk].
 //
-// A block's home is chosen by weighted rendezvous: each disk draws a number from the hashes of its own id
-// and of the block, and the greatest, taken by weight, wins. So every disk gets its share, nothing is
-// written down, and when a disk comes or goes only its own share moves. The rules:
+// Each block's home disk is chosen by weighted rendezvous hashing of the disk IDs and the block hash. Every
+// disk thus receives a share proportional to its weight, no placement table is stored, and adding or removing
+// a disk moves only that disk's share. The rules are:
 //
-//  1. Write goes to the block's home; if that is full, to the next disk in the block's order. What other
-//     disks have of the block is then removed.
-//  2. Read asks the disks in the block's order and takes the first file there is.
-//  3. A disk goes out of use until the node starts again if its Write fails for another reason than space. So
-//     does one that [Array.Fail] names, or that answers nothing but errors: its blocks are absent. The others
-//     go on. The last one stays in use, and the array fails as that disk does.
-//  4. A disk that was not opened, because it is not there or is not the one expected, is out of use from the
-//     beginning.
+//  1. Write stores a block on its home disk or, if that is full, on the next disk in the block's order of
+//     preference. It then removes the block from all other disks.
+//  2. Read tries the disks in the block's order of preference and returns the first file found.
+//  3. A disk goes offline until the node restarts if a write fails for any reason other than lack of space,
+//     if its reads fail persistently, or if [Array.Fail] is called for it. Its blocks then count as absent,
+//     and the other disks continue. The last disk never goes offline; the array returns its errors.
+//  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
+//     start.
 //
-// A block that is on no disk in use is read as absent, with the reason if a disk is out of use; the block
-// store above fetches it from other nodes, and moves what is not at home (package block, scrub).
+// Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
+// Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home
+// disk.
 package array

@@ -10,7 +10,7 @@ import (
 	"granary/core/store/block"
 )
 
-// log2 is the logarithm.
+// log2 approximates the exact base-2 logarithm.
 func TestLog2(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := rapid.Uint64Range(1, math.MaxUint64).Draw(t, "x")
@@ -21,8 +21,8 @@ func TestLog2(t *testing.T) {
 	})
 }
 
-// Every disk gets its share, to within what chance allows; one without weight gets nothing; and when a disk
-// comes, or goes, only its own share moves.
+// Each disk receives its weighted share within statistical tolerance, a disk with zero weight receives no
+// blocks, and adding or removing a disk moves only that disk's share.
 func TestShares(t *testing.T) {
 	const blocks = 20_000
 	ids := []string{"a", "b", "c", "d", "e"}
@@ -34,12 +34,12 @@ func TestShares(t *testing.T) {
 	count, moved := make([]int, len(ids)), 0
 	for n := range blocks {
 		h := block.HashOf([]byte(fmt.Sprint(n)))
-		places := order(ids, weights, h)
+		places := rankDisks(ids, weights, h)
 		count[places[0]]++
 		if places[len(ids)-1] != 3 {
 			t.Fatalf("the disk without weight is not last: %v", places)
 		}
-		fewer := order(ids[:4], weights[:4], h)
+		fewer := rankDisks(ids[:4], weights[:4], h)
 		if places[0] != 4 && places[0] != fewer[0] {
 			moved++
 		}
@@ -55,11 +55,11 @@ func TestShares(t *testing.T) {
 	}
 }
 
-// The home of a block must never change. This is the current order.
+// A block's home disk must never change between versions. This test pins the current order.
 func TestOrderIsFixed(t *testing.T) {
 	got := ""
 	for n := range 8 {
-		got += fmt.Sprint(order([]string{"one", "two", "three"}, []int64{100, 300, 200},
+		got += fmt.Sprint(rankDisks([]string{"one", "two", "three"}, []int64{100, 300, 200},
 			block.HashOf([]byte{byte(n)})))
 	}
 	const want = "[2 0 1][1 0 2][2 0 1][1 2 0][0 1 2][2 0 1][2 1 0][0 1 2]"

@@ -12,24 +12,25 @@ import (
 )
 
 func testBasics(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-		h := hash(7)
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		h := testHash(7)
 		steps := []func() error{
-			func() error { return want(ctx, d, h, nil) },
+			func() error { return wantFile(ctx, d, h, nil) },
 			func() error { return d.Remove(ctx, h) },
-			func() error { return d.Write(ctx, h, content(1, 10_000)) },
-			func() error { return want(ctx, d, h, content(1, 10_000)) },
-			func() error { return d.Write(ctx, h, content(2, 3)) }, // shorter: no tail of the old one is left
-			func() error { return want(ctx, d, h, content(2, 3)) },
+			func() error { return d.Write(ctx, h, testContent(1, 10_000)) },
+			func() error { return wantFile(ctx, d, h, testContent(1, 10_000)) },
+			// a shorter file must leave no tail of the old one
+			func() error { return d.Write(ctx, h, testContent(2, 3)) },
+			func() error { return wantFile(ctx, d, h, testContent(2, 3)) },
 			func() error { return d.Write(ctx, h, nil) },
-			func() error { return want(ctx, d, h, []byte{}) },
-			func() error { return d.Write(ctx, h, content(3, 1<<20)) },
-			func() error { return want(ctx, d, h, content(3, 1<<20)) },
+			func() error { return wantFile(ctx, d, h, []byte{}) },
+			func() error { return d.Write(ctx, h, testContent(3, 1<<20)) },
+			func() error { return wantFile(ctx, d, h, testContent(3, 1<<20)) },
 			func() error { return d.Remove(ctx, h) },
-			func() error { return want(ctx, d, h, nil) },
+			func() error { return wantFile(ctx, d, h, nil) },
 			func() error { return d.Remove(ctx, h) },
-			func() error { return d.Write(ctx, h, content(4, 5)) },
-			func() error { return want(ctx, d, h, content(4, 5)) },
+			func() error { return d.Write(ctx, h, testContent(4, 5)) },
+			func() error { return wantFile(ctx, d, h, testContent(4, 5)) },
 		}
 		for i, step := range steps {
 			if err := step(); err != nil {
@@ -41,24 +42,24 @@ func testBasics(t *testing.T, m Machine) {
 }
 
 func testNoAlias(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-		data := content(1, 9000)
-		if err := d.Write(ctx, hash(3), data); err != nil {
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		data := testContent(1, 9000)
+		if err := d.Write(ctx, testHash(3), data); err != nil {
 			return err
 		}
 		clear(data)
-		got, err := d.Read(ctx, hash(3), make([]byte, 0, 20_000))
+		got, err := d.Read(ctx, testHash(3), make([]byte, 0, 20_000))
 		if err != nil {
 			return err
 		}
 		clear(got)
-		return want(ctx, d, hash(3), content(1, 9000))
+		return wantFile(ctx, d, testHash(3), testContent(1, 9000))
 	})
 }
 
 func testEndedContext(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
-		if err := d.Write(ctx, hash(3), content(1, 100)); err != nil {
+	runChecked(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+		if err := d.Write(ctx, testHash(3), testContent(1, 100)); err != nil {
 			return err
 		}
 		ended, cancel := env.WithCancel(ctx)
@@ -67,9 +68,9 @@ func testEndedContext(t *testing.T, m Machine) {
 			name string
 			call func() error
 		}{
-			{"write", func() error { return d.Write(ended, hash(3), content(2, 100)) }},
-			{"remove", func() error { return d.Remove(ended, hash(3)) }},
-			{"read", func() error { _, err := d.Read(ended, hash(3), nil); return err }},
+			{"write", func() error { return d.Write(ended, testHash(3), testContent(2, 100)) }},
+			{"remove", func() error { return d.Remove(ended, testHash(3)) }},
+			{"read", func() error { _, err := d.Read(ended, testHash(3), nil); return err }},
 			{"list", func() error { _, err := d.List(ended, block.Hash{}, 9); return err }},
 			{"usage", func() error { _, err := d.Usage(ended); return err }},
 		}
@@ -78,16 +79,16 @@ func testEndedContext(t *testing.T, m Machine) {
 				return fmt.Errorf("%s with an ended context: %v", c.name, err)
 			}
 		}
-		return want(ctx, d, hash(3), content(1, 100))
+		return wantFile(ctx, d, testHash(3), testContent(1, 100))
 	})
 }
 
 func testList(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		var all []block.Hash
 		for n := range 25 {
-			all = append(all, hash(n))
-			if err := d.Write(ctx, hash(n), content(n, 10)); err != nil {
+			all = append(all, testHash(n))
+			if err := d.Write(ctx, testHash(n), testContent(n, 10)); err != nil {
 				return err
 			}
 		}
@@ -103,7 +104,7 @@ func testList(t *testing.T, m Machine) {
 			}
 		}
 		absent := all[3]
-		absent[20]++ // an address between two files
+		absent[20]++ // a hash between two existing files
 		page, err := d.List(ctx, absent, 2)
 		if err != nil || !slices.Equal(page, all[4:6]) {
 			return fmt.Errorf("after an absent hash: %v, error %v", page, err)
@@ -112,7 +113,7 @@ func testList(t *testing.T, m Machine) {
 	})
 }
 
-// wantPages lists the disk by pages of size and compares with all, sorted.
+// wantPages lists the disk with the given page size and compares the result with the sorted hashes in all.
 func wantPages(ctx context.Context, d block.Disk, all []block.Hash, size int) error {
 	var got []block.Hash
 	for after := (block.Hash{}); ; after = got[len(got)-1] {
@@ -138,7 +139,7 @@ func wantPages(ctx context.Context, d block.Disk, all []block.Hash, size int) er
 }
 
 func testUsage(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		u, err := d.Usage(ctx)
 		if err != nil {
 			return err
@@ -151,20 +152,20 @@ func testUsage(t *testing.T, m Machine) {
 }
 
 func testReopen(t *testing.T, m Machine) {
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		for n := range 6 {
-			if err := d.Write(ctx, hash(n), content(n, 5000*n)); err != nil {
+			if err := d.Write(ctx, testHash(n), testContent(n, 5000*n)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	for range 2 {
-		check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			var all []block.Hash
 			for n := range 6 {
-				all = append(all, hash(n))
-				if err := want(ctx, d, hash(n), content(n, 5000*n)); err != nil {
+				all = append(all, testHash(n))
+				if err := wantFile(ctx, d, testHash(n), testContent(n, 5000*n)); err != nil {
 					return err
 				}
 			}
@@ -175,22 +176,22 @@ func testReopen(t *testing.T, m Machine) {
 }
 
 func testFull(t *testing.T, m Machine) {
-	a, b, c := hash(3), hash(4), hash(50)
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-		return errors.Join(d.Write(ctx, a, content(1, 9000)), d.Write(ctx, b, content(2, 9000)))
+	a, b, c := testHash(3), testHash(4), testHash(50)
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		return errors.Join(d.Write(ctx, a, testContent(1, 9000)), d.Write(ctx, b, testContent(2, 9000)))
 	})
 	m.Fill()
-	check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		if u, err := d.Usage(ctx); err != nil || u.Free != 0 {
 			return fmt.Errorf("usage of a full disk: %+v, error %v", u, err)
 		}
 		for _, h := range []block.Hash{a, c} {
-			if err := d.Write(ctx, h, content(9, 9000)); !errors.Is(err, block.ErrDiskFull) {
+			if err := d.Write(ctx, h, testContent(9, 9000)); !errors.Is(err, block.ErrDiskFull) {
 				return fmt.Errorf("write to a full disk: %v", err)
 			}
 		}
-		return errors.Join(want(ctx, d, a, content(1, 9000)), want(ctx, d, b, content(2, 9000)),
-			want(ctx, d, c, nil), wantPages(ctx, d, []block.Hash{a, b}, 10),
-			d.Remove(ctx, b), want(ctx, d, b, nil))
+		return errors.Join(wantFile(ctx, d, a, testContent(1, 9000)), wantFile(ctx, d, b, testContent(2, 9000)),
+			wantFile(ctx, d, c, nil), wantPages(ctx, d, []block.Hash{a, b}, 10),
+			d.Remove(ctx, b), wantFile(ctx, d, b, nil))
 	})
 }

@@ -12,73 +12,73 @@ import (
 	"granary/core/store/block"
 )
 
-// absent is the version of a file that is not there.
-const absent = -1
+// versionAbsent is the version number of a file that does not exist.
+const versionAbsent = -1
 
-// legal tells, for every file of a script, what may be found after a crash: numbers of versions.
-type legal struct {
-	sizes    map[int]int // by version
-	versions [files][]int
+// crashModel tracks, for each file of a script, the versions that may legally be found after a crash.
+type crashModel struct {
+	sizes    map[int]int // file size, by version number
+	versions [fileCount][]int
 	next     int
 }
 
-func newLegal() *legal {
-	l := &legal{sizes: map[int]int{}}
+func newCrashModel() *crashModel {
+	l := &crashModel{sizes: map[int]int{}}
 	for f := range l.versions {
-		l.versions[f] = []int{absent}
+		l.versions[f] = []int{versionAbsent}
 	}
 	return l
 }
 
-// call runs one write or remove on the disk and tracks the legal versions: while a write runs, old and new
-// are legal; once it has returned, only the new. A removal need not survive.
-func (l *legal) call(ctx context.Context, d block.Disk, o op) error {
+// applyOp runs one write or remove on the disk and updates the legal versions. During a write both the old
+// and new versions are legal, and afterwards only the new one. A removal need not survive a crash.
+func (l *crashModel) applyOp(ctx context.Context, d block.Disk, o op) error {
 	before := l.versions[o.File]
 	if o.Kind == "remove" {
-		l.versions[o.File] = append(before[:len(before):len(before)], absent)
-		if err := d.Remove(ctx, hash(o.File)); err != nil {
+		l.versions[o.File] = append(before[:len(before):len(before)], versionAbsent)
+		if err := d.Remove(ctx, testHash(o.File)); err != nil {
 			return err
 		}
-		return want(ctx, d, hash(o.File), nil)
+		return wantFile(ctx, d, testHash(o.File), nil)
 	}
 	l.next++
 	v := l.next
 	l.sizes[v] = o.Size
 	l.versions[o.File] = append(before[:len(before):len(before)], v)
-	if err := d.Write(ctx, hash(o.File), content(v, o.Size)); err != nil {
+	if err := d.Write(ctx, testHash(o.File), testContent(v, o.Size)); err != nil {
 		return err
 	}
 	l.versions[o.File] = []int{v}
-	return want(ctx, d, hash(o.File), content(v, o.Size))
+	return wantFile(ctx, d, testHash(o.File), testContent(v, o.Size))
 }
 
-// settle checks that every file is one of its legal versions, whole. What it finds is then the only legal
-// version: what a freshly opened disk shows is durable.
-func (l *legal) settle(ctx context.Context, d block.Disk) error {
-	present := twin{}
+// checkRecovered checks that every file is a complete copy of one of its legal versions. That version then
+// becomes the only legal one, because every file visible on a freshly opened disk must be durable.
+func (l *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
+	present := diskModel{}
 	for f := range l.versions {
-		found, data, err := l.find(ctx, d, f)
+		found, data, err := l.matchVersion(ctx, d, f)
 		if err != nil {
 			return err
 		}
 		l.versions[f] = []int{found}
-		if found != absent {
-			present[hash(f)] = data
+		if found != versionAbsent {
+			present[testHash(f)] = data
 		}
 	}
-	return wantPages(ctx, d, present.list(block.Hash{}, files), 4)
+	return wantPages(ctx, d, present.list(block.Hash{}, fileCount), 4)
 }
 
-func (l *legal) find(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
-	got, err := d.Read(ctx, hash(f), nil)
+func (l *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
+	got, err := d.Read(ctx, testHash(f), nil)
 	if err != nil && !errors.Is(err, block.ErrNotFound) {
 		return 0, nil, err
 	}
 	for _, v := range l.versions[f] {
-		if v == absent && err != nil {
+		if v == versionAbsent && err != nil {
 			return v, nil, nil
 		}
-		if v != absent && err == nil && string(got) == string(content(v, l.sizes[v])) {
+		if v != versionAbsent && err == nil && string(got) == string(testContent(v, l.sizes[v])) {
 			return v, got, nil
 		}
 	}
@@ -86,44 +86,44 @@ func (l *legal) find(ctx context.Context, d block.Disk, f int) (version int, dat
 		len(got), err, l.versions[f], l.sizes)
 }
 
-// cut runs a script, crashes at the nth instant, and looks at what is left. It reports whether the script was
-// cut.
-func (l *legal) cut(m Machine, n int, script []op) (bool, error) {
+// runAndCrash runs a script, crashes at the nth crash point, and checks the recovered disk. It reports
+// whether the crash interrupted the script.
+func (l *crashModel) runAndCrash(m Machine, n int, script []op) (bool, error) {
 	failure := error(nil)
-	was := m.Crash(n, func(ctx context.Context, _ rt.Env, d block.Disk) {
+	interrupted := m.Crash(n, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		for i, o := range script {
-			if err := l.call(ctx, d, o); err != nil {
+			if err := l.applyOp(ctx, d, o); err != nil {
 				failure = fmt.Errorf("call %d, %+v: %w", i, o, err)
 				return
 			}
 		}
 	})
 	if failure != nil {
-		return was, failure
+		return interrupted, failure
 	}
 	failure = errors.New("the look at the disk did not end")
-	m.Run(func(ctx context.Context, _ rt.Env, d block.Disk) { failure = l.settle(ctx, d) })
+	m.Run(func(ctx context.Context, _ rt.Env, d block.Disk) { failure = l.checkRecovered(ctx, d) })
 	if failure != nil {
-		return was, fmt.Errorf("after the crash at %d: %w", n, failure)
+		return interrupted, fmt.Errorf("after the crash at %d: %w", n, failure)
 	}
-	return was, nil
+	return interrupted, nil
 }
 
-// testCrash cuts one script at every instant of its life, on the same disk, each time on top of what the
-// crash before has left.
+// testCrash crashes one script at every crash point in turn. It reuses the disk, so each run starts from the
+// state that the previous crash left.
 func testCrash(t *testing.T, m Machine) {
 	script := []op{
 		{"write", 2, 9000}, {"write", 2, 5000}, {"write", 3, 100}, {"remove", 3, 0}, {"write", 3, 4096},
 		{"write", 0, 0}, {"remove", 2, 0}, {"write", 1, 70_000},
 	}
-	l := newLegal()
+	l := newCrashModel()
 	n := 0
 	for ; n < crashPointsMax; n++ {
-		was, err := l.cut(m, n, script)
+		interrupted, err := l.runAndCrash(m, n, script)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !was {
+		if !interrupted {
 			break
 		}
 	}
@@ -133,10 +133,10 @@ func testCrash(t *testing.T, m Machine) {
 }
 
 func testCrashRandom(t *testing.T, m Machine) {
-	l := newLegal()
+	l := newCrashModel()
 	rapid.Check(t, func(t *rapid.T) {
 		script := drawPlan(t, 6, "write", "write", "write", "remove")
-		if _, err := l.cut(m, rapid.IntRange(0, 300).Draw(t, "instant"), script); err != nil {
+		if _, err := l.runAndCrash(m, rapid.IntRange(0, 300).Draw(t, "instant"), script); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -144,48 +144,48 @@ func testCrashRandom(t *testing.T, m Machine) {
 
 // testFailedSync fails each sync of an overwriting Write in turn.
 func testFailedSync(t *testing.T, m Machine) {
-	l := newLegal()
+	l := newCrashModel()
 	n := 0
 	for failed := true; failed; n++ {
 		if n > 10 {
 			t.Fatal("a Write with more than 10 syncs")
 		}
-		check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			return l.call(ctx, d, op{"write", 2, 9000})
+		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+			return l.applyOp(ctx, d, op{"write", 2, 9000})
 		})
 		m.FailSync(n)
-		check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			err := l.call(ctx, d, op{"write", 2, 7000})
+		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+			err := l.applyOp(ctx, d, op{"write", 2, 7000})
 			failed = err != nil
 			if !failed {
 				return nil
 			}
-			return l.wantRefusal(ctx, d, err)
+			return l.wantWritesRefused(ctx, d, err)
 		})
 		if m.Crash != nil {
 			m.Crash(0, func(context.Context, rt.Env, block.Disk) {})
 		}
-		check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error { return l.settle(ctx, d) })
+		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error { return l.checkRecovered(ctx, d) })
 	}
 	if n < 2 {
 		t.Fatal("a Write without a sync")
 	}
 }
 
-// wantRefusal checks a disk whose last Write failed with err: old or new is there, and nothing is written any
-// more.
-func (l *legal) wantRefusal(ctx context.Context, d block.Disk, err error) error {
+// wantWritesRefused checks a disk whose last Write failed with err: either the old or the new file is
+// present, and all further writes are refused.
+func (l *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err error) error {
 	if !errors.Is(err, block.ErrDisk) {
 		return fmt.Errorf("a failed sync: %w, want ErrDisk", err)
 	}
-	if _, _, err := l.find(ctx, d, 2); err != nil {
+	if _, _, err := l.matchVersion(ctx, d, 2); err != nil {
 		return err
 	}
 	for _, f := range []int{2, 4, 2} {
-		if err := d.Write(ctx, hash(f), content(99, 10)); !errors.Is(err, block.ErrDisk) {
+		if err := d.Write(ctx, testHash(f), testContent(99, 10)); !errors.Is(err, block.ErrDisk) {
 			return fmt.Errorf("write after a failed sync: %v, want ErrDisk", err)
 		}
 	}
-	_, _, err = l.find(ctx, d, 2)
-	return errors.Join(err, want(ctx, d, hash(4), nil))
+	_, _, err = l.matchVersion(ctx, d, 2)
+	return errors.Join(err, wantFile(ctx, d, testHash(4), nil))
 }

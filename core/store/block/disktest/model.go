@@ -12,38 +12,39 @@ import (
 	"granary/core/store/block"
 )
 
-// op is one call of a plan. Plans are drawn before they run, so that a failing one shrinks.
+// op is one Disk call in a test plan. Plans are generated before they run, so that a failing plan can be
+// shrunk.
 type op struct {
 	Kind string // write, read, remove, list
-	File int    // number of the hash; of a list: the one to begin after
-	Size int    // of a write: bytes; of a list: hashes
+	File int    // index of the hash; for a list, the hash to start after
+	Size int    // bytes for a write, page size for a list
 }
 
-// files is how many addresses the plans use.
-const files = 9
+// fileCount is the number of distinct hashes that plans use.
+const fileCount = 9
 
-// drawPlan draws up to n calls.
+// drawPlan generates a random plan of up to n calls of the given kinds.
 func drawPlan(t *rapid.T, n int, kinds ...string) []op {
 	one := rapid.Custom(func(t *rapid.T) op {
 		o := op{
 			Kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
-			File: rapid.IntRange(0, files-1).Draw(t, "file"),
+			File: rapid.IntRange(0, fileCount-1).Draw(t, "file"),
 		}
 		switch o.Kind {
 		case "write":
 			o.Size = rapid.SampledFrom([]int{0, 1, 100, 4095, 4096, 4097, 9000}).Draw(t, "size")
 		case "list":
-			o.Size = rapid.IntRange(1, files+1).Draw(t, "max")
+			o.Size = rapid.IntRange(1, fileCount+1).Draw(t, "max")
 		}
 		return o
 	})
 	return rapid.SliceOfN(one, 1, n).Draw(t, "plan")
 }
 
-// twin is the model of a disk.
-type twin map[block.Hash][]byte
+// diskModel is an in-memory reference model of a disk.
+type diskModel map[block.Hash][]byte
 
-func (w twin) list(after block.Hash, limit int) []block.Hash {
+func (w diskModel) list(after block.Hash, limit int) []block.Hash {
 	var all []block.Hash
 	for h := range w {
 		all = append(all, h)
@@ -53,20 +54,21 @@ func (w twin) list(after block.Hash, limit int) []block.Hash {
 	return all[:min(limit, len(all))]
 }
 
-// play runs a plan on the disk and on the model and compares. file maps the plan's numbers to addresses.
-func play(ctx context.Context, d block.Disk, w twin, plan []op, file func(int) block.Hash) error {
+// runPlan runs a plan on both the disk and the model and compares the results. file maps the plan's file
+// indexes to hashes.
+func runPlan(ctx context.Context, d block.Disk, w diskModel, plan []op, file func(int) block.Hash) error {
 	for i, o := range plan {
-		if err := playOne(ctx, d, w, i, o, file(o.File)); err != nil {
+		if err := runOp(ctx, d, w, i, o, file(o.File)); err != nil {
 			return fmt.Errorf("call %d, %+v: %w", i, o, err)
 		}
 	}
 	return nil
 }
 
-func playOne(ctx context.Context, d block.Disk, w twin, i int, o op, h block.Hash) error {
+func runOp(ctx context.Context, d block.Disk, w diskModel, i int, o op, h block.Hash) error {
 	switch o.Kind {
 	case "write":
-		w[h] = content(i, o.Size)
+		w[h] = testContent(i, o.Size)
 		return d.Write(ctx, h, w[h])
 	case "remove":
 		delete(w, h)
@@ -78,26 +80,26 @@ func playOne(ctx context.Context, d block.Disk, w twin, i int, o op, h block.Has
 		}
 		return nil
 	}
-	return want(ctx, d, h, w[h])
+	return wantFile(ctx, d, h, w[h])
 }
 
 func testModel(t *testing.T, m Machine) {
 	rapid.Check(t, func(t *rapid.T) {
 		plan := drawPlan(t, 25, "write", "write", "read", "read", "remove", "list")
-		check(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			if err := empty(ctx, d); err != nil {
+		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+			if err := removeAll(ctx, d); err != nil {
 				return err
 			}
-			w := twin{}
-			if err := play(ctx, d, w, plan, hash); err != nil {
+			w := diskModel{}
+			if err := runPlan(ctx, d, w, plan, testHash); err != nil {
 				return err
 			}
-			return wantPages(ctx, d, w.list(block.Hash{}, files), 3)
+			return wantPages(ctx, d, w.list(block.Hash{}, fileCount), 3)
 		})
 	})
 }
 
-// testConcurrent runs several plans at once, each on its own addresses in common folders.
+// testConcurrent runs several plans concurrently, each on its own hashes in shared directories.
 func testConcurrent(t *testing.T, m Machine) {
 	const tasks = 5
 	rapid.Check(t, func(t *rapid.T) {
@@ -105,39 +107,39 @@ func testConcurrent(t *testing.T, m Machine) {
 		for i := range plans {
 			plans[i] = drawPlan(t, 6, "write", "write", "read", "remove")
 		}
-		check(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
-			if err := empty(ctx, d); err != nil {
+		runChecked(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+			if err := removeAll(ctx, d); err != nil {
 				return err
 			}
-			var twins [tasks]twin
+			var models [tasks]diskModel
 			g := rt.NewGroup(env, ctx)
 			for i, plan := range plans {
-				twins[i] = twin{}
+				models[i] = diskModel{}
 				g.Go("plan", func(ctx context.Context) error {
-					return play(ctx, d, twins[i], plan, func(n int) block.Hash { return ownHash(i, n) })
+					return runPlan(ctx, d, models[i], plan, func(n int) block.Hash { return ownHash(i, n) })
 				})
 			}
 			if err := g.Wait(); err != nil {
 				return err
 			}
-			return wantTwins(ctx, d, twins[:])
+			return wantModels(ctx, d, models[:])
 		})
 	})
 }
 
-// ownHash returns an address that no other task uses, in a folder that every task uses.
+// ownHash returns a hash that no other task uses, in a directory that all tasks share.
 func ownHash(task, n int) block.Hash {
-	h := hash(n)
+	h := testHash(n)
 	h[15] = byte(task) + 1
 	return h
 }
 
-func wantTwins(ctx context.Context, d block.Disk, twins []twin) error {
-	all := twin{}
-	for _, w := range twins {
-		for _, h := range w.list(block.Hash{}, files) {
+func wantModels(ctx context.Context, d block.Disk, models []diskModel) error {
+	all := diskModel{}
+	for _, w := range models {
+		for _, h := range w.list(block.Hash{}, fileCount) {
 			all[h] = w[h]
-			if err := want(ctx, d, h, w[h]); err != nil {
+			if err := wantFile(ctx, d, h, w[h]); err != nil {
 				return err
 			}
 		}

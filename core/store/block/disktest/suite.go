@@ -1,5 +1,5 @@
-// Package disktest is the conformance suite of [block.Disk]: what the block store relies on, checked in the
-// same words on the simulated disk and on the real one.
+// Package disktest is the conformance suite for [block.Disk]. It checks the guarantees that the block store
+// relies on, with the same tests for the simulated disk and the real one.
 package disktest
 
 import (
@@ -12,25 +12,26 @@ import (
 	"granary/core/store/block"
 )
 
-// Task is code that runs on a node with an open disk. ctx ends with the node.
+// Task is a function that runs on a node with an open disk. ctx ends when the node stops.
 type Task func(ctx context.Context, env rt.Env, d block.Disk)
 
-// Machine is a disk that outlives its nodes, and the ways in which the suite uses it. A nil function says
-// that this way cannot be had here; the tests that need it are left out.
+// Machine is a disk that persists across node restarts, with the hooks through which the suite drives it. A
+// nil hook means that the implementation does not support it, and the tests that need it are skipped.
 type Machine struct {
-	// Run boots a node on the disk, runs f as a task of it to its end, and stops the node in order.
+	// Run boots a node on the disk, runs f to completion as one of its tasks, and shuts the node down
+	// cleanly.
 	Run func(f Task)
-	// Crash is Run, but the node dies at its nth instant, counted from 0. That is in the middle of opening
-	// the disk, or of f. What was not durable is lost. It reports whether f was cut short; for some n it is
-	// not, nor for any greater one.
+	// Crash is like Run, but kills the node at its nth crash point, counting from 0, either while the disk is
+	// being opened or during f. Data that was not durable is lost. Crash reports whether f was interrupted,
+	// which is false for all sufficiently large n.
 	Crash func(n int, f Task) bool
-	// Fill makes the disk so full, from the next boot on, that no Write of a byte succeeds.
+	// Fill makes the disk so full, from the next boot on, that every non-empty Write fails.
 	Fill func()
-	// FailSync makes the nth sync of any Write, counted from 0 at the next boot, fail in that boot alone.
+	// FailSync makes the nth sync issued by Write calls fail, counting from 0 and only during the next boot.
 	FailSync func(n int)
 }
 
-// crashPointsMax bounds the instants at which one script is cut.
+// crashPointsMax limits the number of crash points tried for one script.
 const crashPointsMax = 20_000
 
 // Run runs the suite. open returns a new machine with an empty disk.
@@ -61,9 +62,9 @@ func Run(t *testing.T, open func(t *testing.T) Machine) {
 	}
 }
 
-// check runs f on m and fails t with f's error. The assertion stands outside of the task, which may be a
-// coroutine.
-func check(t interface {
+// runChecked runs f on m and fails t if f returns an error. The assertion is made outside the task, which may
+// run as a coroutine.
+func runChecked(t interface {
 	Helper()
 	Fatal(...any)
 }, m Machine, f func(ctx context.Context, env rt.Env, d block.Disk) error) {
@@ -75,9 +76,9 @@ func check(t interface {
 	}
 }
 
-// hash returns the nth of the suite's addresses. Some share their first bytes, the first and the last are
-// extreme.
-func hash(n int) block.Hash {
+// testHash returns the suite's nth hash. Some hashes share their leading bytes, and the first two are the
+// lowest and highest listable hashes.
+func testHash(n int) block.Hash {
 	var h block.Hash
 	switch {
 	case n == 0:
@@ -94,8 +95,8 @@ func hash(n int) block.Hash {
 	return h
 }
 
-// content returns size bytes that identify id, whatever part of them is left.
-func content(id, size int) []byte {
+// testContent returns size pseudo-random bytes seeded by id, so that any fragment identifies its id.
+func testContent(id, size int) []byte {
 	data := make([]byte, size)
 	x := uint32(id)*2654435761 + 12345
 	for i := range data {
@@ -105,31 +106,32 @@ func content(id, size int) []byte {
 	return data
 }
 
-// want reports how what is read under h differs from data; nil data means no file.
-func want(ctx context.Context, d block.Disk, h block.Hash, data []byte) error {
+// wantFile returns an error unless the file stored under h equals data. A nil data means that the file must
+// not exist.
+func wantFile(ctx context.Context, d block.Disk, h block.Hash, data []byte) error {
 	const prefix = "kept"
 	got, err := d.Read(ctx, h, []byte(prefix))
 	if len(got) < len(prefix) || string(got[:len(prefix)]) != prefix {
-		return fmt.Errorf("read %s: dst was not kept", short(h))
+		return fmt.Errorf("read %s: dst was not kept", shortHash(h))
 	}
 	got = got[len(prefix):]
 	switch {
 	case data == nil && errors.Is(err, block.ErrNotFound) && len(got) == 0:
 		return nil
 	case data == nil:
-		return fmt.Errorf("read %s: %d bytes, error %v; want ErrNotFound", short(h), len(got), err)
+		return fmt.Errorf("read %s: %d bytes, error %v; want ErrNotFound", shortHash(h), len(got), err)
 	case err != nil:
-		return fmt.Errorf("read %s: %w", short(h), err)
+		return fmt.Errorf("read %s: %w", shortHash(h), err)
 	case string(got) != string(data):
-		return fmt.Errorf("read %s: another content of %d bytes, want %d", short(h), len(got), len(data))
+		return fmt.Errorf("read %s: another content of %d bytes, want %d", shortHash(h), len(got), len(data))
 	}
 	return nil
 }
 
-func short(h block.Hash) string { return h.String()[:4] + ".." + h.String()[60:] }
+func shortHash(h block.Hash) string { return h.String()[:4] + ".." + h.String()[60:] }
 
-// empty removes every file, page by page.
-func empty(ctx context.Context, d block.Disk) error {
+// removeAll removes every file from the disk, page by page.
+func removeAll(ctx context.Context, d block.Disk) error {
 	for {
 		page, err := d.List(ctx, block.Hash{}, 5)
 		if err != nil || len(page) == 0 {

@@ -15,10 +15,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Job is the name of the job that collects garbage.
+// Job is the name of the garbage collection job.
 const Job = "gc"
 
-// Config has what the garbage collection of a node needs.
+// Config holds the dependencies and settings of a Collector.
 type Config struct {
 	Env      rt.Env
 	Clock    *hlc.Clock
@@ -27,95 +27,95 @@ type Config struct {
 	Topology repair.Topology
 	Endpoint *rpc.Endpoint
 	Jobs     *job.Registry
-	// Keep is the least age of a closed timestamp, and Every the mean time between two passes. Keep 0:
-	// tombstones stay.
-	Keep, Every time.Duration
+	// MinAge is the minimum age of a closed timestamp; zero disables garbage collection. Interval is the mean
+	// time between passes.
+	MinAge, Interval time.Duration
 }
 
 const (
-	// purgePause is the pause between two transactions that remove tombstones.
+	// purgePause is the pause between consecutive transactions that purge tombstones.
 	purgePause = 10 * time.Millisecond
 	// slowdownMax is the largest factor by which failed passes lengthen the interval between passes.
 	slowdownMax = 8
 )
 
-// Collector removes this node's tombstones up to the purge mark, and starts the GC rounds that raise the
-// watermark.
+// Collector purges this node's tombstones up to the purge mark, and coordinates the GC rounds that raise the
+// GC watermark.
 type Collector struct {
 	Config
-	job   *job.Job
-	fails int // passes in a row that failed
+	job      *job.Job
+	failures int // consecutive failed passes
 }
 
-// New returns a node's collector, and registers its methods with the endpoint.
+// New returns a node's collector and registers its RPC handlers with the endpoint.
 func New(cfg Config) *Collector {
 	c := &Collector{Config: cfg}
-	if cfg.Keep > 0 {
+	if cfg.MinAge > 0 {
 		c.job = cfg.Jobs.New(Job, "hash prefixes with garbage")
 	}
 	rpc.Handle(cfg.Endpoint, methodClose, c.handleClose)
 	rpc.Handle(cfg.Endpoint, methodRaise, c.handleRaise)
-	rpc.Handle(cfg.Endpoint, methodHurry, c.handleHurry)
+	rpc.Handle(cfg.Endpoint, methodExpedite, c.handleExpedite)
 	return c
 }
 
-// Start begins the passes, unless tombstones stay.
+// Start starts the periodic collection passes, unless garbage collection is disabled.
 func (c *Collector) Start(g *rt.Group) {
 	if c.job != nil {
-		c.job.StartEvery(g, c.pause, c.collect)
+		c.job.StartEvery(g, c.nextInterval, c.runPass)
 	}
 }
 
-// pause returns the time to the next pass. It doubles while passes fail.
-func (c *Collector) pause() time.Duration {
-	_, every := c.limits()
+// nextInterval returns the delay before the next pass, with exponential backoff after failures.
+func (c *Collector) nextInterval() time.Duration {
+	_, every := c.currentSettings()
 	backoff := rt.Backoff{Min: every, Max: slowdownMax * every}
-	return rt.Jitter(c.Env.Rand("table/tombstones"), backoff.Delay(c.fails))
+	return rt.Jitter(c.Env.Rand("table/tombstones"), backoff.Delay(c.failures))
 }
 
-// collect makes a pass, and counts failures in a row.
-func (c *Collector) collect(ctx context.Context) error {
+// runPass runs one collection pass and updates the count of consecutive failures.
+func (c *Collector) runPass(ctx context.Context) error {
 	err := c.Pass(ctx)
-	if c.fails++; err == nil {
-		c.fails = 0
+	if c.failures++; err == nil {
+		c.failures = 0
 	}
 	return err
 }
 
-// Pass removes the tombstones up to the purge marks, and makes a GC round for the prefixes with old ones
-// above the watermark.
+// Pass purges the tombstones below the purge marks, and runs a GC round for the hash prefixes that have
+// sufficiently old tombstones above the watermark.
 //
-// Errors: those of the rounds. They name the replicas that are away.
+// Errors: the errors of failed rounds, which name the unreachable replicas.
 func (c *Collector) Pass(ctx context.Context) error {
-	keep, _ := c.limits()
-	at := c.Clock.Wall().Add(-keep)
+	minAge, _ := c.currentSettings()
+	at := c.Clock.Wall().AddVersion(-minAge)
 	var due []layout.Prefix
 	from := layout.Prefix(0)
 	for more := true; more; {
-		var aged []replica.Aged
+		var aged []replica.PrefixTombstones
 		var err error
 		if aged, more, err = c.Rows.Tombstones(from); err != nil {
 			return err
 		}
-		for _, one := range aged {
-			from = one.Prefix + 1
-			if one.Purge {
-				if err := c.Purge(ctx, one.Prefix); err != nil {
+		for _, summary := range aged {
+			from = summary.Prefix + 1
+			if summary.Purgeable {
+				if err := c.Purge(ctx, summary.Prefix); err != nil {
 					return err
 				}
 			}
-			if one.Oldest > 0 && c.due(one.Prefix, one.Oldest, at, keep/4) {
-				due = append(due, one.Prefix)
+			if summary.Oldest > 0 && c.roundIsDue(summary.Prefix, summary.Oldest, at, minAge/4) {
+				due = append(due, summary.Prefix)
 			}
 		}
-		if err := c.rest(ctx); err != nil {
+		if err := c.throttle(ctx); err != nil {
 			return err
 		}
 	}
-	c.job.Begin(int64(len(due)))
+	c.job.BeginPass(int64(len(due)))
 	var fails []error
 	for page := range slices.Chunk(due, prefixesMax) {
-		if err := c.Round(ctx, c.groups(page), at); err != nil {
+		if err := c.Round(ctx, c.groupByReplicaSet(page), at); err != nil {
 			fails = append(fails, err)
 		}
 		if err := c.job.Wait(ctx); err != nil {
@@ -125,42 +125,44 @@ func (c *Collector) Pass(ctx context.Context) error {
 	return errors.Join(fails...)
 }
 
-// Purge removes the tombstones of a prefix up to its purge mark, in small transactions with pauses.
+// Purge removes the tombstones of a hash prefix up to its purge mark, in small, throttled transactions.
 func (c *Collector) Purge(ctx context.Context, p layout.Prefix) error {
 	next, err := c.Rows.Purge(ctx, p, nil)
 	for err == nil && next != nil {
-		if err = c.rest(ctx); err == nil {
+		if err = c.throttle(ctx); err == nil {
 			next, err = c.Rows.Purge(ctx, p, next)
 		}
 	}
-	return errors.Join(err, c.rest(ctx))
+	return errors.Join(err, c.throttle(ctx))
 }
 
-func (c *Collector) rest(ctx context.Context) error {
+func (c *Collector) throttle(ctx context.Context) error {
 	if err := c.Env.Sleep(ctx, purgePause); err != nil {
 		return err
 	}
 	return c.job.Wait(ctx)
 }
 
-// due reports whether this node should start a GC round for a prefix: the oldest tombstone is older than a
-// stamp by the given time. Each further replica waits as long again, so that usually one starts the round.
-func (c *Collector) due(p layout.Prefix, oldest, at hlc.Stamp, wait time.Duration) bool {
+// roundIsDue reports whether this node should start a GC round for a hash prefix. The first replica starts
+// once the oldest tombstone precedes at by wait, and each further replica waits that much longer, so that
+// usually only one replica runs the round.
+func (c *Collector) roundIsDue(p layout.Prefix, oldest, at hlc.Stamp, wait time.Duration) bool {
 	view, err := c.Topology.View(p)
 	if err != nil || len(view.Live) != 1 {
 		return false
 	}
 	nodes := view.Live[0].Nodes
-	place := slices.Index(nodes, c.Env.Self())
-	if place < 0 {
+	rank := slices.Index(nodes, c.Env.Self())
+	if rank < 0 {
 		return false
 	}
-	place = (place + int(p>>8)) % len(nodes)
-	return oldest <= at.Add(-time.Duration(place+1)*wait)
+	rank = (rank + int(p>>8)) % len(nodes)
+	return oldest <= at.AddVersion(-time.Duration(rank+1)*wait)
 }
 
-// groups groups prefixes by their replica sets.
-func (c *Collector) groups(prefixes []layout.Prefix) (all []Group) {
+// groupByReplicaSet groups hash prefixes by replica set, skipping prefixes with a layout migration in
+// progress.
+func (c *Collector) groupByReplicaSet(prefixes []layout.Prefix) (all []Group) {
 	for _, p := range prefixes {
 		view, err := c.Topology.View(p)
 		if err != nil || len(view.Live) != 1 {

@@ -1,5 +1,5 @@
-// Package gc removes old tombstones. The replicas of a partition agree on a GC watermark, up to which all of
-// them had the same rows. Then each removes its tombstones by itself.
+// Package gc garbage collects tombstones. The replicas of a partition agree on a GC watermark, a timestamp up
+// to which they all had identical rows. Each replica then purges its older tombstones independently.
 //
-// DESIGN.md has the protocol and its rules.
+// DESIGN.md describes the protocol and its rules.
 package gc

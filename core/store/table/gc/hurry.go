@@ -11,22 +11,23 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// hurryFor is how long the nodes collect garbage in a hurry.
-const hurryFor = 15 * time.Minute
+// expediteDuration is how long garbage collection stays expedited after an operator's request.
+const expediteDuration = 15 * time.Minute
 
-type hurryRequest struct{}
+type expediteRequest struct{}
 
-type hurryResponse struct{}
+type expediteResponse struct{}
 
-// methodHurry goes from the node that an operator asked to every node: it lets garbage go after minutes, not
-// hours, for a while.
-var methodHurry = rpc.NewMethod[hurryRequest, hurryResponse]("table.hurry", rpc.Meta)
+// methodExpedite goes from the node that received an operator's request to every node: it temporarily
+// shortens the garbage collection delay from hours to minutes.
+var methodExpedite = rpc.NewMethod[expediteRequest, expediteResponse]("table.hurry", rpc.Meta)
 
-// Hurry has all nodes collect garbage now. For a quarter of an hour, requests may take only replica.HurryMax:
-// longer uploads are refused, and the blocks of longer downloads may go.
+// Expedite asks all nodes to collect garbage now. For the next 15 minutes, requests are limited to
+// replica.ExpeditedRequestMax: longer uploads are refused, and the blocks of longer downloads may be deleted.
 //
-// Errors: those of the nodes that did not answer, with their names. Their partitions keep their garbage.
-func (c *Collector) Hurry(ctx context.Context) error {
+// Errors: one for each node that did not answer, naming the node. The partitions of these nodes are not
+// collected.
+func (c *Collector) Expedite(ctx context.Context) error {
 	view, err := c.Topology.GlobalView()
 	if err != nil {
 		return err
@@ -37,7 +38,7 @@ func (c *Collector) Hurry(ctx context.Context) error {
 		func(ctx context.Context, i int) error {
 			ctx, cancel := c.Env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			if _, err := methodHurry.Call(ctx, c.Endpoint, nodes[i], &hurryRequest{}); err != nil {
+			if _, err := methodExpedite.Call(ctx, c.Endpoint, nodes[i], &expediteRequest{}); err != nil {
 				fails[i] = fmt.Errorf("%s: %w", c.Topology.Describe(nodes[i]), err)
 			}
 			return nil
@@ -45,18 +46,19 @@ func (c *Collector) Hurry(ctx context.Context) error {
 	return errors.Join(append(fails, err)...)
 }
 
-func (c *Collector) handleHurry(context.Context, rt.NodeID, *hurryRequest) (*hurryResponse, error) {
-	c.Rows.Hurry(hurryFor)
+func (c *Collector) handleExpedite(context.Context, rt.NodeID, *expediteRequest) (*expediteResponse, error) {
+	c.Rows.ExpediteGC(expediteDuration)
 	if c.job != nil {
 		c.job.Wake()
 	}
-	return &hurryResponse{}, nil
+	return &expediteResponse{}, nil
 }
 
-// limits returns the least age of a closed timestamp, and the mean time between two passes.
-func (c *Collector) limits() (keep, every time.Duration) {
-	if c.Rows.Hurrying() {
-		return min(c.Keep, replica.HurryMax), min(c.Every, replica.HurryMax/4)
+// currentSettings returns the minimum age of a closed timestamp and the mean interval between passes. Both
+// are shorter while garbage collection is expedited.
+func (c *Collector) currentSettings() (minAge, interval time.Duration) {
+	if c.Rows.GCExpedited() {
+		return min(c.MinAge, replica.ExpeditedRequestMax), min(c.Interval, replica.ExpeditedRequestMax/4)
 	}
-	return c.Keep, c.Every
+	return c.MinAge, c.Interval
 }

@@ -15,13 +15,13 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// prefixesMax bounds the prefixes of a GC round, and of one message.
+// prefixesMax limits the number of hash prefixes per GC round, and so per message.
 const prefixesMax = 4096
 
-// roundRequest asks a replica to close a timestamp, or to raise its GC watermark, under some prefixes.
+// roundRequest asks a replica to close a timestamp or to raise its GC watermark for a list of hash prefixes.
 type roundRequest struct {
-	Version  uint64          `cbor:"1,keyasint"` // of the layout
-	Round    uint64          `cbor:"2,keyasint"` // random, not 0
+	Version  uint64          `cbor:"1,keyasint"` // layout version
+	Round    uint64          `cbor:"2,keyasint"` // random, nonzero round ID
 	At       hlc.Stamp       `cbor:"3,keyasint"`
 	Prefixes []layout.Prefix `cbor:"4,keyasint"`
 }
@@ -29,30 +29,30 @@ type roundRequest struct {
 type roundResponse struct{}
 
 var (
-	// methodClose goes from the node that collects tombstones to a replica: it closes a timestamp, so that
-	// older rows come only by pulls from replicas in sync.
+	// methodClose goes from the coordinator of a GC round to a replica: it closes a timestamp, after which
+	// older rows are accepted only by pulls from in-sync replicas.
 	methodClose = rpc.NewMethod[roundRequest, roundResponse]("table.close", rpc.Meta)
-	// methodRaise goes from the node that collects tombstones to a replica: it raises the GC watermark to the
-	// closed timestamp, once all replicas have equal rows.
+	// methodRaise goes from the coordinator of a GC round to a replica: it raises the GC watermark to the
+	// closed timestamp, once all replicas have identical rows.
 	methodRaise = rpc.NewMethod[roundRequest, roundResponse]("table.raise", rpc.Meta)
 )
 
-func (q *roundRequest) check() error {
+func (q *roundRequest) validate() error {
 	if len(q.Prefixes) > prefixesMax || q.Round == 0 {
 		return fmt.Errorf("GC round %d of %d prefixes: %w", q.Round, len(q.Prefixes), replica.ErrMalformedRow)
 	}
 	return nil
 }
 
-// errRoundOver means that a GC round cannot end at a replica: another round has begun there, or the replica
-// has lost the closed timestamp.
-var errRoundOver = errors.New("the replica has closed a timestamp for another GC round since")
+// errRoundSuperseded means that a replica cannot complete a GC round, because another round has started there
+// or the replica has lost the closed timestamp.
+var errRoundSuperseded = errors.New("the replica has closed a timestamp for another GC round since")
 
-// handleClose closes a timestamp.
+// handleClose raises this replica's closed timestamp and records the GC round that closed it.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing, hlc.ErrAhead.
 func (c *Collector) handleClose(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
-	if err := req.check(); err != nil {
+	if err := req.validate(); err != nil {
 		return nil, err
 	}
 	if req.At > c.Clock.Wall() {
@@ -65,32 +65,33 @@ func (c *Collector) handleClose(ctx context.Context, _ rt.NodeID, req *roundRequ
 		})
 }
 
-// handleRaise raises the GC watermark.
+// handleRaise raises this replica's GC watermark.
 //
-// Errors: migration.ErrOldLayout, migration.ErrSyncing, errRoundOver.
+// Errors: migration.ErrOldLayout, migration.ErrSyncing, errRoundSuperseded.
 func (c *Collector) handleRaise(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
-	if err := req.check(); err != nil {
+	if err := req.validate(); err != nil {
 		return nil, err
 	}
 	return &roundResponse{}, c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes,
 		func(s *replica.GCState) error {
 			if s.Round != req.Round || s.Closed < req.At {
-				return errRoundOver
+				return errRoundSuperseded
 			}
 			s.Watermark = max(s.Watermark, req.At)
 			return nil
 		})
 }
 
-// Group is a replica set, and those of its prefixes that a GC round is for.
+// Group is a replica set together with the hash prefixes for which it takes part in a GC round.
 type Group struct {
-	Set      layout.Set
+	Set      layout.QuorumSet
 	Prefixes []layout.Prefix
 }
 
-// Round runs one GC round. A round that stops at any step does no harm.
+// Round runs one GC round up to the timestamp at: Close, Sync and Raise for each group. A round can safely be
+// interrupted at any step.
 //
-// Errors: those of the replicas that are away or not in sync, with their names.
+// Errors: errors that name the replicas that are unreachable or not in sync.
 func (c *Collector) Round(ctx context.Context, groups []Group, at hlc.Stamp) error {
 	id := uint64(0)
 	for id == 0 {
@@ -100,15 +101,15 @@ func (c *Collector) Round(ctx context.Context, groups []Group, at hlc.Stamp) err
 	for _, g := range groups {
 		err := c.Close(ctx, g, id, at)
 		if err == nil {
-			err = c.Level(ctx, g)
+			err = c.Sync(ctx, g)
 		} else {
 			c.Env.Sometimes("a GC round waits for a replica that is away", true)
 		}
 		if err == nil {
 			err = c.Raise(ctx, g, id, at)
 		}
-		told := func(f error) bool { return f.Error() == err.Error() }
-		if err != nil && !slices.ContainsFunc(fails, told) {
+		isDuplicate := func(f error) bool { return f.Error() == err.Error() }
+		if err != nil && !slices.ContainsFunc(fails, isDuplicate) {
 			fails = append(fails, err)
 		}
 		c.job.Add(int64(len(g.Prefixes)))
@@ -118,29 +119,29 @@ func (c *Collector) Round(ctx context.Context, groups []Group, at hlc.Stamp) err
 
 // Close is the first step of a GC round: all replicas close the timestamp.
 func (c *Collector) Close(ctx context.Context, g Group, round uint64, at hlc.Stamp) error {
-	return c.everyone(ctx, methodClose, g, round, at)
+	return c.callAll(ctx, methodClose, g, round, at)
 }
 
 // Raise is the last step of a GC round: all replicas raise their GC watermarks to the closed timestamp. This
-// node is the last one. If another one fails, the garbage here stays above the watermark, and the next pass
-// makes another round.
+// node raises its watermark last, so if another replica fails, the local tombstones stay above the watermark
+// and the next pass repeats the round.
 func (c *Collector) Raise(ctx context.Context, g Group, round uint64, at hlc.Stamp) error {
 	others, last := g, g
-	others.Set.Nodes = c.others(g)
+	others.Set.Nodes = c.otherReplicas(g)
 	last.Set.Nodes = []rt.NodeID{c.Env.Self()}
-	if err := c.everyone(ctx, methodRaise, others, round, at); err != nil {
+	if err := c.callAll(ctx, methodRaise, others, round, at); err != nil {
 		return err
 	}
-	return c.everyone(ctx, methodRaise, last, round, at)
+	return c.callAll(ctx, methodRaise, last, round, at)
 }
 
-// everyone calls every replica of a group.
+// callAll sends a round request to every replica of a group in parallel.
 //
-// Errors: that of the first replica that fails, with its name.
-func (c *Collector) everyone(ctx context.Context, method rpc.Method[roundRequest, roundResponse], g Group,
+// Errors: the first failure, naming the replica.
+func (c *Collector) callAll(ctx context.Context, method rpc.Method[roundRequest, roundResponse], g Group,
 	round uint64, at hlc.Stamp) error {
 	req := &roundRequest{Version: g.Set.Version, Round: round, At: at, Prefixes: g.Prefixes}
-	one := func(ctx context.Context, i int) error {
+	call := func(ctx context.Context, i int) error {
 		ctx, cancel := c.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		if _, err := method.Call(ctx, c.Endpoint, g.Set.Nodes[i], req); err != nil {
@@ -149,19 +150,19 @@ func (c *Collector) everyone(ctx context.Context, method rpc.Method[roundRequest
 		}
 		return nil
 	}
-	return rt.Each(ctx, c.Env, "GC round call", len(g.Set.Nodes), len(g.Set.Nodes), one)
+	return rt.Each(ctx, c.Env, "GC round call", len(g.Set.Nodes), len(g.Set.Nodes), call)
 }
 
-// others are the replicas of a group but for this node.
-func (c *Collector) others(g Group) []rt.NodeID {
+// otherReplicas returns the replicas of a group except this node.
+func (c *Collector) otherReplicas(g Group) []rt.NodeID {
 	return slices.DeleteFunc(slices.Clone(g.Set.Nodes), func(n rt.NodeID) bool { return n == c.Env.Self() })
 }
 
-// Level is the second step of a GC round: the rows become equal at all replicas. This node syncs with each of
-// the others, and then again with all but the last, which has got all rows already.
-func (c *Collector) Level(ctx context.Context, g Group) error {
-	ranges, source := rangesUnder(g.Prefixes), migration.Source{Fenced: g.Set.Version, Synced: g.Set.Version}
-	peers := c.others(g)
+// Sync is the second step of a GC round: it makes the rows identical on all replicas. This node syncs with
+// each peer, and then again with every peer except the last, which has already received all rows.
+func (c *Collector) Sync(ctx context.Context, g Group) error {
+	ranges, source := rangesUnder(g.Prefixes), migration.SourceRequirement{Fenced: g.Set.Version, Synced: g.Set.Version}
+	peers := c.otherReplicas(g)
 	if len(peers) == 0 {
 		return nil
 	}
@@ -173,8 +174,8 @@ func (c *Collector) Level(ctx context.Context, g Group) error {
 	return nil
 }
 
-// rangesUnder returns the key ranges of all rows under some ordered prefixes. Adjacent prefixes share one
-// range, so that a few digests compare thousands of them.
+// rangesUnder returns the key ranges that cover a sorted list of hash prefixes. Adjacent prefixes are
+// coalesced, so that a few digests can compare thousands of them.
 func rangesUnder(prefixes []layout.Prefix) (all []rowkey.Range) {
 	for _, p := range prefixes {
 		all = rowkey.Extend(all, rowkey.Under(p, p))

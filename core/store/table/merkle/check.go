@@ -11,61 +11,63 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// keyBuilt is the key of a record with storedVersion. It says that the tree covers all rows of the store.
+// keyBuilt is the key of a marker record that holds storedVersion. The marker is present once the tree covers
+// all rows of the store.
 var keyBuilt = []byte{recordPrefix, 0}
 
-// recounter computes digests from rows that it gets in order.
-type recounter struct {
+// digestBuilder computes the tree's digests from scratch, given the rows in key order.
+type digestBuilder struct {
 	hash  Hash
 	emit  func(record []byte, d Digest)
 	group []byte
-	open  [levelGroup + 1]node // by level; a nil key if there is none
+	open  [levelGroup + 1]node // unfinished digest per level; record is nil if the level has none
 }
 
 type node struct {
-	record []byte // its key
-	d      Digest
+	record []byte // key under which the digest is stored
+	digest Digest
 }
 
-// row adds the next row. It returns the next key that may matter, nil for the one after this row.
-func (c *recounter) row(key, stored []byte) (skipTo []byte) {
+// addRow adds the next row. If the row's table is excluded from the tree, it returns the key to which the
+// scan can skip, and otherwise nil.
+func (c *digestBuilder) addRow(key, stored []byte) (skipTo []byte) {
 	d := c.hash(key, stored)
 	if d.Rows == 0 {
 		return kv.PrefixEnd(rowkey.Group(key))
 	}
 	if !bytes.Equal(c.group, rowkey.Group(key)) {
-		c.close()
+		c.flushAll()
 		c.group = bytes.Clone(rowkey.Group(key))
 		c.open[levelGroup].record = recordKey(levelGroup, c.group)
 	}
 	rank := rankOf(key)
 	for level := range c.open {
 		if level >= levelRange && level <= rank {
-			c.end(level)
+			c.flushLevel(level)
 			c.open[level].record = recordKey(level, key)
 		}
-		c.open[level].d = c.open[level].d.Add(d)
+		c.open[level].digest = c.open[level].digest.AddVersion(d)
 	}
 	return nil
 }
 
-func (c *recounter) end(level int) {
+func (c *digestBuilder) flushLevel(level int) {
 	if n := c.open[level]; n.record != nil {
-		c.emit(n.record, n.d)
+		c.emit(n.record, n.digest)
 	}
 	c.open[level] = node{}
 }
 
-// close ends the last group.
-func (c *recounter) close() {
+// flushAll emits the unfinished digests of all levels, ending the current group.
+func (c *digestBuilder) flushAll() {
 	for level := range c.open {
-		c.end(level)
+		c.flushLevel(level)
 	}
 }
 
-// feed passes up to max rows to the recounter, beginning at a key. It returns where to continue, nil at the
-// end.
-func (c *recounter) feed(r kv.Reader, from []byte, max int) []byte {
+// addRows adds up to max rows, starting at from. It returns the key at which to continue, or nil after the
+// last row.
+func (c *digestBuilder) addRows(r kv.Reader, from []byte, max int) []byte {
 	for n := 0; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
@@ -74,7 +76,7 @@ func (c *recounter) feed(r kv.Reader, from []byte, max int) []byte {
 				return false
 			}
 			n++
-			next = c.row(k, stored)
+			next = c.addRow(k, stored)
 			return next == nil
 		})
 		if from = next; n == max {
@@ -84,13 +86,13 @@ func (c *recounter) feed(r kv.Reader, from []byte, max int) []byte {
 	return nil
 }
 
-// faultsMax bounds the faults that Check names.
+// faultsMax limits the number of mismatches that Check lists in its error.
 const faultsMax = 10
 
-// Check computes the digests of all rows again, and compares them with the stored ones. nil means that every
-// digest is right and that there are no others.
+// Check recomputes the digests of all rows and compares them with the stored digests. It returns nil if every
+// digest is correct and there are no extra digests.
 //
-// Cost: a read of all rows.
+// Cost: a full scan of the rows.
 func Check(r kv.Reader, hash Hash) error {
 	var faults []string
 	n := 0
@@ -100,7 +102,7 @@ func Check(r kv.Reader, hash Hash) error {
 		}
 	}
 	right, missing := 0, false
-	c := &recounter{hash: hash, emit: func(record []byte, want Digest) {
+	c := &digestBuilder{hash: hash, emit: func(record []byte, want Digest) {
 		raw := r.Get(record)
 		if raw != nil {
 			right++
@@ -110,8 +112,8 @@ func Check(r kv.Reader, hash Hash) error {
 			fault("digest %x is of %v, should be of %v", record, got, want)
 		}
 	}}
-	c.feed(r, []byte{rowkey.First}, -1)
-	c.close()
+	c.addRows(r, []byte{rowkey.First}, -1)
+	c.flushAll()
 	kept := 0
 	r.Ascend([]byte{recordPrefix, levelRange}, []byte{recordPrefix + 1}, func(_, _ []byte) bool {
 		kept++
@@ -130,10 +132,10 @@ func Check(r kv.Reader, hash Hash) error {
 	return err
 }
 
-// ErrRowsMissing is part of the error of Check if the digests count rows that the store does not have.
+// ErrRowsMissing is wrapped by the error from Check if the digests count rows that are not in the store.
 var ErrRowsMissing = errors.New("rows are missing")
 
-// CheckRecord checks the encoding of a record of the tree. known is false for other records.
+// CheckRecord validates the encoding of a Merkle tree record. known is false for any other record.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	switch {
 	case len(key) == 0 || key[0] != recordPrefix:
@@ -150,12 +152,13 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	return true, err
 }
 
-// buildRows is how many rows or digests one transaction of Build handles.
+// buildRows is the number of rows or digests that Build and Drop process per transaction.
 const buildRows = 4096
 
-// Build makes the tree of a store that has none, or an unfinished one. Nothing else may be written meanwhile.
+// Build creates the Merkle tree of a store if the tree is missing or incomplete. There must be no concurrent
+// writes.
 //
-// Cost: a read of all rows, once in the life of a store.
+// Cost: a full scan of the rows, once in the lifetime of a store.
 func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	built := false
 	err := store.View(func(r kv.Reader) error {
@@ -170,21 +173,21 @@ func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	}
 	var nodes []node
 	emit := func(record []byte, d Digest) { nodes = append(nodes, node{record, d}) }
-	c := &recounter{hash: hash, emit: emit}
+	c := &digestBuilder{hash: hash, emit: emit}
 	for from := []byte{rowkey.First}; from != nil; {
 		err := store.View(func(r kv.Reader) error {
-			from = c.feed(r, from, buildRows)
+			from = c.addRows(r, from, buildRows)
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 		if from == nil {
-			c.close()
+			c.flushAll()
 		}
 		err = store.Update(ctx, func(w kv.Writer) error {
 			for _, n := range nodes {
-				w.Put(n.record, n.d.encode())
+				w.Put(n.record, n.digest.encode())
 			}
 			if from == nil {
 				w.Put(keyBuilt, []byte{storedVersion})
@@ -199,7 +202,7 @@ func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	return nil
 }
 
-// Drop removes the tree of a store, so that Build makes it again.
+// Drop deletes the Merkle tree of a store, so that the next Build recreates it.
 func Drop(ctx context.Context, store kv.Store) error {
 	for more := true; more; {
 		err := store.Update(ctx, func(w kv.Writer) error {

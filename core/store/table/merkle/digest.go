@@ -8,25 +8,26 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// Digest is a node of the tree: the number of rows in a key range, the sum of a hash of each, and their
-// usage. Sums can be added and subtracted. So rows may come and go in any order, and the digest of a range is
-// the sum of its subranges.
+// Digest is a node of the Merkle tree. It holds the number of rows in a key range, the sum of their hashes,
+// and their usage. Digests can be added and subtracted, so rows may be inserted and removed in any order, and
+// the digest of a range is the sum of the digests of its subranges.
 type Digest struct {
 	Rows  int64     `cbor:"1,keyasint,omitempty"`
 	Sum   [2]uint64 `cbor:"2,keyasint"`
 	Usage Usage     `cbor:"3,keyasint,omitzero"`
 }
 
-// Usage is what rows stand for. It follows from the rows alone, so equal rows have equal usage.
+// Usage is the amount of user data that a set of rows accounts for. It depends only on the rows, so identical
+// rows have identical usage.
 type Usage struct {
-	Count int64 `cbor:"1,keyasint,omitempty"` // of things, such as objects
-	Bytes int64 `cbor:"2,keyasint,omitempty"` // of their content
+	Count int64 `cbor:"1,keyasint,omitempty"` // number of items, such as objects
+	Bytes int64 `cbor:"2,keyasint,omitempty"` // total size of the items' content
 	// Metadata is the number of bytes that quotas charge for the rows themselves; see replica.RowCharge.
 	Metadata int64 `cbor:"3,keyasint,omitempty"`
 }
 
-// Add returns the usage of two disjoint sets of rows together.
-func (u Usage) Add(o Usage) Usage {
+// AddVersion returns the combined usage of two disjoint sets of rows.
+func (u Usage) AddVersion(o Usage) Usage {
 	return Usage{u.Count + o.Count, u.Bytes + o.Bytes, u.Metadata + o.Metadata}
 }
 
@@ -34,33 +35,33 @@ func (u Usage) sub(o Usage) Usage {
 	return Usage{u.Count - o.Count, u.Bytes - o.Bytes, u.Metadata - o.Metadata}
 }
 
-// OfRow returns the digest of one row. lacks says that parts of it are missing here.
-func OfRow(key, row []byte, lacks bool) Digest {
+// OfRow returns the digest of a single row. incomplete is true if parts of the row are missing locally.
+func OfRow(key, row []byte, incomplete bool) Digest {
 	var head [9]byte
 	binary.BigEndian.PutUint64(head[:], uint64(len(key)))
-	if lacks {
+	if incomplete {
 		head[8] = 1
 	}
-	sum := blake3.Sum256(slices.Concat(head[:], key, row)) // a Hasher has 10 KB to clear
+	sum := blake3.Sum256(slices.Concat(head[:], key, row)) // avoids a blake3.Hasher, which has 10 KB of state to clear
 	return Digest{Rows: 1, Sum: [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}}
 }
 
-// Add returns the digest of two disjoint sets of rows together.
-func (d Digest) Add(o Digest) Digest {
-	return Digest{d.Rows + o.Rows, [2]uint64{d.Sum[0] + o.Sum[0], d.Sum[1] + o.Sum[1]}, d.Usage.Add(o.Usage)}
+// AddVersion returns the combined digest of two disjoint sets of rows.
+func (d Digest) AddVersion(o Digest) Digest {
+	return Digest{d.Rows + o.Rows, [2]uint64{d.Sum[0] + o.Sum[0], d.Sum[1] + o.Sum[1]}, d.Usage.AddVersion(o.Usage)}
 }
 
 func (d Digest) sub(o Digest) Digest {
 	return Digest{d.Rows - o.Rows, [2]uint64{d.Sum[0] - o.Sum[0], d.Sum[1] - o.Sum[1]}, d.Usage.sub(o.Usage)}
 }
 
-// String returns the number of rows, the beginning of the sum, and the usage, for people.
+// String formats the row count, a prefix of the hash sum, and the usage.
 func (d Digest) String() string {
 	return fmt.Sprintf("%d rows, sum %08x, usage %d with %d bytes and %d of metadata", d.Rows, d.Sum[0]>>32,
 		d.Usage.Count, d.Usage.Bytes, d.Usage.Metadata)
 }
 
-// A stored digest is storedVersion, the number of rows, the sum, and the usage, big endian.
+// A stored digest consists of storedVersion, the row count, the hash sum and the usage, in big-endian order.
 const (
 	storedVersion = 3
 	storedLen     = 1 + 8 + 16 + 24
@@ -77,8 +78,8 @@ func (d Digest) encode() []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(d.Usage.Metadata))
 }
 
-// decode reads a stored digest. A malformed one counts as empty: digests only guide comparisons, and Check
-// finds wrong ones.
+// decode parses a stored digest. A malformed digest is treated as empty, because digests only guide
+// comparisons and Check reports incorrect ones.
 func decode(b []byte) (d Digest) {
 	if len(b) != storedLen || b[0] != storedVersion {
 		return d

@@ -74,8 +74,8 @@ func keysOf(r *rand.Rand, n int) (keys [][]byte) {
 	return keys
 }
 
-// After any changes in any order the tree is that of the rows. The digest of any key range is the sum over
-// its rows.
+// After any sequence of changes the tree matches the rows, and the digest of any key range is the sum of its
+// rows' digests.
 func TestTreeEqualsARecount(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 21))
@@ -124,7 +124,7 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 		var list []Leaf
 		for i, row := range rows {
 			if bytes.Compare(row.Key, at.Lo) >= 0 && bytes.Compare(row.Key, at.Hi) < 0 {
-				want, list = want.Add(digests[i]), append(list, row)
+				want, list = want.AddVersion(digests[i]), append(list, row)
 			}
 		}
 		got, next := v.List(at, len(list)+1)
@@ -132,7 +132,7 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 			return a.Sum == b.Sum && bytes.Equal(a.Key, b.Key) && v.Sum(a.Key) == b.Sum
 		})
 		for _, part := range at.SplitAt(v.Split(at, want.Rows)) {
-			parts = parts.Add(v.Digest(part))
+			parts = parts.AddVersion(v.Digest(part))
 		}
 		if d := v.Digest(at); d != want || parts != want || next != nil || !same {
 			t.Errorf("[%x, %x): %v, its parts %v, want %v; %d rows", at.Lo, at.Hi, d, parts, want, len(got))
@@ -140,8 +140,8 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 	}
 }
 
-// Rows change unnoticed on disk. Recount corrects the digests, whatever else changed beside them.
-func TestRecountAfterRot(t *testing.T) {
+// Recount corrects the digests after silent corruption of rows, regardless of changes to neighboring rows.
+func TestRecountAfterCorruption(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 24))
 		keys := keysOf(r, 24)
@@ -174,7 +174,7 @@ func TestRecountAfterRot(t *testing.T) {
 	}
 }
 
-// Check finds a digest that is wrong, missing or superfluous. Build makes the tree of a store without one.
+// Check reports incorrect, missing and extra digests. Build creates the tree for a store that has none.
 func TestCheckAndBuild(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 22))
 	inStore(t, func(store kv.Store) {

@@ -14,68 +14,71 @@ import (
 )
 
 const (
-	// syncEvery is the mean time between two sync sessions of this node, with one partner after another.
-	syncEvery = 5 * time.Second
-	// hintedEvery is that time while a partner is known to have missed a write.
-	hintedEvery = time.Second
-	// roundMax is the longest sync session with one partner. It continues after the others had theirs.
-	roundMax = time.Minute
+	// syncInterval is the mean time between this node's anti-entropy sessions. Each session is with one peer.
+	syncInterval = 5 * time.Second
+	// hintedSyncInterval replaces syncInterval while a peer is known to have missed a write.
+	hintedSyncInterval = time.Second
+	// sessionTimeMax limits the duration of an anti-entropy session with one peer. An unfinished session is
+	// resumed later.
+	sessionTimeMax = time.Minute
 )
 
 // sessionBackoff is the delay before a partner is tried again after failed sync sessions.
 var sessionBackoff = rt.Backoff{Min: 2 * time.Second, Max: 30 * time.Second}
 
-// AntiEntropyJob is the name of the job that syncs with one partner after another.
+// AntiEntropyJob is the name of the job that syncs this node's rows with each peer in turn.
 const AntiEntropyJob = "anti-entropy"
 
-// errRoundOver ends a sync session after roundMax.
-var errRoundOver = errors.New("round over")
+// errSessionTimeLimit interrupts an anti-entropy session that has run for sessionTimeMax.
+var errSessionTimeLimit = errors.New("round over")
 
-// antiEntropy compares this node's rows with those of its partners, one after another, for ever.
+// antiEntropy continuously syncs this node's rows with the other replicas, one peer at a time.
 // Source: Dynamo.
 type antiEntropy struct {
 	r    *Repairer
 	job  *job.Job
 	lock rt.Locker
-	// hinted has the partners that missed a write; failed, those whose last sessions failed.
-	hinted map[rt.NodeID]bool
-	failed map[rt.NodeID]failure
-	rounds []rt.NodeID // partners still to come in this pass
-	last   error       // of the last session
+	// hinted is the set of peers that missed a write. failed holds the backoff state of peers after failed
+	// sessions.
+	hinted    map[rt.NodeID]bool
+	failed    map[rt.NodeID]peerBackoff
+	remaining []rt.NodeID // peers not yet visited in the current pass
+	lastErr   error       // result of the last session
 }
 
-type failure struct {
-	times int
-	until time.Duration
+type peerBackoff struct {
+	failures int
+	until    time.Duration
 }
 
 func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	return &antiEntropy{r: r, job: jobs.New(AntiEntropyJob, "partitions compared with their other replicas"),
-		lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{}, failed: map[rt.NodeID]failure{}}
+		lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{}, failed: map[rt.NodeID]peerBackoff{}}
 }
 
-// pause is the time to the next sync session.
-func (e *antiEntropy) pause() time.Duration {
-	mean := syncEvery
+// nextInterval returns the delay before the next anti-entropy session.
+func (e *antiEntropy) nextInterval() time.Duration {
+	mean := syncInterval
 	if e.anyHinted() {
-		mean = hintedEvery
+		mean = hintedSyncInterval
 	}
 	return rt.Jitter(e.r.env.Rand("table/anti-entropy"), mean)
 }
 
-// round syncs with the next partner. While none is ready, the last error stays that of the job.
-func (e *antiEntropy) round(ctx context.Context) error {
-	shared := e.r.partners()
-	peer, ok := e.next(shared)
+// syncNextPeer runs an anti-entropy session with the next peer. If every peer is backing off, it returns the
+// previous error, so that the job continues to report it.
+func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
+	shared := e.r.sharedRangesByPeer()
+	peer, ok := e.choosePeer(shared)
 	if !ok {
-		return e.last
+		return e.lastErr
 	}
-	hinted := e.forget(peer) // writes missed from here on give a new hint
-	err := e.sync(ctx, peer, shared[peer])
-	if hinted && err != nil || errors.Is(err, errRoundOver) {
-		e.hint(peer)
+	hinted := e.takeHint(peer) // a write missed during the session adds a new hint
+	err := e.syncWithPeer(ctx, peer, shared[peer])
+	if hinted && err != nil || errors.Is(err, errSessionTimeLimit) {
+		e.addHint(peer)
 	}
-	if errors.Is(err, errRoundOver) {
+	if errors.Is(err, errSessionTimeLimit) {
 		err = nil
 	}
 	if err == nil {
@@ -84,22 +87,22 @@ func (e *antiEntropy) round(ctx context.Context) error {
 	return e.recordResult(peer, err)
 }
 
-// sync makes what this node and a partner share equal, for up to roundMax.
-func (e *antiEntropy) sync(ctx context.Context, peer rt.NodeID, shared *share) error {
-	over := e.r.env.Now() + roundMax
+// syncWithPeer syncs the key ranges that this node shares with a peer, for at most sessionTimeMax.
+func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *sharedRanges) error {
+	deadline := e.r.env.Now() + sessionTimeMax
 	throttle := e.r.Throttle(e.job)
 	pace := func(ctx context.Context, bytes int) error {
-		if e.r.env.Now() > over {
-			return errRoundOver
+		if e.r.env.Now() > deadline {
+			return errSessionTimeLimit
 		}
 		return throttle(ctx, bytes)
 	}
-	done, err := e.r.Sync(ctx, peer, shared.ranges, migration.Source{}, pace)
-	e.count(done)
+	done, err := e.r.Sync(ctx, peer, shared.ranges, migration.SourceRequirement{}, pace)
+	e.recordStats(done)
 	return err
 }
 
-func (e *antiEntropy) count(s Stats) {
+func (e *antiEntropy) recordStats(s Stats) {
 	env := e.r.env
 	env.Count("table_entropy_rounds_total", float64(s.Rounds))
 	env.Count("table_entropy_bytes_total", float64(s.Bytes))
@@ -109,24 +112,24 @@ func (e *antiEntropy) count(s Stats) {
 	env.Sometimes("anti-entropy sent a row", s.Sent > 0)
 }
 
-// next chooses a partner: one that missed a write, else the next of this pass. It skips those whose pause
-// after a failure lasts.
-func (e *antiEntropy) next(shared map[rt.NodeID]*share) (peer rt.NodeID, ok bool) {
+// choosePeer returns a peer that missed a write or, failing that, the next peer of the current pass. It skips
+// peers that are backing off.
+func (e *antiEntropy) choosePeer(shared map[rt.NodeID]*sharedRanges) (peer rt.NodeID, ok bool) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
-	ready := func(n rt.NodeID) bool { return shared[n] != nil && e.ready(n) }
-	for _, n := range ordered(e.hinted) {
+	ready := func(n rt.NodeID) bool { return shared[n] != nil && e.backoffElapsed(n) }
+	for _, n := range sortedNodes(e.hinted) {
 		if ready(n) {
 			e.r.env.Sometimes("anti-entropy after a hint", true)
 			return n, true
 		}
 	}
-	if len(e.rounds) == 0 {
-		e.pass(shared)
+	if len(e.remaining) == 0 {
+		e.startPass(shared)
 	}
-	for len(e.rounds) > 0 {
-		n := e.rounds[0]
-		e.rounds = e.rounds[1:]
+	for len(e.remaining) > 0 {
+		n := e.remaining[0]
+		e.remaining = e.remaining[1:]
 		if ready(n) {
 			return n, true
 		}
@@ -134,39 +137,42 @@ func (e *antiEntropy) next(shared map[rt.NodeID]*share) (peer rt.NodeID, ok bool
 	return peer, false
 }
 
-// pass begins a pass over all partners, in random order.
-func (e *antiEntropy) pass(shared map[rt.NodeID]*share) {
+// startPass starts a new anti-entropy pass over all peers, in random order.
+func (e *antiEntropy) startPass(shared map[rt.NodeID]*sharedRanges) {
 	total := 0
-	e.rounds = ordered(shared)
-	for _, n := range e.rounds {
+	e.remaining = sortedNodes(shared)
+	for _, n := range e.remaining {
 		total += shared[n].partitions
 	}
-	e.r.env.Rand("table/anti-entropy").Shuffle(len(e.rounds), func(i, j int) {
-		e.rounds[i], e.rounds[j] = e.rounds[j], e.rounds[i]
+	e.r.env.Rand("table/anti-entropy").Shuffle(len(e.remaining), func(i, j int) {
+		e.remaining[i], e.remaining[j] = e.remaining[j], e.remaining[i]
 	})
-	e.job.Begin(int64(total))
+	e.job.BeginPass(int64(total))
 }
 
-// ordered returns the nodes of a map, ordered by id.
-func ordered[V any](m map[rt.NodeID]V) []rt.NodeID {
+// sortedNodes returns the keys of m, sorted by node ID.
+func sortedNodes[V any](m map[rt.NodeID]V) []rt.NodeID {
 	return slices.SortedFunc(maps.Keys(m), rt.NodeID.Compare)
 }
 
-// recordResult remembers how a session ended, and returns its error with the partner's name.
+// recordResult updates a peer's backoff after a session, and returns the session's error with the peer's name
+// added.
 func (e *antiEntropy) recordResult(peer rt.NodeID, err error) error {
 	e.lock.Lock()
 	defer e.lock.Unlock()
-	if e.last = err; err == nil {
+	if e.lastErr = err; err == nil {
 		delete(e.failed, peer)
 		return nil
 	}
 	f := e.failed[peer]
-	f.until = e.r.env.Now() + sessionBackoff.Delay(f.times)
-	f.times++
+	f.until = e.r.env.Now() + sessionBackoff.Delay(f.failures)
+	f.failures++
 	e.failed[peer] = f
-	e.last = fmt.Errorf("sync with %s: %w", e.r.topology.Describe(peer), err)
-	return e.last
+	e.lastErr = fmt.Errorf("sync with %s: %w", e.r.topology.Describe(peer), err)
+	return e.lastErr
 }
 
-// ready reports whether a partner's pause is over. Call it under the lock.
-func (e *antiEntropy) ready(peer rt.NodeID) bool { return e.failed[peer].until <= e.r.env.Now() }
+// backoffElapsed reports whether a peer may be contacted again. The caller must hold e.lock.
+func (e *antiEntropy) backoffElapsed(peer rt.NodeID) bool {
+	return e.failed[peer].until <= e.r.env.Now()
+}

@@ -18,43 +18,44 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// batch is a row with its parts, the row last. While Next is not 0 it has only parts, and more follow.
-type batch struct {
+// rowBatch holds a row's parts, followed by the row itself. If Next is nonzero, the batch holds only parts,
+// and the transfer continues with the part at index Next.
+type rowBatch struct {
 	PK   []byte        `cbor:"1,keyasint"`
 	Rows []replica.Row `cbor:"2,keyasint,omitempty"`
 	Next int           `cbor:"3,keyasint,omitempty"`
-	// Syncing says that the sender is not in sync for the partition. It may have rows that are gone.
+	// Syncing is set if the sender is not in sync for the partition, and so may still have deleted rows.
 	Syncing bool `cbor:"4,keyasint,omitempty"`
 }
 
-// pullRequest asks for the batches of rows by their local keys. Skip is how many parts of the first row to
-// leave out.
+// pullRequest requests rows and their parts by local key. Skip is the number of leading parts of the first
+// row to omit.
 type pullRequest struct {
 	Keys [][]byte `cbor:"1,keyasint"`
 	Skip int      `cbor:"2,keyasint,omitempty"`
-	// Source is as in compareRequest.
-	Source migration.Source `cbor:"3,keyasint,omitzero"`
+	// Source is the migration state that the responder must be in. The zero value accepts any state.
+	Source migration.SourceRequirement `cbor:"3,keyasint,omitzero"`
 }
 
-// batches are in the order of the keys. There are as many as fit into one message, and at least one if there
-// is any.
-type batches struct {
-	Batches []batch `cbor:"1,keyasint,omitempty"`
+// pullResponse holds one batch per requested key, in request order. It has as many batches as fit into a
+// message, and at least one if any key was requested.
+type pullResponse struct {
+	Batches []rowBatch `cbor:"1,keyasint,omitempty"`
 }
 
-// methodPull goes from a replica to another one: it returns the rows that differ (anti-entropy).
-var methodPull = rpc.NewMethod[pullRequest, batches]("table.pull", rpc.Bulk)
+// methodPull goes from a replica to a peer: it returns the requested rows with their parts (anti-entropy).
+var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk)
 
-// handlePull sends rows with their parts.
-func (r *Repairer) handlePull(_ context.Context, _ rt.NodeID, req *pullRequest) (*batches, error) {
+// handlePull returns the requested rows with their parts.
+func (r *Repairer) handlePull(_ context.Context, _ rt.NodeID, req *pullRequest) (*pullResponse, error) {
 	return r.readBatches(req.Keys, req.Skip, req.Source)
 }
 
-// readBatches reads the batches of rows, as many as fit into one message. It leaves out the first skip parts
-// of the first row. It fails unless this node is in the state that source asks for, in the same transaction.
-// A row that is not here gives an empty batch.
-func (r *Repairer) readBatches(keys [][]byte, skip int, source migration.Source) (*batches, error) {
-	out, size := &batches{}, 0
+// readBatches reads as many of the requested rows and their parts as fit into one message, omitting the first
+// skip parts of the first row. In the same transaction it checks that this node is in the state that source
+// requires. A missing row yields an empty batch.
+func (r *Repairer) readBatches(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
+	out, size := &pullResponse{}, 0
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSync(r.env, snap, source); err != nil {
 			return err
@@ -67,9 +68,9 @@ func (r *Repairer) readBatches(keys [][]byte, skip int, source migration.Source)
 			if err != nil {
 				return err
 			}
-			b.Syncing = source == migration.Source{} && !r.inSync(snap, rowkey.Prefix(key))
+			b.Syncing = source == migration.SourceRequirement{} && !r.inSync(snap, rowkey.Prefix(key))
 			if b.Next != 0 && len(out.Batches) > 0 {
-				return nil // it begins the next message
+				return nil // a split batch must be the first of its message
 			}
 			out.Batches, size, skip = append(out.Batches, b), size+n, 0
 			if b.Next != 0 {
@@ -84,18 +85,19 @@ func (r *Repairer) readBatches(keys [][]byte, skip int, source migration.Source)
 	return out, nil
 }
 
-// inSync reports whether this node answers reads for a hash prefix in one of the live layouts.
+// inSync reports whether this node serves reads for a hash prefix in at least one live layout.
 func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 	view, err := r.topology.View(p)
-	return err == nil && slices.ContainsFunc(view.Live, func(set layout.Set) bool {
+	return err == nil && slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
 		plan := view.Plan()
 		plan.Anchor = set.Version
 		return slices.Contains(set.Nodes, r.env.Self()) && migration.AdmitRead(r.env, snap, plan) == nil
 	})
 }
 
-// readBatch reads a row with its parts, but not the first skip parts. Parts beyond room begin the next batch.
-func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, room int) (b batch, size int, err error) {
+// readBatch reads a row and its parts, omitting the first skip parts. Parts that exceed the byte budget are
+// left for the next batch.
+func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, budget int) (b rowBatch, size int, err error) {
 	s, at, err := r.rows.Registry().Locate(key)
 	if err == nil && s.Derived() {
 		err = fmt.Errorf("row %x, which others bring: %w", key, replica.ErrMalformedRow)
@@ -110,14 +112,14 @@ func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, room int) (b batc
 	}
 	value, err := s.Unseal(stored)
 	if err != nil {
-		return b, 0, replica.AtKey(key, err)
+		return b, 0, replica.WrapUnreadable(key, err)
 	}
 	i := 0
 	take := func(row replica.Row) {
 		if i++; i <= skip || b.Next != 0 {
 			return
 		}
-		if n := len(row.Value) + len(row.Sort); size == 0 || size+n <= room {
+		if n := len(row.Value) + len(row.Sort); size == 0 || size+n <= budget {
 			size += n
 			b.Rows = append(b.Rows, replica.Row{Table: row.Table, Sort: bytes.Clone(row.Sort),
 				Value: bytes.Clone(row.Value)})
@@ -133,33 +135,34 @@ func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, room int) (b batc
 	return b, size, nil
 }
 
-// errClosedSince means that this replica has closed a timestamp since it asked for rows. It asks again.
-var errClosedSince = errors.New("a timestamp was closed since the rows were asked for")
+// errClosedDuringPull means that this replica closed a timestamp while a pull was in flight, so the pull must
+// be repeated.
+var errClosedDuringPull = errors.New("a timestamp was closed since the rows were asked for")
 
-// mergeBatches merges batches in one transaction, without refusals. Each row gets this replica's vote, as if
-// it had come from its coordinator. Batches without room are left out, and those with stamps that no later
-// write could exceed. The others, such as deletions, are merged. closings is what Store.Closings returned
-// before the rows were read. purged has the purge marks by which old tombstones were left out.
+// mergeBatches merges pulled rows in one transaction, without validation. The replica votes on each row as if
+// it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are
+// beyond the horizon; the other batches, such as deletions, are still merged. closeCount is the value of
+// Store.CloseCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
 //
-// Errors: replica.ErrFull or hlc.ErrAhead if a batch was left out; after other errors nothing was merged.
-// errClosedSince.
-func (r *Repairer) mergeBatches(ctx context.Context, in *batches, origin replica.Origin, closings uint64) (
+// Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
+// errClosedDuringPull, no rows were merged.
+func (r *Repairer) mergeBatches(ctx context.Context, in *pullResponse, origin replica.Origin, closeCount uint64) (
 	purged []purgeMark, err error) {
-	var left error
-	err = r.rows.Change(ctx, func(rows func(pk []byte) *replica.Tx) error {
-		left, purged = nil, nil
-		if r.rows.Closings() != closings {
-			return errClosedSince
+	var skipped error
+	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {
+		skipped, purged = nil, nil
+		if r.rows.CloseCount() != closeCount {
+			return errClosedDuringPull
 		}
 		for _, b := range in.Batches {
 			from := origin
 			if b.Syncing {
 				from = replica.Unsynced
 			}
-			purge, err := rows(b.PK).Offer(from, b.Rows)
+			purge, err := rows(b.PK).MergeFrom(from, b.Rows)
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):
-				left = err
+				skipped = err
 			case err != nil:
 				return err
 			case purge > 0:
@@ -168,11 +171,12 @@ func (r *Repairer) mergeBatches(ctx context.Context, in *batches, origin replica
 		}
 		return nil
 	})
-	return slices.Compact(purged), cmp.Or(err, left)
+	return slices.Compact(purged), cmp.Or(err, skipped)
 }
 
-// progress returns how many rows came whole, and how many parts of the next one.
-func (b *batches) progress(skip int) (whole, next int, err error) {
+// countProgress returns the number of rows that arrived completely, and the number of parts received so far
+// of the next row.
+func (b *pullResponse) countProgress(skip int) (whole, next int, err error) {
 	for _, one := range b.Batches {
 		if one.Next == 0 {
 			whole++
@@ -183,7 +187,7 @@ func (b *batches) progress(skip int) (whole, next int, err error) {
 	return whole, next, nil
 }
 
-func (b *batches) size() (n int) {
+func (b *pullResponse) size() (n int) {
 	for _, one := range b.Batches {
 		for _, row := range one.Rows {
 			n += len(row.Sort) + len(row.Value) + 16

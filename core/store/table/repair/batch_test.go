@@ -15,8 +15,8 @@ import (
 	"granary/sim/sched"
 )
 
-// Parts of a row that exceed a message come before it, in several messages. A missing row gives an empty
-// batch.
+// Parts that exceed one message are sent ahead of their row in several messages. A missing row yields an
+// empty batch.
 func TestBatchesOfManyParts(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
@@ -34,7 +34,7 @@ func TestBatchesOfManyParts(t *testing.T) {
 	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
 	r := &Repairer{env: env, rows: rows, store: store, topology: newCluster(t, 0).nodes[0].topology}
 	env.Go("test", func() {
-		err := rows.Change(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
+		err := rows.UpdateLocal(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(markPK)
 			for i := range 10 {
 				part := mark{Stamp: 1, Pad: make([]byte, answerBytesMax/4)}
@@ -64,7 +64,7 @@ func TestBatchesOfManyParts(t *testing.T) {
 func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages int) {
 	t.Helper()
 	for skip := 0; len(keys) > 0; messages++ {
-		out, err := r.readBatches(keys, skip, migration.Source{})
+		out, err := r.readBatches(keys, skip, migration.SourceRequirement{})
 		if err != nil {
 			t.Error(err)
 			return nil, 0
@@ -77,7 +77,7 @@ func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages i
 				got = append(got, string(row.Sort))
 			}
 		}
-		whole, next, err := out.progress(skip)
+		whole, next, err := out.countProgress(skip)
 		if err != nil {
 			t.Error(err)
 			return nil, 0
@@ -87,20 +87,19 @@ func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages i
 	return got, messages
 }
 
-// TestBatchesAreAdmitted: the transaction that reads rows for another replica also checks that this one is
-// fenced and in sync.
-func TestBatchesAreAdmitted(t *testing.T) {
+// The transaction that reads rows for a peer also checks that this replica is fenced and in sync.
+func TestPullChecksSourceState(t *testing.T) {
 	c := newCluster(t, 1)
 	n, first := c.nodes[0], migration.Guard{Newest: 1, Synced: 1}
 	for _, tt := range []struct {
 		guard  migration.Guard
-		source migration.Source
+		source migration.SourceRequirement
 		want   error
 	}{
-		{migration.Guard{Newest: 2, Since: 2, Synced: 2}, migration.Source{}, nil},
-		{first, migration.Source{Fenced: 1, Synced: 1}, nil},
-		{first, migration.Source{Fenced: 2, Synced: 1}, migration.ErrOldLayout},
-		{first, migration.Source{Fenced: 1, Synced: 2}, migration.ErrSyncing},
+		{migration.Guard{Newest: 2, Since: 2, Synced: 2}, migration.SourceRequirement{}, nil},
+		{first, migration.SourceRequirement{Fenced: 1, Synced: 1}, nil},
+		{first, migration.SourceRequirement{Fenced: 2, Synced: 1}, migration.ErrOldLayout},
+		{first, migration.SourceRequirement{Fenced: 1, Synced: 2}, migration.ErrSyncing},
 	} {
 		c.guard(n, tt.guard)
 		n.Do(func(context.Context) {
@@ -111,22 +110,22 @@ func TestBatchesAreAdmitted(t *testing.T) {
 	}
 }
 
-// A malformed comparison is refused, and so is a request for a key that no row has.
+// Malformed comparisons and requests for invalid row keys are rejected.
 func TestMalformedRequests(t *testing.T) {
 	c := newCluster(t, 5)
 	n := c.nodes[0]
 	n.Do(func(ctx context.Context) {
 		for _, req := range []*compareRequest{
-			{Asks: make([]rangeAsk, asksMax+1)}, {Asks: []rangeAsk{{}}},
-			{Asks: []rangeAsk{{Range: rowkey.Range{Lo: []byte{rowkey.First, 2}, Hi: []byte{rowkey.First}}}}},
-			{Asks: []rangeAsk{{Range: rowkey.Range{Lo: []byte{1}, Hi: []byte{2}}}}},
+			{Queries: make([]rangeQuery, queriesMax+1)}, {Queries: []rangeQuery{{}}},
+			{Queries: []rangeQuery{{Range: rowkey.Range{Lo: []byte{rowkey.First, 2}, Hi: []byte{rowkey.First}}}}},
+			{Queries: []rangeQuery{{Range: rowkey.Range{Lo: []byte{1}, Hi: []byte{2}}}}},
 		} {
 			if resp, err := n.handleCompare(ctx, rt.NodeID{}, req); !errors.Is(err, replica.ErrMalformedRow) {
 				t.Errorf("%v: %+v, %v", req, resp, err)
 			}
 		}
 		for _, key := range []string{"", "\x01node/store", "\x80\x00\x00\xffx", "\x80\x00\x00\xc9"} {
-			if got, err := n.readBatches([][]byte{[]byte(key)}, 0, migration.Source{}); err == nil {
+			if got, err := n.readBatches([][]byte{[]byte(key)}, 0, migration.SourceRequirement{}); err == nil {
 				t.Errorf("%x: %+v", key, got)
 			}
 		}

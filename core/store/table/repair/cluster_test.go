@@ -85,7 +85,7 @@ func bootNode(h *testcluster.Host) *node {
 		queue := NewQueue(n.Env, n.Jobs)
 		rows := replica.NewStore(replica.StoreConfig{Env: n.Env,
 			KV: memkv.Open(n.Env, n.image, memkv.Options{}), Clock: n.Clock, Registry: registry,
-			Room: func() error { return n.full }, Unreadable: queue.Add})
+			CheckSpace: func() error { return n.full }, OnUnreadable: queue.Add})
 		n.Repairer = New(Config{Env: n.Env, Rows: rows, Unreadable: queue, Topology: testcluster.Topology{Host: h},
 			Quorum: n.Quorum, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group})
 		n.Endpoint.Start()
@@ -97,11 +97,11 @@ func bootNode(h *testcluster.Host) *node {
 func (c *cluster) have(n *node, tab *replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	n.Do(func(ctx context.Context) {
-		err := n.rows.Change(ctx, func(of func([]byte) *replica.Tx) error {
+		err := n.rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range sorted(rows) {
 				row, err := tab.Row([]byte(k), rows[k])
 				if err == nil {
-					_, err = of(pk).Offer(replica.Bootstrap, []replica.Row{row})
+					_, err = of(pk).MergeFrom(replica.Bootstrap, []replica.Row{row})
 				}
 				if err != nil {
 					return err
@@ -120,7 +120,7 @@ func (c *cluster) local(n *node, tab *replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	n.Do(func(context.Context) {
-		err := n.rows.Local(pk, func(r *replica.Reader) error {
+		err := n.rows.ViewLocal(pk, func(r *replica.Reader) error {
 			return tab.Scan(r, nil, nil, func(sort []byte, v mark) bool {
 				all[string(sort)] = v
 				return true
@@ -137,7 +137,7 @@ func (c *cluster) local(n *node, tab *replica.Table[mark], pk []byte) marks {
 func (c *cluster) sync(a, b *node) (done Stats, err error) {
 	c.T.Helper()
 	a.Do(func(ctx context.Context) {
-		done, err = a.Sync(ctx, b.Env.Self(), everything, migration.Source{},
+		done, err = a.Sync(ctx, b.Env.Self(), everything, migration.SourceRequirement{},
 			func(context.Context, int) error { return nil })
 	})
 	return done, err

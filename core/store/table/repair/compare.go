@@ -14,24 +14,24 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// rangeAsk asks to compare a key range. Digest is the asker's.
-type rangeAsk struct {
+// rangeQuery asks a peer to compare a key range with the requester's Digest of that range.
+type rangeQuery struct {
 	rowkey.Range
 	Digest merkle.Digest `cbor:"3,keyasint"`
 }
 
-// rangeAnswer describes the answerer's rows in a key range: the same, or subranges with their digests, or
-// single rows.
+// rangeAnswer is the responder's result for a rangeQuery. It reports that the digests match, or lists
+// subranges with their digests, or lists individual rows.
 type rangeAnswer struct {
 	Same bool `cbor:"1,keyasint,omitempty"`
-	// Later means that the answer was full. Ask again.
-	Later bool `cbor:"2,keyasint,omitempty"`
-	// Starts are the first keys of the subranges, without that of the first one. Digests are those of all
+	// Deferred is set if the response had no space left for this range. The requester must ask again.
+	Deferred bool `cbor:"2,keyasint,omitempty"`
+	// Starts holds the start keys of all subranges except the first. Digests holds the digests of all
 	// subranges.
 	Starts  [][]byte        `cbor:"3,keyasint,omitempty"`
 	Digests []merkle.Digest `cbor:"4,keyasint,omitempty"`
-	// Keys and Sums are the rows up to Next. Keys lack their common Prefix. Next is the first key left out,
-	// empty if there is none.
+	// Keys and Sums list the keys and hashes of the rows before Next, with the common Prefix removed from the
+	// keys. Next is the first omitted key, or empty if the list is complete.
 	Prefix []byte   `cbor:"5,keyasint,omitempty"`
 	Keys   [][]byte `cbor:"6,keyasint,omitempty"`
 	Sums   []uint64 `cbor:"7,keyasint,omitempty"`
@@ -39,28 +39,28 @@ type rangeAnswer struct {
 }
 
 type compareRequest struct {
-	Asks []rangeAsk `cbor:"1,keyasint"`
-	// Source is the state that the answerer must be in; zero: any.
-	Source migration.Source `cbor:"2,keyasint,omitzero"`
+	Queries []rangeQuery `cbor:"1,keyasint"`
+	// Source is the migration state that the responder must be in. The zero value accepts any state.
+	Source migration.SourceRequirement `cbor:"2,keyasint,omitzero"`
 }
 
 type compareResponse struct {
 	Answers []rangeAnswer `cbor:"1,keyasint,omitempty"`
 }
 
-// methodCompare goes from a replica to another one: it compares digests of key ranges, level by level
+// methodCompare goes from a replica to a peer: it compares the digests of key ranges, one level at a time
 // (Merkle tree, anti-entropy).
 var methodCompare = rpc.NewMethod[compareRequest, compareResponse]("table.compare", rpc.Bulk)
 
-// handleCompare answers from one snapshot.
+// handleCompare answers all range queries of a request from one snapshot.
 func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareRequest) (*compareResponse,
 	error) {
-	if len(req.Asks) > asksMax {
-		return nil, fmt.Errorf("comparison of %d ranges, at most %d: %w", len(req.Asks), asksMax,
+	if len(req.Queries) > queriesMax {
+		return nil, fmt.Errorf("comparison of %d ranges, at most %d: %w", len(req.Queries), queriesMax,
 			replica.ErrMalformedRow)
 	}
-	resp := &compareResponse{Answers: make([]rangeAnswer, len(req.Asks))}
-	for _, ask := range req.Asks {
+	resp := &compareResponse{Answers: make([]rangeAnswer, len(req.Queries))}
+	for _, ask := range req.Queries {
 		if len(ask.Lo) == 0 || ask.Lo[0] != rowkey.First || bytes.Compare(ask.Lo, ask.Hi) >= 0 {
 			return nil, fmt.Errorf("comparison of [%x, %x): %w", ask.Lo, ask.Hi, replica.ErrMalformedRow)
 		}
@@ -70,12 +70,12 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 		if err := migration.AdmitSync(r.env, snap, req.Source); err != nil {
 			return err
 		}
-		for i, ask := range req.Asks {
+		for i, ask := range req.Queries {
 			if size > answerBytesMax {
-				resp.Answers[i].Later = true
+				resp.Answers[i].Deferred = true
 				continue
 			}
-			resp.Answers[i] = answer(r.rows.Digests(snap), ask)
+			resp.Answers[i] = compareRange(r.rows.Digests(snap), ask)
 			size += resp.Answers[i].size()
 		}
 		return nil
@@ -93,8 +93,8 @@ func (a *rangeAnswer) size() (n int) {
 	return n
 }
 
-// answer compares a key range with this node's rows.
-func answer(v merkle.View, ask rangeAsk) (a rangeAnswer) {
+// compareRange compares a peer's digest of a key range with the local rows.
+func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 	mine := v.Digest(ask.Range)
 	if mine == ask.Digest {
 		return rangeAnswer{Same: true}

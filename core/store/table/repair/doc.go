@@ -1,12 +1,12 @@
-// Package repair makes the replicas of rows equal again, from the side of one node.
+// Package repair makes a node's table rows converge with the other replicas.
 //
-//  1. Anti-entropy syncs with one partner after another, by Merkle trees of the rows. A replica that missed a
-//     write is the next partner (hinted handoff).
-//  2. [Repairer.TakeOver] gives a new replica the rows of an old one.
-//  3. Row repair replaces unreadable rows with those of the other replicas. The scrub finds the ones that no
-//     request reads.
+//  1. Anti-entropy syncs with one peer at a time by comparing Merkle trees. A replica that missed a write is
+//     visited first (hinted handoff).
+//  2. [Repairer.TakeOver] bootstraps a new replica by copying the rows of an existing replica.
+//  3. Row repair replaces unreadable rows with copies from the other replicas. The scrub finds unreadable
+//     rows that no request touches.
 //
-// Package replica merges what comes, and says what is gone.
+// Package replica merges the transferred rows and keeps deleted rows from being resurrected.
 //
 // Sources: Dynamo (Merkle trees, hinted handoff).
 package repair

@@ -10,35 +10,35 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// hintsMax bounds the hints on their way to other nodes.
+// hintsMax limits the number of hint RPCs in flight.
 const hintsMax = 64
 
-// hintRequest asks a replica to compare its rows with those of a node that missed a write.
+// hintRequest asks a replica to sync soon with a node that missed a write.
 type hintRequest struct {
 	Node rt.NodeID `cbor:"1,keyasint"`
 }
 
 type hintResponse struct{}
 
-// methodHint goes from a coordinator to a replica: it asks to compare rows soon with a node that missed a
-// write (hinted handoff).
+// methodHint goes from a coordinator to a replica: it requests an early anti-entropy session with a node that
+// missed a write (hinted handoff).
 var methodHint = rpc.NewMethod[hintRequest, hintResponse]("table.hint", rpc.Meta)
 
 func (r *Repairer) handleHint(_ context.Context, _ rt.NodeID, req *hintRequest) (*hintResponse, error) {
-	if _, ok := r.partners()[req.Node]; ok {
-		r.antiEntropy.hint(req.Node)
+	if _, ok := r.sharedRangesByPeer()[req.Node]; ok {
+		r.antiEntropy.addHint(req.Node)
 	}
 	return &hintResponse{}, nil
 }
 
-// HintMissed records that a replica did not get a write, so that another replica syncs with it soon (hinted
-// handoff; source: Dynamo). The hint names only the node, not the write, so memory is bounded. If the hint is
-// lost, the next regular session finds the difference.
+// HintMissed records that a replica missed a write, so that another replica syncs with it soon (hinted
+// handoff; source: Dynamo). A hint names only the node, not the write, so memory use is bounded. If the hint
+// is lost, the next regular anti-entropy session finds the difference.
 func (r *Repairer) HintMissed(node rt.NodeID, view migration.View) {
 	targets := r.topology.Nearest(view.Targets())
 	if slices.Contains(targets, r.env.Self()) {
 		if node != r.env.Self() {
-			r.antiEntropy.hint(node)
+			r.antiEntropy.addHint(node)
 		}
 		return
 	}
@@ -61,15 +61,15 @@ func (r *Repairer) HintMissed(node rt.NodeID, view migration.View) {
 	})
 }
 
-// hint records that a partner missed a write, so that its session comes soon.
-func (e *antiEntropy) hint(peer rt.NodeID) {
+// addHint records that a peer missed a write, which gives it priority for the next session.
+func (e *antiEntropy) addHint(peer rt.NodeID) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	e.hinted[peer] = true
 }
 
-// forget removes a partner's hint, and reports whether there was one.
-func (e *antiEntropy) forget(peer rt.NodeID) (hinted bool) {
+// takeHint removes the hint for a peer and reports whether a hint was present.
+func (e *antiEntropy) takeHint(peer rt.NodeID) (hinted bool) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	hinted = e.hinted[peer]
@@ -77,9 +77,9 @@ func (e *antiEntropy) forget(peer rt.NodeID) (hinted bool) {
 	return hinted
 }
 
-// anyHinted reports whether a partner that missed a write is ready.
+// anyHinted reports whether some peer has missed a write and is not backing off.
 func (e *antiEntropy) anyHinted() bool {
 	e.lock.Lock()
 	defer e.lock.Unlock()
-	return slices.ContainsFunc(ordered(e.hinted), e.ready)
+	return slices.ContainsFunc(sortedNodes(e.hinted), e.backoffElapsed)
 }

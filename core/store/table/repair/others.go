@@ -14,9 +14,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// readOthers joins a row over a read quorum of the other replicas: R of them, since one may have missed a
-// write that this one acknowledged. row is nil if none of them has it.
-func (r *Repairer) readOthers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
+// readFromPeers returns the join of a row over R replicas other than this node, or nil if none of them has
+// the row. A full read quorum is needed because a peer may have missed a write that this replica
+// acknowledged.
+func (r *Repairer) readFromPeers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
 	row []byte, err error) {
 	set := view.ReadSet()
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
@@ -32,10 +33,10 @@ func (r *Repairer) readOthers(ctx context.Context, s replica.Schema, view migrat
 			return methodRow.Call(ctx, r.endpoint, to, req)
 		})
 	defer round.Close()
-	tally := quorum.NewReadTally(set.Reading())
+	tally := quorum.NewReadTally(set.ForReads())
 	for reply := range round.Gather(ctx, 0, tally) {
 		if reply.Err == nil && reply.Value.Value != nil {
-			reply.Err = r.Suspect(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
+			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
 		}
 		if tally.Add(reply.Node, reply.Answer(quorum.Stored)); reply.Err != nil {
@@ -52,7 +53,7 @@ func (r *Repairer) readOthers(ctx context.Context, s replica.Schema, view migrat
 		}
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		return nil, tally.Missed("it from others", r.topology.Describe, false)
+		return nil, tally.QuorumError("it from others", r.topology.Describe, false)
 	}
 	return row, nil
 }
@@ -64,10 +65,10 @@ type rowRequest struct {
 }
 
 type rowResponse struct {
-	Value []byte `cbor:"1,keyasint,omitempty"` // absent: there is no row
+	Value []byte `cbor:"1,keyasint,omitempty"` // nil if the row does not exist
 }
 
-// methodRow goes from a replica to another one: it returns one row, to repair one that cannot be read.
+// methodRow goes from a replica to a peer: it returns a single row, to replace an unreadable copy.
 var methodRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
 
 func (r *Repairer) handleRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
@@ -83,7 +84,7 @@ func (r *Repairer) handleRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*
 		if stored := snap.Get(req.Key); stored != nil {
 			row, err := s.Unseal(stored)
 			resp.Value = bytes.Clone(row)
-			return replica.AtKey(req.Key, err)
+			return replica.WrapUnreadable(req.Key, err)
 		}
 		return nil
 	})

@@ -7,14 +7,15 @@ import (
 	"granary/core/lib/job"
 )
 
-// Pace is called after every message of a sync session, with its bytes. An error ends the session.
+// Pace throttles a sync session. It is called after every message with the message's size in bytes. An error
+// aborts the session.
 type Pace func(ctx context.Context, bytes int) error
 
-// bytesPerSecond bounds the mean traffic of the sync sessions of a job, in both directions.
+// bytesPerSecond limits the average traffic of a job's sync sessions, in both directions combined.
 const bytesPerSecond = 16 << 20
 
-// Throttle returns the pace of the sync sessions of a job: 16 MiB/s in the mean, and nothing while the job is
-// paused.
+// Throttle returns a Pace that limits a job's sync sessions to an average of 16 MiB/s, and blocks while the
+// job is paused.
 func (r *Repairer) Throttle(j *job.Job) Pace {
 	return func(ctx context.Context, bytes int) error {
 		if err := r.env.Sleep(ctx, time.Duration(bytes)*time.Second/bytesPerSecond); err != nil {

@@ -9,17 +9,17 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// share is what this node and another one both hold.
-type share struct {
+// sharedRanges lists the key ranges that both this node and a peer replicate.
+type sharedRanges struct {
 	ranges     []rowkey.Range
 	partitions int
 }
 
-// partners returns the other nodes and what each shares with this one: the partitions of which both are
-// replicas in live sets, and the global tables.
-func (r *Repairer) partners() map[rt.NodeID]*share {
+// sharedRangesByPeer returns, for every other node, the key ranges that it shares with this node: the global
+// tables, and the partitions for which both nodes are in a live replica set.
+func (r *Repairer) sharedRangesByPeer() map[rt.NodeID]*sharedRanges {
 	self := r.env.Self()
-	all := map[rt.NodeID]*share{}
+	all := map[rt.NodeID]*sharedRanges{}
 	view, err := r.topology.GlobalView()
 	if err != nil {
 		return all
@@ -27,7 +27,7 @@ func (r *Repairer) partners() map[rt.NodeID]*share {
 	global := r.rows.GlobalRanges()
 	for _, n := range view.Targets() {
 		if n != self && len(global) > 0 {
-			all[n] = &share{ranges: slices.Clone(global), partitions: 1}
+			all[n] = &sharedRanges{ranges: slices.Clone(global), partitions: 1}
 		}
 	}
 	r.topology.EachView(func(first, last layout.Prefix, v migration.View) {
@@ -42,7 +42,7 @@ func (r *Repairer) partners() map[rt.NodeID]*share {
 			}
 			s := all[n]
 			if s == nil {
-				s = &share{}
+				s = &sharedRanges{}
 				all[n] = s
 			}
 			s.partitions++

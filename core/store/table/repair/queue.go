@@ -16,29 +16,30 @@ import (
 const RowRepairJob = "row-repair"
 
 const (
-	// repairDelay is how long a row stays unreadable before it is repaired: 1.5 times the longest deadline of
-	// a write. By then every write is decided that counted an answer which the row remembered.
+	// repairDelay is the time between finding an unreadable row and repairing it: 1.5 times the maximum write
+	// timeout. By then, every write that counted a vote stored in the lost record has finished.
 	repairDelay = replica.WriteTimeout * 3 / 2
-	// repairRetry is the pause after a failed repair. So rows are readable again within a minute after the
-	// other replicas are back.
+	// repairRetry is the delay after a failed repair. It is short enough for rows to be readable within a
+	// minute after the other replicas return.
 	repairRetry = 30 * time.Second
-	// queueMax bounds the rows that wait for repair. Further ones are queued when they are read again.
+	// queueMax limits the number of rows waiting for repair. Further rows are queued the next time they are
+	// read.
 	queueMax = 4096
 )
 
-// Queue has the unreadable rows of a node that wait for repair. Safe for concurrent use.
+// Queue holds a node's unreadable rows until they are repaired. It is safe for concurrent use.
 type Queue struct {
 	env  rt.Env
 	job  *job.Job
 	lock rt.Locker
-	rows []queuedRow // in the order in which they are due
+	rows []queuedRow // sorted by due time
 }
 
-// queuedRow is a row to be repaired.
+// queuedRow is an unreadable row that is waiting for repair.
 type queuedRow struct {
 	key []byte
 	due time.Duration
-	err error // of the last attempt
+	err error // error of the last repair attempt
 }
 
 // NewQueue returns an empty queue.
@@ -46,17 +47,17 @@ func NewQueue(env rt.Env, jobs *job.Registry) *Queue {
 	return &Queue{env: env, job: jobs.New(RowRepairJob, "rows that could not be read"), lock: env.NewLock()}
 }
 
-// Add adds an unreadable row by its local key, unless it is in the queue or the queue is full.
+// Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full.
 func (q *Queue) Add(key []byte) {
 	q.lock.Lock()
-	again := len(q.rows) == queueMax ||
+	skip := len(q.rows) == queueMax ||
 		slices.ContainsFunc(q.rows, func(row queuedRow) bool { return bytes.Equal(row.key, key) })
 	first := len(q.rows) == 0
-	if !again {
-		q.put(queuedRow{key: key}, repairDelay)
+	if !skip {
+		q.schedule(queuedRow{key: key}, repairDelay)
 	}
 	q.lock.Unlock()
-	if again {
+	if skip {
 		return
 	}
 	q.env.Error("a row cannot be read and will be repaired from other replicas; check the disk",
@@ -64,28 +65,28 @@ func (q *Queue) Add(key []byte) {
 	q.env.Count("table_unreadable_total", 1)
 	q.env.Sometimes("unreadable row found", true)
 	if first {
-		q.job.Begin(1)
+		q.job.BeginPass(1)
 	} else {
-		q.job.Expect(1)
+		q.job.AddToTotal(1)
 	}
 	q.job.Wake()
 }
 
-// full reports whether no more rows can be queued.
-func (q *Queue) full() bool {
+// isFull reports whether the repair queue is at capacity.
+func (q *Queue) isFull() bool {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	return len(q.rows) >= queueMax
 }
 
-// empty reports whether no row waits for repair.
-func (q *Queue) empty() bool {
-	_, waits := q.first()
+// isEmpty reports whether no rows are waiting for repair.
+func (q *Queue) isEmpty() bool {
+	_, waits := q.peek()
 	return !waits
 }
 
-// first returns the next row to be repaired.
-func (q *Queue) first() (row queuedRow, ok bool) {
+// peek returns the row that is due for repair first, without removing it.
+func (q *Queue) peek() (row queuedRow, ok bool) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	if len(q.rows) == 0 {
@@ -94,21 +95,21 @@ func (q *Queue) first() (row queuedRow, ok bool) {
 	return q.rows[0], true
 }
 
-// put adds a row that is due after a delay.
-func (q *Queue) put(row queuedRow, delay time.Duration) {
+// schedule queues a row for repair after a delay. The caller must hold q.lock.
+func (q *Queue) schedule(row queuedRow, delay time.Duration) {
 	row.due = q.env.Now() + delay
 	q.rows = append(q.rows, row)
 	slices.SortStableFunc(q.rows, func(a, b queuedRow) int { return cmp.Compare(a.due, b.due) })
 }
 
-// finish removes the first row from the queue, or puts it back if its repair failed.
-func (q *Queue) finish(row queuedRow) {
+// finishAttempt removes the first row from the queue, and reschedules it if its repair failed.
+func (q *Queue) finishAttempt(row queuedRow) {
 	if row.err == nil {
 		q.job.Add(1)
 	}
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	if q.rows = q.rows[1:]; row.err != nil {
-		q.put(row, repairRetry)
+		q.schedule(row, repairRetry)
 	}
 }

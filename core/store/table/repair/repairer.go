@@ -13,51 +13,51 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Topology is the view of the cluster that repair needs.
+// Topology provides the replica placement and node information that a Repairer needs.
 type Topology interface {
 	// View returns the live replica sets of a partition. It fails while the cluster has no layout.
 	View(layout.Prefix) (migration.View, error)
 	// EachView calls f for every partition, in order, with its first and last prefix and its live replica
 	// sets.
 	EachView(f func(first, last layout.Prefix, v migration.View))
-	// GlobalView returns the voters of global tables, and the learners.
+	// GlobalView returns the voters and learners of the global tables.
 	GlobalView() (migration.View, error)
-	// Nearest returns nodes ordered by measured distance, this node first.
+	// Nearest returns the nodes sorted by measured latency, with this node first.
 	Nearest([]rt.NodeID) []rt.NodeID
-	// Describe names a node for people.
+	// Describe returns a human-readable name for a node.
 	Describe(rt.NodeID) string
 }
 
-// Config has what the repair of a node's rows needs.
+// Config holds the dependencies of a Repairer.
 type Config struct {
 	Env rt.Env
-	// Rows are the node's own. They report unreadable ones to Unreadable.
+	// Rows is the node's local row store. It must report unreadable rows to the Unreadable queue.
 	Rows       *replica.Store
 	Unreadable *Queue
 	Topology   Topology
 	Quorum     *quorum.Engine
 	Endpoint   *rpc.Endpoint
 	Jobs       *job.Registry
-	Group      *rt.Group // of the node
+	Group      *rt.Group // the node's task group
 }
 
-// Repairer makes the rows of one node and those of the other replicas equal.
+// Repairer runs anti-entropy, row repair and the row scrub for one node.
 type Repairer struct {
-	env         rt.Env
-	rows        *replica.Store
-	store       kv.Store // of the rows
-	topology    Topology
-	quorum      *quorum.Engine
-	endpoint    *rpc.Endpoint
-	group       *rt.Group
-	antiEntropy *antiEntropy
-	hints       *rt.Semaphore // on their way to other nodes
-	unreadable  *Queue
-	scrub       *scrub
-	suspected   atomic.Int64 // the time of the last warning of Suspect
+	env              rt.Env
+	rows             *replica.Store
+	store            kv.Store // kv store underlying rows
+	topology         Topology
+	quorum           *quorum.Engine
+	endpoint         *rpc.Endpoint
+	group            *rt.Group
+	antiEntropy      *antiEntropy
+	hints            *rt.Semaphore // limits the hint RPCs in flight
+	unreadable       *Queue
+	scrub            *scrub
+	lastClockWarning atomic.Int64 // Env.Now reading at the last warning from ReportFutureStamp
 }
 
-// New returns the repair of a node's rows, and registers its methods with the endpoint.
+// New returns a node's Repairer and registers its RPC handlers with the endpoint.
 func New(c Config) *Repairer {
 	r := &Repairer{env: c.Env, rows: c.Rows, store: c.Rows.KV(), topology: c.Topology, quorum: c.Quorum,
 		endpoint: c.Endpoint, group: c.Group, hints: rt.NewSemaphore(c.Env, hintsMax),
@@ -72,13 +72,13 @@ func New(c Config) *Repairer {
 	return r
 }
 
-// StartAntiEntropy starts the job that syncs with one partner after another.
+// StartAntiEntropy starts the job that syncs this node's rows with each peer in turn.
 func (r *Repairer) StartAntiEntropy() {
-	r.antiEntropy.job.StartEvery(r.group, r.antiEntropy.pause, r.antiEntropy.round)
+	r.antiEntropy.job.StartEvery(r.group, r.antiEntropy.nextInterval, r.antiEntropy.syncNextPeer)
 }
 
 // StartRowRepair starts the repair of unreadable rows, and the scrub that finds them.
 func (r *Repairer) StartRowRepair() {
 	r.unreadable.job.Start(r.group, r.repairNext)
-	r.scrub.job.Start(r.group, r.scrub.step)
+	r.scrub.job.Start(r.group, r.scrub.runStep)
 }

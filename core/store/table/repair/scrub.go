@@ -13,23 +13,24 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// ScrubJob is the name of the job that reads all rows of a node. It finds unreadable rows that no request
-// reads.
+// ScrubJob is the name of the job that verifies the checksums of all local rows, to find corruption in rows
+// that no request reads.
 const ScrubJob = "row-scrub"
 
 const (
-	// scrubSpeed bounds the bytes per second that a scrub reads, unless another speed is set.
+	// scrubSpeed is the default read rate limit of the row scrub, in bytes per second.
 	scrubSpeed = 16 << 20
-	// scrubEvery is the time from the beginning of one scrub to that of the next.
-	scrubEvery = 14 * 24 * time.Hour
-	// scrubLook is how often the scrub checks the wall clock for the next pass.
-	scrubLook = time.Hour
-	// scrubPage is how many bytes of rows one transaction reads, plus at most one row.
-	scrubPage = 1 << 20
-	// scrubRetry is the pause while the repair queue is full.
+	// scrubInterval is the time between the starts of consecutive scrub passes.
+	scrubInterval = 14 * 24 * time.Hour
+	// scrubPollInterval is how often the idle scrub checks the wall clock to see whether a pass is due.
+	scrubPollInterval = time.Hour
+	// scrubPageBytes is the number of bytes that the scrub reads per transaction. It may be exceeded by one
+	// row.
+	scrubPageBytes = 1 << 20
+	// scrubRetry is how long the scrub waits when the repair queue is full.
 	scrubRetry = 10 * time.Second
-	// prefixes is the number of hash prefixes. The job counts them.
-	prefixes = 1 << 16
+	// prefixCount is the number of hash prefixes, the unit in which the scrub reports progress.
+	prefixCount = 1 << 16
 )
 
 var (
@@ -39,24 +40,24 @@ var (
 
 // scrubState is the durable state of the scrub.
 type scrubState struct {
-	// Began is the beginning of the current or last pass; wall time in ms since 1970.
+	// Began is the start time of the current or most recent pass, in Unix milliseconds.
 	Began int64 `cbor:"1,keyasint"`
-	// Next is the local key at which the pass continues; empty if it is over.
+	// Next is the local key at which the pass continues. It is empty once the pass is complete.
 	Next []byte `cbor:"2,keyasint,omitempty"`
-	// Resume is the first page with a row that was found and may still wait for repair; empty if there is
-	// none. The repair queue does not survive a restart, so the pass continues there.
+	// Resume is the start of the first page with an unreadable row that may still be waiting for repair, or
+	// empty. The repair queue does not survive a restart, so a restarted pass continues from this key.
 	Resume []byte `cbor:"3,keyasint,omitempty"`
 }
 
-// scrub reads all rows, page by page, in passes.
+// scrub periodically verifies the checksums of all local rows, one page at a time.
 type scrub struct {
-	r     *Repairer
-	job   *job.Job
-	lock  rt.Locker
-	asked bool // a pass was asked for, whatever the time
-	// Used by the worker only.
-	started bool // this process has taken over the state
-	shown   bool // the job shows the pass
+	r         *Repairer
+	job       *job.Job
+	lock      rt.Locker
+	requested bool // a pass was requested outside the schedule
+	// The remaining fields are used only by the scrub's worker task.
+	started       bool // the stored state has been loaded since the process started
+	progressShown bool // the job's progress has been initialized for this pass
 }
 
 func newScrub(r *Repairer, jobs *job.Registry) *scrub {
@@ -65,27 +66,27 @@ func newScrub(r *Repairer, jobs *job.Registry) *scrub {
 	return &scrub{r: r, job: j, lock: r.env.NewLock()}
 }
 
-// StartScrub begins a pass over all rows of this node now.
+// StartScrub immediately starts a scrub pass over all local rows.
 func (r *Repairer) StartScrub() {
 	r.scrub.lock.Lock()
-	r.scrub.asked = true
+	r.scrub.requested = true
 	r.scrub.lock.Unlock()
 	r.scrub.job.Wake()
 }
 
-// EnsureScrub begins a pass unless one is under way, so that frequent restarts do not keep a pass from
-// reaching the last rows.
+// EnsureScrub starts a scrub pass unless a pass is already in progress, so that frequent restarts do not keep
+// the scrub from reaching the last rows.
 func (r *Repairer) EnsureScrub() error {
-	state, err := r.scrub.load()
+	state, err := r.scrub.loadState()
 	if err == nil && len(state.Next) == 0 {
 		r.StartScrub()
 	}
 	return err
 }
 
-// step reads the next page, or says how long there is nothing to do.
-func (c *scrub) step(ctx context.Context) (rest time.Duration, err error) {
-	state, err := c.load()
+// runStep scrubs the next page, starts a pass that is due, or returns how long the job should sleep.
+func (c *scrub) runStep(ctx context.Context) (rest time.Duration, err error) {
+	state, err := c.loadState()
 	if err != nil {
 		return 0, err
 	}
@@ -94,42 +95,42 @@ func (c *scrub) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	c.started = true
 	now := c.r.env.Wall().UnixMilli()
-	due := time.UnixMilli(state.Began).UTC().Add(scrubEvery).Sub(time.UnixMilli(now).UTC())
+	due := time.UnixMilli(state.Began).UTC().Add(scrubInterval).Sub(time.UnixMilli(now).UTC())
 	switch asked := c.takeRequest(); {
 	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
-		c.shown = false
-		return 0, c.save(ctx, scrubState{Began: now, Next: []byte{rowkey.First}})
-	case state.Began == 0: // the first start: there is nothing yet
-		return 0, c.save(ctx, scrubState{Began: now})
-	case len(state.Next) == 0 && len(state.Resume) > 0 && c.r.unreadable.empty():
+		c.progressShown = false
+		return 0, c.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First}})
+	case state.Began == 0: // first start of the node: there are no rows to scrub yet
+		return 0, c.saveState(ctx, scrubState{Began: now})
+	case len(state.Next) == 0 && len(state.Resume) > 0 && c.r.unreadable.isEmpty():
 		state.Resume = nil
-		return 0, c.save(ctx, state)
+		return 0, c.saveState(ctx, state)
 	case len(state.Next) == 0:
-		return min(due, scrubLook), nil
+		return min(due, scrubPollInterval), nil
 	}
-	if !c.shown {
-		c.job.Begin(prefixes)
+	if !c.progressShown {
+		c.job.BeginPass(prefixCount)
 		c.job.Add(prefixesBefore(state.Next))
-		c.shown = true
+		c.progressShown = true
 	}
-	return c.page(ctx, state)
+	return c.scrubNextPage(ctx, state)
 }
 
-// takeRequest reports whether a pass was asked for, and clears the request.
+// takeRequest reports whether a scrub pass was requested, and clears the request.
 func (c *scrub) takeRequest() bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	asked := c.asked
-	c.asked = false
+	asked := c.requested
+	c.requested = false
 	return asked
 }
 
-// page reads the next rows of a pass, and queues the unreadable ones for repair.
-func (c *scrub) page(ctx context.Context, state scrubState) (rest time.Duration, err error) {
-	if c.r.unreadable.full() {
+// scrubNextPage verifies the next page of rows, queues unreadable rows for repair, and saves the progress.
+func (c *scrub) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
+	if c.r.unreadable.isFull() {
 		return scrubRetry, nil
 	}
-	next, size, bad, err := c.read(state.Next)
+	next, size, bad, err := c.readPage(state.Next)
 	if err != nil {
 		return 0, err
 	}
@@ -138,7 +139,7 @@ func (c *scrub) page(ctx context.Context, state scrubState) (rest time.Duration,
 		c.r.unreadable.Add(key)
 	}
 	switch {
-	case c.r.unreadable.empty():
+	case c.r.unreadable.isEmpty():
 		state.Resume = nil
 	case len(state.Resume) == 0 && len(bad) > 0:
 		state.Resume = state.Next
@@ -148,24 +149,24 @@ func (c *scrub) page(ctx context.Context, state scrubState) (rest time.Duration,
 	}
 	before := prefixesBefore(state.Next)
 	if state.Next = next; next == nil {
-		c.job.Add(prefixes - before)
+		c.job.Add(prefixCount - before)
 	} else {
 		c.job.Add(prefixesBefore(next) - before)
 	}
-	return 0, c.save(ctx, state)
+	return 0, c.saveState(ctx, state)
 }
 
-// read reads a page of rows. next is nil after the last one. bad has the keys of rows that fail their
-// checksum.
-func (c *scrub) read(from []byte) (next []byte, size int64, bad [][]byte, err error) {
+// readPage reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
+// after the last page.
+func (c *scrub) readPage(from []byte) (next []byte, size int64, bad [][]byte, err error) {
 	err = c.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
-			if size >= scrubPage {
+			if size >= scrubPageBytes {
 				next = bytes.Clone(key)
 				return false
 			}
 			size += int64(len(key) + len(stored))
-			if c.unreadable(key, stored) {
+			if c.isUnreadable(key, stored) {
 				bad = append(bad, bytes.Clone(key))
 			}
 			return true
@@ -175,8 +176,9 @@ func (c *scrub) read(from []byte) (next []byte, size int64, bad [][]byte, err er
 	return next, size, bad, err
 }
 
-// unreadable reports whether a row fails its checksum. Check reports keys of no known table, not the scrub.
-func (c *scrub) unreadable(key, stored []byte) bool {
+// isUnreadable reports whether a row fails its checksum. Keys of unknown tables are left for replica.Check to
+// report.
+func (c *scrub) isUnreadable(key, stored []byte) bool {
 	s, _, err := c.r.rows.Registry().Locate(key)
 	if err != nil {
 		return false
@@ -192,7 +194,7 @@ func prefixesBefore(key []byte) int64 {
 	return int64(at[0])<<8 | int64(at[1])
 }
 
-func (c *scrub) load() (state scrubState, err error) {
+func (c *scrub) loadState() (state scrubState, err error) {
 	err = c.r.store.View(func(snap kv.Reader) (err error) {
 		if raw := snap.Get(keyScrub); raw != nil {
 			state, err = codec.Load[scrubState](raw, kindScrub)
@@ -202,7 +204,7 @@ func (c *scrub) load() (state scrubState, err error) {
 	return state, err
 }
 
-func (c *scrub) save(ctx context.Context, state scrubState) error {
+func (c *scrub) saveState(ctx context.Context, state scrubState) error {
 	raw, err := codec.Seal(kindScrub, 1, state)
 	if err != nil {
 		return err
@@ -210,7 +212,7 @@ func (c *scrub) save(ctx context.Context, state scrubState) error {
 	return c.r.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
-// CheckRecord checks the record of this package. known is false for records of other packages.
+// CheckRecord validates the stored scrub state. known is false for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if !bytes.Equal(key, keyScrub) {
 		return false, nil

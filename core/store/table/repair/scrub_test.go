@@ -8,8 +8,8 @@ import (
 	"granary/core/lib/job"
 )
 
-// A row rots that no request reads. The scrub finds it, and it is repaired. Readable rows do not change.
-func TestScrubFindsWhatNobodyReads(t *testing.T) {
+// The scrub finds a corrupt row that no request reads, and the row is repaired. Readable rows are unchanged.
+func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
 	for seed := range uint64(3) {
 		c, rows := filled(t, seed, 3000)
 		a := c.nodes[0]
@@ -25,7 +25,7 @@ func TestScrubFindsWhatNobodyReads(t *testing.T) {
 			a.StartScrub()
 			a.Env.Sleep(ctx, 2*repairDelay)
 			s := a.Jobs.Find(ScrubJob).State()
-			if s.Done != prefixes || s.Total != prefixes || s.Bytes == 0 {
+			if s.Done != prefixCount || s.Total != prefixCount || s.Bytes == 0 {
 				t.Errorf("seed %d: job %+v", seed, s)
 			}
 		})
@@ -38,39 +38,39 @@ func TestScrubFindsWhatNobodyReads(t *testing.T) {
 	}
 }
 
-// A scrub begins two weeks after the last one began, and continues its pass after a restart.
+// A scrub pass starts two weeks after the previous pass started, and continues after a restart.
 func TestScrubPasses(t *testing.T) {
 	c := newCluster(t, 1)
 	a := c.nodes[0]
 	a.Do(func(ctx context.Context) {
 		s := newScrub(a.Repairer, job.NewRegistry(a.Env))
 		step := func() time.Duration {
-			rest, err := s.step(ctx)
+			rest, err := s.runStep(ctx)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return rest
 		}
 		step()
-		if rest := step(); rest != scrubLook || s.shown {
-			t.Errorf("rest %v after the first start, want %v", rest, scrubLook)
+		if rest := step(); rest != scrubPollInterval || s.progressShown {
+			t.Errorf("rest %v after the first start, want %v", rest, scrubPollInterval)
 		}
-		s.save(ctx, scrubState{Began: a.Env.Wall().Add(-scrubEvery).UnixMilli()}) // the last one is long ago
+		s.saveState(ctx, scrubState{Began: a.Env.Wall().Add(-scrubInterval).UnixMilli()}) // the last one is long ago
 		step()
 		s = newScrub(a.Repairer, job.NewRegistry(a.Env)) // another life
 		for step() == 0 {
 		}
-		if state := s.job.State(); state.Done != prefixes {
+		if state := s.job.State(); state.Done != prefixCount {
 			t.Errorf("job %+v after a pass that was due", state)
 		}
-		if state, err := s.load(); err != nil || len(state.Next) != 0 {
+		if state, err := s.loadState(); err != nil || len(state.Next) != 0 {
 			t.Errorf("state %+v, %v", state, err)
 		}
 	})
 }
 
-// TestScrubResumes: a node restarts before a row is repaired that its scrub has found. Nothing else may ever
-// read that row, so the scrub must find it again.
+// A node restarts after its scrub found a corrupt row but before the repair. The row may never be read
+// otherwise, so the scrub must find it again.
 func TestScrubResumes(t *testing.T) {
 	c, _ := filled(t, 1, 3000)
 	a := c.nodes[0]
@@ -84,14 +84,14 @@ func TestScrubResumes(t *testing.T) {
 		pass := func() (found int) {
 			for rest := time.Duration(0); rest == 0; {
 				var err error
-				if rest, err = s.step(ctx); err != nil {
+				if rest, err = s.runStep(ctx); err != nil {
 					t.Fatal(err)
 				}
 			}
 			return len(a.unreadable.rows)
 		}
 		restart()
-		s.asked = true
+		s.requested = true
 		for life := range 2 {
 			if n := pass(); n != 1 {
 				t.Errorf("life %d: %d rows to be repaired, want 1", life, n)
@@ -105,7 +105,7 @@ func TestScrubResumes(t *testing.T) {
 		if n := pass(); n != 0 {
 			t.Errorf("%d rows to be repaired after the repair", n)
 		}
-		if state, err := s.load(); err != nil || len(state.Resume) != 0 {
+		if state, err := s.loadState(); err != nil || len(state.Resume) != 0 {
 			t.Errorf("state %+v, %v", state, err)
 		}
 	})

@@ -20,51 +20,52 @@ import (
 
 // Limits of a sync session.
 const (
-	// asksMax is how many key ranges one message compares.
-	asksMax = 64
-	// answerBytesMax bounds the bytes of one answer, plus at most one row.
+	// queriesMax is the maximum number of key ranges compared per message.
+	queriesMax = 64
+	// answerBytesMax limits the size of a response in bytes. It may be exceeded by one row.
 	answerBytesMax = 1 << 20
-	// flushRows is how many differing rows are collected before they are transferred.
+	// flushRows is the number of differing rows that a session accumulates before transferring them.
 	flushRows = 256
-	// syncTimeout bounds the wait for one answer.
+	// syncTimeout is the timeout of each RPC in a sync session.
 	syncTimeout = 30 * time.Second
-	// listPageMax is how many rows are listed at once.
+	// listPageMax is the maximum number of rows listed per key range at a time.
 	listPageMax = 512
 )
 
-// session makes key ranges equal here and at a peer. It belongs to one task.
+// session syncs a set of key ranges between this node and a peer. It is not safe for concurrent use.
 type session struct {
 	r      *Repairer
 	peer   rt.NodeID
-	source migration.Source
+	source migration.SourceRequirement
 	pace   Pace
-	// marks are the peer's GC watermarks if this node copies the peer's rows, else nil.
-	marks   map[layout.Prefix]hlc.Stamp
-	stack   []rangeAsk    // to be compared; a stack stays short
-	toPull  []merkle.Leaf // rows that differ or are only at the peer, with the peer's sum
-	toOffer [][]byte      // rows that are only here
-	done    Stats
-	left    error // ErrFull or ErrAhead: why one side left out rows
+	// watermarks holds the peer's GC watermarks during a TakeOver, and is nil in an ordinary sync.
+	watermarks map[layout.Prefix]hlc.Stamp
+	stack      []rangeQuery  // ranges still to compare; depth-first order keeps the list short
+	toPull     []merkle.Leaf // rows that differ or exist only on the peer, with the peer's hash
+	toOffer    [][]byte      // keys of rows that exist only locally
+	stats      Stats
+	skipped    error // ErrFull or ErrAhead if either side skipped rows
 }
 
-// Stats counts the work of sync sessions.
+// Stats counts the work done by sync sessions.
 type Stats struct {
-	Rounds   int // messages there and back
-	Bytes    int // of keys, digests and rows, both ways
-	Received int // rows that differed or were missing here
-	Sent     int // rows that differed or were missing at the peer
+	Rounds   int // round trips
+	Bytes    int // bytes of keys, digests and rows, in both directions
+	Received int // rows that were stale or missing locally
+	Sent     int // rows that were stale or missing on the peer
 }
 
 func (x Stats) add(y Stats) Stats {
 	return Stats{x.Rounds + y.Rounds, x.Bytes + y.Bytes, x.Received + y.Received, x.Sent + y.Sent}
 }
 
-// Sync makes key ranges equal here and at a peer that is in the state source; zero: in any.
+// Sync makes the given key ranges identical on this node and a peer. The peer must be in the migration state
+// source; the zero value accepts any state.
 //
-// Errors: migration.ErrOldLayout and migration.ErrSyncing if the peer is not in that state; replica.ErrFull
-// if either side had no room for some rows; hlc.ErrAhead if the peer has rows that this node does not
-// believe; those of pace, of calls and of the store. Work that was done stays.
-func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range, source migration.Source,
+// Errors: migration.ErrOldLayout or migration.ErrSyncing if the peer is not in that state; replica.ErrFull if
+// either side lacked free space for some rows; hlc.ErrAhead if the peer has rows with timestamps beyond this
+// node's horizon; errors from pace, RPCs and the kv store. Rows transferred before an error are kept.
+func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range, source migration.SourceRequirement,
 	pace Pace) (Stats, error) {
 	return (&session{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
 }
@@ -72,29 +73,29 @@ func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Ran
 func (x *session) run(ctx context.Context, ranges []rowkey.Range) (Stats, error) {
 	err := x.r.store.View(func(snap kv.Reader) error {
 		for _, at := range slices.Backward(ranges) {
-			x.stack = append(x.stack, rangeAsk{at, x.r.rows.Digests(snap).Digest(at)})
+			x.stack = append(x.stack, rangeQuery{at, x.r.rows.Digests(snap).Digest(at)})
 		}
 		return nil
 	})
 	for err == nil && len(x.stack) > 0 {
-		err = x.step(ctx)
+		err = x.compareNext(ctx)
 	}
 	if err == nil {
-		err = x.flush(ctx)
+		err = x.transferRows(ctx)
 	}
-	return x.done, cmp.Or(err, x.left)
+	return x.stats, cmp.Or(err, x.skipped)
 }
 
-// account counts a message of the given bytes, and paces the session.
-func (x *session) account(ctx context.Context, bytes int) error {
-	x.done.Rounds++
-	x.done.Bytes += bytes
+// recordMessage adds a round trip of the given size to the statistics, and throttles the session.
+func (x *session) recordMessage(ctx context.Context, bytes int) error {
+	x.stats.Rounds++
+	x.stats.Bytes += bytes
 	return x.pace(ctx, bytes)
 }
 
-// step compares the key ranges at the top of the stack.
-func (x *session) step(ctx context.Context) error {
-	n := max(0, len(x.stack)-asksMax)
+// compareNext pops a batch of key ranges from the stack and compares them with the peer.
+func (x *session) compareNext(ctx context.Context) error {
+	n := max(0, len(x.stack)-queriesMax)
 	asks := slices.Clone(x.stack[n:])
 	x.stack = x.stack[:n]
 	cctx, cancel := x.r.env.WithTimeout(ctx, syncTimeout)
@@ -111,7 +112,7 @@ func (x *session) step(ctx context.Context) error {
 	for i, ask := range asks {
 		size += len(ask.Lo) + len(ask.Hi) + 32 + resp.Answers[i].size()
 	}
-	if err := x.account(ctx, size); err != nil {
+	if err := x.recordMessage(ctx, size); err != nil {
 		return err
 	}
 	for i, ask := range asks {
@@ -122,16 +123,16 @@ func (x *session) step(ctx context.Context) error {
 	return nil
 }
 
-// handleAnswer queues the work that an answer shows.
-func (x *session) handleAnswer(ctx context.Context, ask rangeAsk, a rangeAnswer) error {
+// handleAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
+func (x *session) handleAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
 	switch {
 	case a.Same:
 		return nil
-	case a.Later:
+	case a.Deferred:
 		x.stack = append(x.stack, ask)
 		return nil
 	case len(a.Starts) > 0:
-		return x.narrow(ask.Range, a)
+		return x.queueSubranges(ask.Range, a)
 	}
 	if len(a.Sums) != len(a.Keys) {
 		return fmt.Errorf("%d keys with %d sums: %w", len(a.Keys), len(a.Sums), replica.ErrMalformedRow)
@@ -139,8 +140,8 @@ func (x *session) handleAnswer(ctx context.Context, ask rangeAsk, a rangeAnswer)
 	rest := ask.Range
 	if len(a.Next) > 0 {
 		rest.Hi = a.Next
-		x.stack = append(x.stack, rangeAsk{Range: rowkey.Range{Lo: a.Next, Hi: ask.Hi}})
-		if err := x.renew(&x.stack[len(x.stack)-1]); err != nil {
+		x.stack = append(x.stack, rangeQuery{Range: rowkey.Range{Lo: a.Next, Hi: ask.Hi}})
+		if err := x.refreshDigest(&x.stack[len(x.stack)-1]); err != nil {
 			return err
 		}
 	}
@@ -148,19 +149,19 @@ func (x *session) handleAnswer(ctx context.Context, ask rangeAsk, a rangeAnswer)
 	for i, k := range a.Keys {
 		theirs[i] = merkle.Leaf{Key: slices.Concat(a.Prefix, k), Sum: a.Sums[i]}
 	}
-	return x.match(ctx, rest, theirs)
+	return x.compareRows(ctx, rest, theirs)
 }
 
-// renew computes the digest of a range again.
-func (x *session) renew(ask *rangeAsk) error {
+// refreshDigest sets the digest of a range query from the current local rows.
+func (x *session) refreshDigest(ask *rangeQuery) error {
 	return x.r.store.View(func(snap kv.Reader) error {
 		ask.Digest = x.r.rows.Digests(snap).Digest(ask.Range)
 		return nil
 	})
 }
 
-// narrow queues the subranges that differ.
-func (x *session) narrow(at rowkey.Range, a rangeAnswer) error {
+// queueSubranges pushes each subrange onto the stack if its local digest differs from the peer's.
+func (x *session) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 	all := at.SplitAt(a.Starts)
 	if len(a.Digests) != len(all) {
 		return fmt.Errorf("%d digests of %d parts: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
@@ -171,15 +172,15 @@ func (x *session) narrow(at rowkey.Range, a rangeAnswer) error {
 				return fmt.Errorf("part [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
 			}
 			if mine := x.r.rows.Digests(snap).Digest(part); mine != a.Digests[i] {
-				x.stack = append(x.stack, rangeAsk{part, mine})
+				x.stack = append(x.stack, rangeQuery{part, mine})
 			}
 		}
 		return nil
 	})
 }
 
-// match compares the peer's rows of a key range with this node's, page by page.
-func (x *session) match(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
+// compareRows compares the peer's row list for a key range with the local rows, one page at a time.
+func (x *session) compareRows(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
 	for {
 		var mine []merkle.Leaf
 		var next []byte
@@ -196,9 +197,9 @@ func (x *session) match(ctx context.Context, at rowkey.Range, theirs []merkle.Le
 				return bytes.Compare(l.Key, k)
 			})
 		}
-		x.differ(mine, theirs[:n])
+		x.queueDifferences(mine, theirs[:n])
 		if len(x.toPull)+len(x.toOffer) >= flushRows {
-			if err := x.flush(ctx); err != nil {
+			if err := x.transferRows(ctx); err != nil {
 				return err
 			}
 		}
@@ -209,8 +210,8 @@ func (x *session) match(ctx context.Context, at rowkey.Range, theirs []merkle.Le
 	}
 }
 
-// differ queues the rows that differ between two ordered lists.
-func (x *session) differ(mine, theirs []merkle.Leaf) {
+// queueDifferences compares two sorted row lists, and queues each differing row to be pulled or offered.
+func (x *session) queueDifferences(mine, theirs []merkle.Leaf) {
 	for len(mine) > 0 || len(theirs) > 0 {
 		order := -1
 		switch {

@@ -32,7 +32,7 @@ func randomMarks(r *rand.Rand, seed uint64, n int) marks {
 	return rows
 }
 
-// One sync session makes two replicas equal in every table, with any rows before.
+// One sync session makes two replicas identical in every table, whatever their initial rows.
 func TestSyncIsAJoin(t *testing.T) {
 	for seed := range uint64(6) {
 		c := newCluster(t, seed)
@@ -70,7 +70,7 @@ func TestSyncIsAJoin(t *testing.T) {
 	}
 }
 
-// Two stores of 100,000 rows of one bucket that differ in 10 are equal after a few rounds and few bytes.
+// Two stores that differ in 10 of a bucket's 100,000 rows converge with few round trips and little traffic.
 func TestSyncOfFewDifferences(t *testing.T) {
 	const rows = 100_000
 	c := newCluster(t, 2)
@@ -102,8 +102,8 @@ func TestSyncOfFewDifferences(t *testing.T) {
 	}
 }
 
-// A replica votes on a row from anti-entropy as on one from its coordinator: Newest for ever if it was the
-// newest when it came, else Superseded.
+// A replica votes on a row from anti-entropy as it would on a coordinator's write: permanently Newest if the
+// row was the newest on arrival, and otherwise Superseded.
 func TestSyncedRowsGetTheirVotes(t *testing.T) {
 	c := newCluster(t, 3)
 	a, b := c.nodes[0], c.nodes[1]
@@ -142,9 +142,9 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 	}
 }
 
-// TestNoRoomForContent: a replica without room for content reports that it is full, but still merges
-// deletions, in both directions and in several messages. Once it has room it gets the other rows.
-func TestNoRoomForContent(t *testing.T) {
+// A replica without free space reports that it is full, but still merges deletions, in both directions and
+// across several messages. It receives the other rows once space is available.
+func TestFullReplicaStillMergesDeletions(t *testing.T) {
 	for _, asks := range []bool{false, true} {
 		c := newCluster(t, 3)
 		a, b := c.nodes[0], c.nodes[1]

@@ -16,23 +16,24 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// gcStatesMax bounds the hash prefixes of one message.
+// gcStatesMax limits the number of GC states per message.
 const gcStatesMax = 4096
 
-// gcStateRequest asks a replica for the state of its garbage collection in ordered key ranges, from a hash
-// prefix on. Source is the state that the replica must be in.
+// gcStateRequest asks a replica for its GC states within sorted key ranges, starting at the hash prefix From.
+// Source is the migration state that the replica must be in.
 type gcStateRequest struct {
-	Ranges []rowkey.Range   `cbor:"1,keyasint"`
-	From   layout.Prefix    `cbor:"2,keyasint,omitempty"`
-	Source migration.Source `cbor:"3,keyasint,omitzero"`
+	Ranges []rowkey.Range              `cbor:"1,keyasint"`
+	From   layout.Prefix               `cbor:"2,keyasint,omitempty"`
+	Source migration.SourceRequirement `cbor:"3,keyasint,omitzero"`
 }
 
 type gcStateResponse struct {
-	States []replica.GCState `cbor:"1,keyasint,omitempty"` // ordered
-	More   bool              `cbor:"2,keyasint,omitempty"` // after the last one
+	States []replica.GCState `cbor:"1,keyasint,omitempty"` // sorted by hash prefix
+	More   bool              `cbor:"2,keyasint,omitempty"` // further states follow the last entry
 }
 
-// methodGCState goes from a new replica to an old one: it returns the closed timestamps and GC watermarks.
+// methodGCState goes from a new replica to the replica that it copies: it returns the closed timestamps and
+// GC watermarks.
 var methodGCState = rpc.NewMethod[gcStateRequest, gcStateResponse]("table.gc_state", rpc.Meta)
 
 func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse,
@@ -62,14 +63,15 @@ func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateReq
 	return resp, nil
 }
 
-// gcStates returns those of a peer, which must be in the state source, for all rows in some key ranges.
+// fetchGCStates returns a peer's GC states for the given key ranges. The peer must be in the migration state
+// source.
 //
-// Cost: one call for each 4,096 prefixes.
-func (r *Repairer) gcStates(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
-	source migration.Source) (all []replica.GCState, err error) {
+// Cost: one RPC per 4,096 hash prefixes.
+func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
+	source migration.SourceRequirement) (all []replica.GCState, err error) {
 	req := &gcStateRequest{Source: source}
 	for _, keys := range ranges {
-		if len(keys.Lo) < rowkey.GroupLen { // else it is of a global table, whose rows are not collected
+		if len(keys.Lo) < rowkey.GroupLen { // longer keys denote global tables, which are never collected
 			req.Ranges = append(req.Ranges, keys)
 		}
 	}
@@ -89,36 +91,38 @@ func (r *Repairer) gcStates(ctx context.Context, peer rt.NodeID, ranges []rowkey
 	return all, nil
 }
 
-// TakeOver makes this node a replica of key ranges, by a copy of a peer that is in the state source.
-// Afterwards this node has all rows that the peer had when TakeOver began, and its closed timestamps and GC
-// watermarks. Rows up to a watermark that the peer lacks are gone, and go here too.
+// TakeOver makes this node a replica of the given key ranges by copying them from a peer in the migration
+// state source. On success this node has every row that the peer had when the call started, and the peer's
+// closed timestamps and GC watermarks. Local rows below a watermark that the peer lacks were deleted, and are
+// removed.
 //
-// Errors: as Sync.
+// Errors: the same as Sync.
 func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
-	source migration.Source, pace Pace) (done Stats, err error) {
-	states, err := r.gcStates(ctx, peer, ranges, source)
+	source migration.SourceRequirement, pace Pace) (done Stats, err error) {
+	states, err := r.fetchGCStates(ctx, peer, ranges, source)
 	for err == nil {
-		if err = r.adopt(ctx, states, false); err != nil {
+		if err = r.adoptGCStates(ctx, states, false); err != nil {
 			break
 		}
-		x := &session{r: r, peer: peer, source: source, pace: pace, marks: watermarks(states)}
+		x := &session{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states)}
 		some, failed := x.run(ctx, ranges)
 		if done = done.add(some); failed != nil {
 			return done, failed
 		}
-		// The peer may have removed tombstones meanwhile. They did not come, and only the watermark says so.
-		if states, err = r.gcStates(ctx, peer, ranges, source); err != nil {
+		// The peer may have purged tombstones before they were copied. Only a changed watermark reveals this,
+		// and the copy must then be repeated.
+		if states, err = r.fetchGCStates(ctx, peer, ranges, source); err != nil {
 			break
 		}
-		if maps.Equal(x.marks, watermarks(states)) {
-			return done, r.adopt(ctx, states, true)
+		if maps.Equal(x.watermarks, watermarksOf(states)) {
+			return done, r.adoptGCStates(ctx, states, true)
 		}
 	}
 	return done, err
 }
 
-// adopt adopts the closed timestamps of a peer; its watermarks too, once this node has the peer's rows.
-func (r *Repairer) adopt(ctx context.Context, states []replica.GCState, copied bool) error {
+// adoptGCStates adopts a peer's closed timestamps and, if the copy is complete, its watermarks.
+func (r *Repairer) adoptGCStates(ctx context.Context, states []replica.GCState, copied bool) error {
 	for page := range slices.Chunk(states, gcStatesMax) {
 		if err := r.rows.AdoptGCStates(ctx, page, copied); err != nil {
 			return err
@@ -127,7 +131,7 @@ func (r *Repairer) adopt(ctx context.Context, states []replica.GCState, copied b
 	return nil
 }
 
-func watermarks(states []replica.GCState) map[layout.Prefix]hlc.Stamp {
+func watermarksOf(states []replica.GCState) map[layout.Prefix]hlc.Stamp {
 	marks := map[layout.Prefix]hlc.Stamp{}
 	for _, s := range states {
 		if s.Watermark > 0 {

@@ -15,43 +15,43 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// offerRequest asks a replica to pull rows by their local keys. It pulls as many as fit into one message.
+// offerRequest asks a replica to pull rows by local key. The replica pulls as many as fit into one message.
 type offerRequest struct {
 	Keys [][]byte `cbor:"1,keyasint"`
-	// Skip and Source are as in pullRequest.
-	Skip   int              `cbor:"2,keyasint,omitempty"`
-	Source migration.Source `cbor:"3,keyasint,omitzero"`
-	// From is the replica that has the rows; zero: the sender.
+	// Skip and Source are passed on in the resulting pullRequest.
+	Skip   int                         `cbor:"2,keyasint,omitempty"`
+	Source migration.SourceRequirement `cbor:"3,keyasint,omitzero"`
+	// From is the replica to pull from. The zero value means the sender of the offer.
 	From rt.NodeID `cbor:"4,keyasint,omitzero"`
 }
 
-// offerResponse says how far the receiver came, as batches.progress does.
+// offerResponse reports the progress of a pull. Whole and Next are the results of pullResponse.countProgress.
 type offerResponse struct {
 	Whole int  `cbor:"1,keyasint,omitempty"`
 	Next  int  `cbor:"2,keyasint,omitempty"`
-	Size  int  `cbor:"3,keyasint,omitempty"` // of the rows in bytes
-	Full  bool `cbor:"4,keyasint,omitempty"` // some rows had no room
-	// Purged are the purge marks by which the receiver left out tombstones.
+	Size  int  `cbor:"3,keyasint,omitempty"` // size of the pulled rows in bytes
+	Full  bool `cbor:"4,keyasint,omitempty"` // some rows were skipped for lack of free space
+	// Purged lists the purge marks that caused the receiver to skip tombstones.
 	Purged []purgeMark `cbor:"5,keyasint,omitempty"`
 }
 
-// purgeMark says that a replica may have removed the tombstones up to a stamp.
+// purgeMark reports that a replica may have purged the tombstones of a hash prefix up to the timestamp At.
 type purgeMark struct {
 	Prefix layout.Prefix `cbor:"1,keyasint"`
 	At     hlc.Stamp     `cbor:"2,keyasint"`
 }
 
-// methodOffer goes from a replica to another one: it asks to pull rows that differ (anti-entropy).
+// methodOffer goes from a replica to a peer: it asks the peer to pull rows that differ (anti-entropy).
 var methodOffer = rpc.NewMethod[offerRequest, offerResponse]("table.offer", rpc.Bulk)
 
-// flush transfers the rows that differ. It pulls and joins them first, then offers those that still differ
-// from the peer's.
-func (x *session) flush(ctx context.Context) error {
+// transferRows exchanges the queued rows. It first pulls and merges the peer's rows, and then offers the rows
+// that still differ from the peer's.
+func (x *session) transferRows(ctx context.Context) error {
 	keys := make([][]byte, len(x.toPull))
 	for i, l := range x.toPull {
 		keys[i] = l.Key
 	}
-	if err := x.pull(ctx, keys); err != nil {
+	if err := x.pullRows(ctx, keys); err != nil {
 		return err
 	}
 	onlyHere := len(x.toOffer)
@@ -63,40 +63,40 @@ func (x *session) flush(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err == nil && x.marks != nil {
+	if err == nil && x.watermarks != nil {
 		missing, differ := x.toOffer[:onlyHere], x.toOffer[onlyHere:]
-		if x.toOffer, err = x.r.rows.Mirror(ctx, missing, differ, x.marks); err == nil {
-			err = x.pull(ctx, differ) // what was hidden by rows that went
+		if x.toOffer, err = x.r.rows.MirrorDeletions(ctx, missing, differ, x.watermarks); err == nil {
+			err = x.pullRows(ctx, differ) // fetch values that the removed rows had masked
 		}
 	}
 	if err == nil {
-		err = x.offer(ctx, x.toOffer)
+		err = x.offerRows(ctx, x.toOffer)
 	}
 	x.toPull, x.toOffer = nil, nil
 	return err
 }
 
-// pull fetches rows with their parts, and merges them here.
-func (x *session) pull(ctx context.Context, keys [][]byte) error {
+// pullRows fetches rows and their parts from the peer and merges them locally.
+func (x *session) pullRows(ctx context.Context, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
-		got, err := x.pullSome(ctx, keys, skip)
+		got, err := x.pullOnce(ctx, keys, skip)
 		if err != nil {
 			return err
 		}
-		if err := x.account(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := x.recordMessage(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
-		x.done.Received += got.Whole
+		x.stats.Received += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
 	return nil
 }
 
-// pullSome fetches as many rows as fit into one message, and merges them here. If this replica closes a
-// timestamp meanwhile, it fetches them again.
-func (x *session) pullSome(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
+// pullOnce fetches and merges as many rows as fit into one message. It repeats the fetch if this replica
+// closes a timestamp in the meantime.
+func (x *session) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
-		closings := x.r.rows.Closings()
+		closings := x.r.rows.CloseCount()
 		cctx, cancel := x.r.env.WithTimeout(ctx, syncTimeout)
 		got, err := methodPull.Call(cctx, x.r.endpoint, x.peer, &pullRequest{keys, skip, x.source})
 		cancel()
@@ -107,57 +107,58 @@ func (x *session) pullSome(ctx context.Context, keys [][]byte, skip int) (p offe
 			return p, fmt.Errorf("%d batches of %d: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 		origin := replica.AntiEntropy
-		if x.marks != nil {
+		if x.watermarks != nil {
 			origin = replica.Bootstrap
 		}
 		p.Purged, err = x.r.mergeBatches(ctx, got, origin, closings)
-		if errors.Is(err, errClosedSince) {
+		if errors.Is(err, errClosedDuringPull) {
 			x.r.env.Sometimes("a pull began before a timestamp was closed", true)
 			continue
 		}
 		if errors.Is(err, replica.ErrFull) || errors.Is(err, hlc.ErrAhead) {
-			x.left, p.Full, err = x.r.Suspect(x.peer, err), errors.Is(err, replica.ErrFull), nil
+			x.skipped, p.Full, err = x.r.ReportFutureStamp(x.peer, err), errors.Is(err, replica.ErrFull), nil
 		}
 		if err != nil {
 			return p, err
 		}
 		p.Size = got.size()
-		p.Whole, p.Next, err = got.progress(skip)
+		p.Whole, p.Next, err = got.countProgress(skip)
 		return p, err
 	}
 }
 
-// offer asks the peer to pull rows. A replica may take old rows only by pulls that it began itself.
-func (x *session) offer(ctx context.Context, keys [][]byte) error {
+// offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only
+// from pulls that it started itself.
+func (x *session) offerRows(ctx context.Context, keys [][]byte) error {
 	source := x.source
-	if x.marks != nil { // it is what the peer has to be, not this node
-		source = migration.Source{}
+	if x.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
+		source = migration.SourceRequirement{}
 	}
 	for skip := 0; len(keys) > 0; {
-		got, err := x.r.offer(ctx, x.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
+		got, err := x.r.sendOffer(ctx, x.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
 		if err != nil {
 			return err
 		}
 		if got.Full {
-			x.left = fmt.Errorf("%s: %w", x.r.topology.Describe(x.peer), replica.ErrFull)
+			x.skipped = fmt.Errorf("%s: %w", x.r.topology.Describe(x.peer), replica.ErrFull)
 		}
-		if x.marks == nil {
+		if x.watermarks == nil {
 			for _, p := range got.Purged {
 				if err := x.r.rows.AdoptPurge(ctx, p.Prefix, p.At); err != nil {
 					return err
 				}
 			}
 		}
-		if err := x.account(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := x.recordMessage(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
-		x.done.Sent += got.Whole
+		x.stats.Sent += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
 	return nil
 }
 
-func (r *Repairer) offer(ctx context.Context, to rt.NodeID, req *offerRequest) (*offerResponse, error) {
+func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerRequest) (*offerResponse, error) {
 	ctx, cancel := r.env.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	got, err := methodOffer.Call(ctx, r.endpoint, to, req)
@@ -168,12 +169,12 @@ func (r *Repairer) offer(ctx context.Context, to rt.NodeID, req *offerRequest) (
 	return got, err
 }
 
-// Offer asks a replica to pull rows from another one, by their local keys.
+// Offer asks one replica (to) to pull the rows at the given local keys from another replica (from).
 //
-// Errors: those of the calls.
+// Errors: RPC errors.
 func (r *Repairer) Offer(ctx context.Context, to, from rt.NodeID, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
-		got, err := r.offer(ctx, to, &offerRequest{Keys: keys, Skip: skip, From: from})
+		got, err := r.sendOffer(ctx, to, &offerRequest{Keys: keys, Skip: skip, From: from})
 		if err != nil {
 			return err
 		}
@@ -182,14 +183,14 @@ func (r *Repairer) Offer(ctx context.Context, to, from rt.NodeID, keys [][]byte)
 	return nil
 }
 
-// handleOffer pulls rows that another replica has.
+// handleOffer pulls the offered rows from the replica that holds them.
 func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRequest) (*offerResponse,
 	error) {
 	if len(req.Keys) == 0 {
 		return nil, fmt.Errorf("no rows offered: %w", replica.ErrMalformedRow)
 	}
 	x := &session{r: r, peer: cmp.Or(req.From, from), source: req.Source}
-	got, err := x.pullSome(ctx, req.Keys, req.Skip)
+	got, err := x.pullOnce(ctx, req.Keys, req.Skip)
 	return &got, err
 }
 

@@ -13,9 +13,9 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// repairNext repairs the first row of the queue, if it is due.
+// repairNext repairs the first row in the repair queue, if it is due.
 func (r *Repairer) repairNext(ctx context.Context) (rest time.Duration, err error) {
-	next, ok := r.unreadable.first()
+	next, ok := r.unreadable.peek()
 	if !ok {
 		return job.Idle, nil
 	}
@@ -23,15 +23,16 @@ func (r *Repairer) repairNext(ctx context.Context) (rest time.Duration, err erro
 		return wait, next.err
 	}
 	if next.err = r.repairRow(ctx, next.key); ctx.Err() == nil {
-		r.unreadable.finish(next)
+		r.unreadable.finishAttempt(next)
 	}
 	return 0, nil
 }
 
-// repairRow reads the row at a local key from a read quorum of other replicas, and stores the join here.
+// repairRow reads the row at a local key from a read quorum of the other replicas, and replaces the
+// unreadable copy with their join.
 //
-// The row may be a part that none of them has. Then the row that needs it was acknowledged by too few
-// replicas, or they have a newer one. That row is repaired in the same way, since it would else spread
+// If the row is a part that no other replica has, then its owning row either reached too few replicas or has
+// been superseded there. The owning row is replaced in the same way, because it would otherwise spread
 // without its part.
 func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	s, at, err := r.rows.Registry().Locate(key)
@@ -45,16 +46,16 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	if err != nil {
 		return err
 	}
-	theirs, err := r.readOthers(ctx, s, view, key)
+	theirs, err := r.readFromPeers(ctx, s, view, key)
 	var broken *brokenRow
 	if err == nil && theirs == nil {
-		broken, err = r.brokenRow(ctx, s, view, at)
+		broken, err = r.findBrokenRow(ctx, s, view, at)
 	}
 	if err != nil {
 		_, name, _ := s.Describe()
 		return fmt.Errorf("repair a row of table %s: %w", name, err)
 	}
-	return r.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		stored := tx.Records().Get(key)
 		if stored == nil {
@@ -71,25 +72,27 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		if broken == nil {
 			return nil
 		}
-		return broken.replace(tx)
+		return broken.replaceLocal(tx)
 	})
 }
 
-// brokenRow is a row with a part that no replica has.
+// brokenRow is a local row that depends on a part that no replica has.
 type brokenRow struct {
 	replica.Schema
 	key    []byte
-	stored []byte // here
-	theirs []byte // nil: none of the others has it
+	stored []byte // local record
+	theirs []byte // join of the other replicas' rows; nil if none of them has the row
 }
 
-// errChanged means that a row was changed while it was read elsewhere.
-var errChanged = errors.New("changed while it was repaired")
+// errChangedDuringRepair means that the local row changed while its replacement was being read from other
+// replicas.
+var errChangedDuringRepair = errors.New("changed while it was repaired")
 
-// brokenRow reads, from the others, the row that needs a part. It returns nil if no row needs it.
-func (r *Repairer) brokenRow(ctx context.Context, s replica.Schema, view migration.View,
+// findBrokenRow finds the local row that owns a lost part, and reads that row from the other replicas. It
+// returns nil if no row needs the part.
+func (r *Repairer) findBrokenRow(ctx context.Context, s replica.Schema, view migration.View,
 	part replica.Address) (b *brokenRow, err error) {
-	err = r.rows.Local(part.PK, func(rows *replica.Reader) error {
+	err = r.rows.ViewLocal(part.PK, func(rows *replica.Reader) error {
 		id, sort, needed, err := s.PartOf(rows, part)
 		if err != nil || !needed {
 			return err
@@ -102,14 +105,14 @@ func (r *Repairer) brokenRow(ctx context.Context, s replica.Schema, view migrati
 	if b == nil || err != nil {
 		return nil, err
 	}
-	b.theirs, err = r.readOthers(ctx, b.Schema, view, b.key)
+	b.theirs, err = r.readFromPeers(ctx, b.Schema, view, b.key)
 	return b, err
 }
 
-// replace stores the others' join in place of the row.
-func (b *brokenRow) replace(tx *replica.Tx) error {
+// replaceLocal replaces the local row with the join of the other replicas' rows.
+func (b *brokenRow) replaceLocal(tx *replica.Tx) error {
 	if !bytes.Equal(tx.Records().Get(b.key), b.stored) {
-		return errChanged
+		return errChangedDuringRepair
 	}
 	return b.Schema.Replace(tx, b.key, b.stored, b.theirs)
 }

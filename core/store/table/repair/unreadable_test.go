@@ -21,7 +21,7 @@ func (n *node) rot(t *testing.T, sort string) {
 
 // read reads a node's stored row.
 func (n *node) read(sort string) error {
-	return n.rows.Local(markPK, func(r *replica.Reader) error {
+	return n.rows.ViewLocal(markPK, func(r *replica.Reader) error {
 		_, _, err := n.voted.Get(r, []byte(sort))
 		return err
 	})
@@ -41,8 +41,8 @@ func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
 	return c, rows
 }
 
-// An unreadable row gets no vote and is not overwritten. The repaired one equals that of the others, and the
-// digests are right, with any number of rows beside it. A row that no other replica has is removed.
+// An unreadable row is neither voted on nor overwritten. After repair it matches the other replicas and the
+// digests are correct, for any number of neighboring rows. A row that no other replica has is removed.
 func TestRowRepair(t *testing.T) {
 	for seed := range uint64(3) {
 		c, rows := filled(t, seed, 2000)
@@ -54,7 +54,7 @@ func TestRowRepair(t *testing.T) {
 			a.rot(t, k)
 		}
 		a.Do(func(ctx context.Context) {
-			err := a.rows.Change(ctx, func(rows func([]byte) *replica.Tx) error {
+			err := a.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				return a.voted.Merge(rows(markPK), []byte("0000"), mark{Stamp: 9})
 			})
 			if !errors.Is(err, replica.ErrUnreadable) {
@@ -84,8 +84,8 @@ func TestRowRepair(t *testing.T) {
 	}
 }
 
-// Rows that could not be repaired while the other replicas were away hold up no others. They are readable
-// within a minute after the outage.
+// Rows that cannot be repaired during an outage of the other replicas do not block other repairs, and are
+// readable within a minute after the outage.
 func TestRowRepairAfterOutage(t *testing.T) {
 	c, _ := filled(t, 1, 10)
 	a := c.nodes[0]

@@ -14,37 +14,40 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Acceptor is this replica's part in deciding which state follows the present one of a row. It exists only
-// while a conditional write is open.
-// Source: DESIGN.md, "Conditional writes"; CASPaxos (Rystsov, 2018).
+// Acceptor is a replica's Paxos acceptor state for the successor of a row's current state. It is stored only
+// while a conditional write of the row is pending.
+// Source: ../DESIGN.md, "Conditional writes"; CASPaxos (Rystsov, 2018).
 type Acceptor struct {
-	// Promised: nothing is accepted under a lower ballot.
+	// Promised is the highest promised ballot. Proposals with a lower ballot are rejected.
 	Promised Ballot    `cbor:"1,keyasint"`
 	Accepted *Proposal `cbor:"2,keyasint,omitempty"`
-	// Query reads the row, for whoever has to finish what its coordinator began.
+	// Query is the read that returns the row. Another node needs it to recover the write if its coordinator
+	// fails.
 	Query Query `cbor:"3,keyasint"`
 }
 
-// Query is a named read of a row with what belongs to it.
+// Query names a registered fetch function and its arguments. It reads a row together with its dependent rows.
 type Query struct {
 	Name string `cbor:"1,keyasint"`
 	Args []byte `cbor:"2,keyasint"`
 }
 
-// Proposal is a state that may be decided to follow Head.Replaced.
+// Proposal is the Paxos value of a conditional write: a candidate successor of the state Head.Replaced.
 type Proposal struct {
-	Ballot Ballot `cbor:"1,keyasint"` // under which it was accepted
+	Ballot Ballot `cbor:"1,keyasint"` // ballot under which the proposal was accepted
 	Head   Head   `cbor:"2,keyasint"`
 	Rows   []Row  `cbor:"3,keyasint,omitempty"` // the row batch, the voted row last
-	// Fast says that it was accepted without a promise before: only all replicas together have decided it.
+	// Fast is set if the proposal was accepted without a Prepare phase. Such a proposal is decided only if
+	// every replica accepts it.
 	// Source: Fast Paxos (Lamport, 2006), with all replicas as the fast quorum.
 	Fast bool `cbor:"4,keyasint,omitempty"`
-	// Lasting says that the rows before the voted one stay valid after a plain write has replaced it.
+	// Lasting is set if the rows that precede the voted row in Rows remain valid after a plain write has
+	// replaced the voted row.
 	// Source: ../DESIGN.md, "Lasting proposals".
 	Lasting bool `cbor:"5,keyasint,omitempty"`
 }
 
-// Size is the approximate size of the rows, in bytes.
+// Size returns the approximate size of the proposed rows in bytes.
 func (p *Proposal) Size() (n int64) {
 	for _, row := range p.Rows {
 		n += int64(len(row.Value) + len(row.Sort) + 16)
@@ -54,12 +57,12 @@ func (p *Proposal) Size() (n int64) {
 
 var kindAcceptor = codec.Register(0x24, 1, "acceptor of a row")
 
-// keyAcceptor begins the keys of acceptors; a row's local key follows.
+// keyAcceptor is the key prefix of Acceptor records. It is followed by the row's local key.
 var keyAcceptor = []byte("\x01table/acceptor/")
 
 func acceptorKey(row []byte) []byte { return append(bytes.Clone(keyAcceptor), row...) }
 
-func loadAcceptor(r kv.Reader, row []byte) (a Acceptor, open bool, err error) {
+func loadAcceptor(r kv.Reader, row []byte) (a Acceptor, pending bool, err error) {
 	stored := r.Get(acceptorKey(row))
 	if stored == nil {
 		return a, false, nil
@@ -78,12 +81,13 @@ func (a *Acceptor) put(w kv.Writer, row []byte) error {
 	return err
 }
 
-// Acceptor returns the acceptor of a row here; open is false if nothing is being decided.
-func (r *Reader) Acceptor(id ID, sort []byte) (a Acceptor, open bool, err error) {
+// Acceptor returns the local Paxos acceptor of a row. pending is false if the row has no conditional write in
+// progress.
+func (r *Reader) Acceptor(id ID, sort []byte) (a Acceptor, pending bool, err error) {
 	return loadAcceptor(r.kv, r.KeyOf(id, sort))
 }
 
-// RowQuery names a row that may be written under conditions, and the read of it.
+// RowQuery identifies a row that supports conditional writes, and the query that reads it.
 type RowQuery struct {
 	Table ID     `cbor:"1,keyasint"`
 	PK    []byte `cbor:"2,keyasint,omitempty"`
@@ -91,8 +95,9 @@ type RowQuery struct {
 	Query Query  `cbor:"4,keyasint"`
 }
 
-// EachOpen calls f for the open rows of a key range, until it returns false.
-func (r *Registry) EachOpen(at kv.Reader, in rowkey.Range, f func(RowQuery, Acceptor) bool) (failed error) {
+// EachPending calls f for each row in a key range that has a pending conditional write, until f returns
+// false.
+func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, Acceptor) bool) (failed error) {
 	at.Ascend(acceptorKey(in.Lo), acceptorKey(in.Hi), func(k, stored []byte) bool {
 		key := bytes.Clone(k[len(keyAcceptor):])
 		a, err := codec.Load[Acceptor](bytes.Clone(stored), kindAcceptor)
@@ -111,13 +116,13 @@ func (r *Registry) EachOpen(at kv.Reader, in rowkey.Range, f func(RowQuery, Acce
 	return failed
 }
 
-// forgetAcceptors deletes the acceptors of prefixes whose rows now belong to other nodes.
-func forgetAcceptors(w kv.Writer, first, last layout.Prefix) {
+// deleteAcceptors deletes the Paxos acceptors of hash prefixes whose rows have moved to other nodes.
+func deleteAcceptors(w kv.Writer, first, last layout.Prefix) {
 	in := rowkey.Under(first, last)
 	kv.DeleteRange(w, acceptorKey(in.Lo), acceptorKey(in.Hi))
 }
 
-// checkAcceptor checks the record of an acceptor. known is false if it is none.
+// checkAcceptor validates a stored Acceptor record. known is false if key belongs to another kind of record.
 func checkAcceptor(key, value []byte) (known bool, err error) {
 	row, ok := bytes.CutPrefix(key, keyAcceptor)
 	if !ok {
@@ -134,43 +139,44 @@ func checkAcceptor(key, value []byte) (known bool, err error) {
 	return true, err
 }
 
-// State is what a row says about its conditional writes. The zero State with Gone is that of a missing row.
+// State is the part of a row that the conditional write protocol uses. A missing row has only Absent set.
 type State struct {
 	Head    Head
-	Gone    bool   // a tombstone, no row, or a table without votes: a new state may follow the purge mark
-	Decided Ballot // see Def.Decided
-	// Lasted is as in Def.Lasted.
+	Absent  bool   // tombstone, missing row or unvoted table: the successor may start from the purge mark
+	Decided Ballot // highest resolved ballot; see Def.Decided
+	// Lasted is the position of the newest decided lasting proposal; see Def.Lasted.
 	Lasted Position
 }
 
-// Next returns the head of a conditional write that replaces the state, as [Head.Next] does.
+// Next returns the head of a conditional write that replaces the state, like [Head.Next].
 //
-// purged is the purge mark. Whatever was deleted up to it must lose against the new state, also where its
-// tombstone is gone. So a write that follows such a deletion begins a new chain at the purge mark. It still
-// records the conditional writes after the mark, whose coordinators may be waiting for their outcome.
+// purged is the purge mark. Rows deleted at or before the mark must lose against the new state, even on
+// replicas that have purged the tombstone, so a write that follows such a deletion starts a new chain at the
+// purge mark. The new head still lists the conditional writes after the mark, because their coordinators may
+// be waiting for the outcome.
 func (s State) Next(purged, stamp hlc.Stamp, id [16]byte) Head {
-	mark := Head{Stamp: purged, ID: lastID}
-	if !s.Gone || s.Head.Compare(mark) >= 0 {
+	mark := Head{Stamp: purged, ID: maxID}
+	if !s.Absent || s.Head.Compare(mark) >= 0 {
 		return s.Head.Next(stamp, id)
 	}
 	if s.Head.Stamp <= purged {
 		return mark.Next(stamp, id)
 	}
 	next := mark.Next(max(stamp, s.Head.Stamp+1), id)
-	copy(next.Past[:], s.Head.history())
+	copy(next.Ancestors[:], s.Head.ancestorIDs())
 	return next
 }
 
-// Admits reports whether a proposed head follows the state.
+// Admits reports whether a proposed head is a direct successor of the state.
 func (s State) Admits(next Head) bool {
 	base := next.Replaced()
-	return base.Compare(s.Head) == 0 || base.ID == lastID && s.Gone && s.Head.Compare(base) < 0
+	return base.Compare(s.Head) == 0 || base.ID == maxID && s.Absent && s.Head.Compare(base) < 0
 }
 
-// Over reports whether a proposal is no longer open. It was decided and is in the row, or was replaced since,
-// or it can never be decided.
-func (s State) Over(p *Proposal) bool {
-	return s.passed(p) || p.Ballot.Compare(s.Decided) <= 0
+// Resolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has
+// since been replaced, or can never be decided.
+func (s State) Resolved(p *Proposal) bool {
+	return s.supersedes(p) || p.Ballot.Compare(s.Decided) <= 0
 }
 
 // Conditional implements Schema.
@@ -179,7 +185,7 @@ func (t *Table[T]) Conditional() bool { return t.def.Decide != nil }
 // State implements Schema.
 func (t *Table[T]) State(row []byte) (State, error) {
 	if row == nil {
-		return State{Gone: true}, nil
+		return State{Absent: true}, nil
 	}
 	v, err := t.Decode(row)
 	if err != nil {
@@ -190,9 +196,9 @@ func (t *Table[T]) State(row []byte) (State, error) {
 
 func (t *Table[T]) stateOf(v T) State {
 	if !t.Voted() {
-		return State{Head: t.def.Last(v), Gone: true, Decided: t.def.Decided(v)}
+		return State{Head: t.def.Last(v), Absent: true, Decided: t.def.Decided(v)}
 	}
-	s := State{Head: t.def.Head(v), Gone: t.def.Tombstone != nil && t.def.Tombstone(v),
+	s := State{Head: t.def.Head(v), Absent: t.def.Tombstone != nil && t.def.Tombstone(v),
 		Decided: t.def.Decided(v)}
 	if t.def.Lasted != nil {
 		s.Lasted = t.def.Lasted(v)
@@ -212,14 +218,15 @@ func (t *Table[T]) Decide(row []byte, b Ballot) ([]byte, error) {
 	return codec.Marshal(t.def.Decide(v, b.Higher(t.def.Decided(v))))
 }
 
-// check implements Schema: it refuses a proposed row as if a coordinator wrote it.
-func (t *Table[T]) check(tx *Tx, at Address, in []byte) error {
+// checkProposed implements Schema. It applies the free space and validation checks of a coordinator's write
+// to a proposed row, without storing the row.
+func (t *Table[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 	incoming, err := t.Decode(in)
 	if err != nil {
 		return err
 	}
-	if tx.room != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.stores(t, at.Sort, in) {
-		if err := tx.room(); err != nil {
+	if tx.checkSpace != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.hasExactRow(t, at.Sort, in) {
+		if err := tx.checkSpace(); err != nil {
 			return err
 		}
 	}
@@ -228,13 +235,14 @@ func (t *Table[T]) check(tx *Tx, at Address, in []byte) error {
 		return err
 	}
 	if !ok {
-		return t.validate(tx, at, nil, incoming)
+		return t.validateWrite(tx, at, nil, incoming)
 	}
-	return t.validate(tx, at, &old, incoming)
+	return t.validateWrite(tx, at, &old, incoming)
 }
 
-// closeAcceptor follows every merge of a row. It forgets what is no longer open.
-func (t *Table[T]) closeAcceptor(tx *Tx, key []byte, joined T) error {
+// pruneAcceptor runs after every merge of a row. It drops the accepted proposal once that is resolved, and
+// deletes the acceptor once the promised ballot is resolved too.
+func (t *Table[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 	if !t.Conditional() {
 		return nil
 	}
@@ -242,71 +250,76 @@ func (t *Table[T]) closeAcceptor(tx *Tx, key []byte, joined T) error {
 	if !open || err != nil {
 		return err
 	}
-	now, was := t.stateOf(joined), a.Accepted
-	if was != nil && now.Confirms(was) {
-		if err := tx.mergeLasting(was); err != nil {
+	state, accepted := t.stateOf(joined), a.Accepted
+	if accepted != nil && state.Confirms(accepted) {
+		if err := tx.mergeLasting(accepted); err != nil {
 			return err
 		}
 	}
-	if a.Accepted != nil && now.Over(a.Accepted) {
+	if a.Accepted != nil && state.Resolved(a.Accepted) {
 		a.Accepted = nil
 	}
 	switch {
-	case a.Accepted == nil && now.Decided.Compare(a.Promised) >= 0:
+	case a.Accepted == nil && state.Decided.Compare(a.Promised) >= 0:
 		tx.w.Delete(acceptorKey(key))
 		return nil
-	case a.Accepted == was:
+	case a.Accepted == accepted:
 		return nil
 	}
 	return a.put(tx.w, key)
 }
 
-// Phase is a step of a conditional write.
+// Phase is a Paxos phase of a conditional write.
 type Phase uint8
 
-// The phases.
+// The Paxos phases.
 const (
-	// Prepare asks for the promise to accept nothing under a lower ballot.
+	// Prepare asks a replica to promise that it will reject proposals with a lower ballot.
 	Prepare Phase = 1
-	// Accept asks to accept a proposal that follows the state which the coordinator found.
+	// Accept asks a replica to accept a successor of the state that the coordinator read during Prepare.
 	Accept Phase = 2
-	// FastAccept is Accept without a Prepare before. The replica accepts only what follows its own state, and
-	// only if it has promised nothing to others. So those who prepared get their turn.
+	// FastAccept is an Accept without a preceding Prepare. A replica accepts only a direct successor of its
+	// local state, and only if it has no outstanding promise, so that fast proposals cannot starve prepared
+	// ones.
 	FastAccept Phase = 3
-	// Learn tells what was decided. Nothing lower than its ballot can be decided any more.
+	// Learn announces the decided state. Afterwards no proposal with a lower ballot can be decided.
 	Learn Phase = 4
 )
 
-// Ask is a message of a conditional write to a replica.
-type Ask struct {
+// PaxosRequest is the message that the coordinator of a conditional write sends to a replica in each phase.
+type PaxosRequest struct {
 	Phase  Phase    `cbor:"1,keyasint"`
 	Row    RowQuery `cbor:"2,keyasint"`
 	Ballot Ballot   `cbor:"3,keyasint"`
-	// Proposal is set for all phases but Prepare. Learn has rows only for replicas that lack them.
+	// Proposal is set in every phase except Prepare. In Learn it carries rows only for replicas that lack
+	// them.
 	Proposal *Proposal `cbor:"4,keyasint,omitempty"`
-	// Finish says that the proposal was accepted before, and may have been decided. So it is not refused.
-	Finish bool      `cbor:"5,keyasint,omitempty"`
-	Began  hlc.Stamp `cbor:"6,keyasint,omitempty"` // as in Batch
-	// Over is the newest stamp that the ballot had to exceed.
-	Over hlc.Stamp      `cbor:"7,keyasint,omitempty"`
-	Plan migration.Plan `cbor:"8,keyasint,omitzero"`
+	// Recovery is set when a previously accepted proposal is proposed again. The proposal may already be
+	// decided, so the replica skips validation.
+	Recovery bool      `cbor:"5,keyasint,omitempty"`
+	Began    hlc.Stamp `cbor:"6,keyasint,omitempty"` // see Batch.Began
+	// StampFloor is the highest timestamp that the coordinator's ballot had to exceed.
+	StampFloor hlc.Stamp      `cbor:"7,keyasint,omitempty"`
+	Plan       migration.Plan `cbor:"8,keyasint,omitzero"`
 }
 
-// Promise is a replica's answer.
-type Promise struct {
-	// OK says that the replica did what it was asked. InSync says that it may vote.
+// PaxosReply is a replica's reply to a PaxosRequest.
+type PaxosReply struct {
+	// OK is set if the replica performed the requested phase. InSync is set if the replica's vote counts.
 	OK     bool `cbor:"1,keyasint,omitempty"`
 	InSync bool `cbor:"2,keyasint,omitempty"`
-	// Promised is what a ballot must reach or exceed. Accepted is what is open after the request.
+	// Promised is the ballot that a request must reach or exceed. Accepted is the proposal that is pending
+	// after the request, or nil.
 	Promised Ballot    `cbor:"3,keyasint,omitzero"`
 	Accepted *Proposal `cbor:"4,keyasint,omitempty"`
 }
 
-// Decide answers a message of a conditional write. stampMax is as in Batch. read reads the row in the same
-// transaction, after the phase.
+// Decide runs one Paxos phase of a conditional write on this replica, and then calls read in the same
+// transaction. For stampMax, see Batch.StampMax.
 //
-// Errors: *Refusal; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; those of the store.
-func (s *Store) Decide(ctx context.Context, q *Ask, stampMax hlc.Stamp, read func(*Reader) error) (p Promise,
+// Errors: *Refusal; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
+func (s *Store) Decide(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
+	read func(*Reader) error) (p PaxosReply,
 	err error) {
 	schema, err := s.registry.Schema(q.Row.Table)
 	if err != nil {
@@ -321,134 +334,136 @@ func (s *Store) Decide(ctx context.Context, q *Ask, stampMax hlc.Stamp, read fun
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
 		after = after[:0]
-		p = Promise{}
+		p = PaxosReply{}
 		if p.InSync, err = migration.AdmitWrite(s.env, w, q.Plan); err != nil {
 			return err
 		}
-		tx := s.txOn(w, q.Row.PK, &after)
+		tx := s.newTx(w, q.Row.PK, &after)
 		tx.origin, tx.stampMax, tx.began = Coordinator, stampMax, q.Began
-		d := &decision{Ask: q, Schema: schema, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
+		d := &paxosStep{PaxosRequest: q, Schema: schema, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
 		if err = d.run(&p); err != nil {
 			return err
 		}
 		return read(&tx.Reader)
 	})
-	return p, finish(after, err)
+	return p, runAfterCommit(after, err)
 }
 
-// decision is one message of a conditional write in its transaction.
-type decision struct {
-	*Ask
+// paxosStep processes one PaxosRequest inside a transaction.
+type paxosStep struct {
+	*PaxosRequest
 	Schema
-	tx   *Tx
-	key  []byte
-	mine Acceptor
-	row  Row   // here; its Value is nil if there is none
-	now  State // of that
+	tx       *Tx
+	key      []byte
+	acceptor Acceptor
+	row      Row   // local row; Value is nil if the row is missing
+	state    State // state of the local row
 }
 
-func (d *decision) run(p *Promise) (err error) {
-	if d.mine, _, err = loadAcceptor(d.tx.w, d.key); err != nil {
+func (d *paxosStep) run(p *PaxosReply) (err error) {
+	if d.acceptor, _, err = loadAcceptor(d.tx.w, d.key); err != nil {
 		return err
 	}
-	if err := d.read(); err != nil {
+	if err := d.loadRow(); err != nil {
 		return err
 	}
 	if d.Phase == Learn {
-		p.Promised = d.mine.Promised.Higher(d.now.Decided)
-		p.OK, err = d.learn()
+		p.Promised = d.acceptor.Promised.Higher(d.state.Decided)
+		p.OK, err = d.applyDecision()
 		return err
 	}
 	gc, err := d.tx.GCState()
 	if err != nil {
 		return err
 	}
-	closed := Ballot{Stamp: gc.Closed, ID: lastID}
+	closed := Ballot{Stamp: gc.Closed, ID: maxID}
 	if gc.Closed == 0 {
 		closed = Ballot{}
 	}
-	p.Promised = closed.Higher(d.mine.Promised).Higher(d.now.Decided)
-	if p.OK = d.may(p); !p.OK {
-		p.Accepted = d.mine.Accepted
+	p.Promised = closed.Higher(d.acceptor.Promised).Higher(d.state.Decided)
+	if p.OK = d.admitsBallot(p); !p.OK {
+		p.Accepted = d.acceptor.Accepted
 		return nil
 	}
 	if d.Phase != Prepare {
-		err = d.accept()
+		err = d.acceptProposal()
 	}
-	d.mine.Promised, d.mine.Query = d.Ballot, d.Row.Query
-	p.Accepted = d.mine.Accepted
+	d.acceptor.Promised, d.acceptor.Query = d.Ballot, d.Row.Query
+	p.Accepted = d.acceptor.Accepted
 	if err == nil {
-		err = d.mine.put(d.tx.w, d.key)
+		err = d.acceptor.put(d.tx.w, d.key)
 	}
 	return err
 }
 
-// read reads the row that is here.
-func (d *decision) read() (err error) {
+// loadRow reads the local row into d.row and d.state.
+func (d *paxosStep) loadRow() (err error) {
 	d.row = Row{Table: d.Row.Table, Sort: d.Row.Sort}
 	if stored := d.tx.w.Get(d.key); stored != nil {
 		if d.row.Value, err = d.Unseal(stored); err != nil {
-			return AtKey(d.key, err)
+			return WrapUnreadable(d.key, err)
 		}
 		d.row.Value = bytes.Clone(d.row.Value)
 	}
-	d.now, err = d.State(d.row.Value)
+	d.state, err = d.State(d.row.Value)
 	return err
 }
 
-// may reports whether the ballot is high enough, and a fast proposal follows the state that is here.
-func (d *decision) may(p *Promise) bool {
+// admitsBallot reports whether the request's ballot is high enough for its phase. A fast proposal must also
+// be a direct successor of the local state.
+func (d *paxosStep) admitsBallot(p *PaxosReply) bool {
 	switch order := p.Promised.Compare(d.Ballot); d.Phase {
 	case Prepare:
 		return order < 0
 	case FastAccept:
-		return order < 0 && p.InSync && d.mine.Promised == (Ballot{}) &&
-			d.now.Admits(d.Proposal.Head)
+		return order < 0 && p.InSync && d.acceptor.Promised == (Ballot{}) &&
+			d.state.Admits(d.Proposal.Head)
 	default:
 		return order <= 0
 	}
 }
 
-// accept accepts the proposal. If its base was replaced here already, that is as good as accepted.
-func (d *decision) accept() error {
+// acceptProposal validates the proposal and records it in the acceptor. If the local row has already moved
+// past the proposal's base, the proposal counts as accepted without being recorded.
+func (d *paxosStep) acceptProposal() error {
 	p := *d.Proposal
 	p.Ballot, p.Fast = d.Ballot, d.Phase == FastAccept
-	if d.now.passed(&p) {
+	if d.state.supersedes(&p) {
 		return nil
 	}
-	if p.Rows == nil && d.mine.Accepted != nil && d.mine.Accepted.Head == p.Head {
-		p.Rows = d.mine.Accepted.Rows
+	if p.Rows == nil && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == p.Head {
+		p.Rows = d.acceptor.Accepted.Rows
 	}
 	if p.Rows == nil {
 		return fmt.Errorf("proposal without rows: %w", ErrMalformedRow)
 	}
-	if !d.Finish {
+	if !d.Recovery {
 		if err := d.tx.checkBegan(); err != nil {
 			return err
 		}
 	}
 	for _, row := range p.Rows {
 		s, err := d.tx.registry.Schema(row.Table)
-		if err == nil && !d.Finish {
-			err = s.check(d.tx, Address{d.Row.PK, row.Sort}, row.Value)
+		if err == nil && !d.Recovery {
+			err = s.checkProposed(d.tx, Address{d.Row.PK, row.Sort}, row.Value)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	d.mine.Accepted = &p
+	d.acceptor.Accepted = &p
 	return nil
 }
 
-// learn merges what was decided, and reports whether that is the state here. The rows may be missing from the
-// message if this replica has accepted them, or has the state already.
-func (d *decision) learn() (ok bool, err error) {
+// applyDecision merges the decided rows and reports whether the local row now reflects the decision. The
+// request may omit the rows if this replica has accepted them or already stores the decided state.
+func (d *paxosStep) applyDecision() (ok bool, err error) {
 	rows, head := d.Proposal.Rows, d.Proposal.Head
-	if rows == nil && d.mine.Accepted != nil && d.mine.Accepted.Head == head {
-		rows = d.mine.Accepted.Rows
+	if rows == nil && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == head {
+		rows = d.acceptor.Accepted.Rows
 	}
 	if rows == nil {
-		if d.now.Head.Compare(head) < 0 {
+		if d.state.Head.Compare(head) < 0 {
 			return false, nil
 		}
 		rows = []Row{d.row}
@@ -458,11 +473,11 @@ func (d *decision) learn() (ok bool, err error) {
 	if last.Value, err = d.Decide(last.Value, d.Ballot); err != nil {
 		return false, err
 	}
-	if _, err := d.tx.Offer(Learned, rows); err != nil {
+	if _, err := d.tx.MergeFrom(Learned, rows); err != nil {
 		return false, err
 	}
-	if err := d.read(); err != nil {
+	if err := d.loadRow(); err != nil {
 		return false, err
 	}
-	return d.now.Head == head || d.now.Confirms(d.Proposal), nil
+	return d.state.Head == head || d.state.Confirms(d.Proposal), nil
 }

@@ -12,14 +12,14 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Check reads all rows of a store. It calls fault for each fault of a row or of the digests, and returns the
-// number of rows of each table.
+// Check verifies every row in a kv store. It calls fault for each invalid row and for incorrect Merkle
+// digests, and returns the number of rows per table.
 //
-// A row is right when its table is known, and its key has the prefix of its partition key. The checksum and
-// encoding of its record must be right, and every vote in it must be for an older head. The table's own
-// Verify must accept it.
+// A row is valid if its table is registered, its key has the hash prefix of its partition key, its record has
+// a correct checksum and encoding, every remembered vote is for an older head, and the table's Verify hook
+// accepts it.
 //
-// Cost: a read of all rows, twice.
+// Cost: two full scans of the rows.
 func Check(r kv.Reader, registry *Registry, fault func(format string, args ...any)) (rows [256]int64) {
 	r.Ascend([]byte{rowkey.First}, nil, func(key, stored []byte) bool {
 		if key[0] != rowkey.First || len(key) < rowkey.GroupLen {
@@ -38,13 +38,13 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 		}
 		return true
 	})
-	if err := merkle.Check(r, registry.digest); err != nil {
+	if err := merkle.Check(r, registry.rowDigest); err != nil {
 		fault("%w", err)
 	}
 	return rows
 }
 
-// checkRow returns what is wrong with a row that has this key.
+// checkRow returns an error if the key or the content of a stored row is invalid.
 func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 	_, _, n := s.Describe()
 	if len(key) < rowkey.GroupLen+n {
@@ -58,11 +58,12 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 	if s.Global() && !bytes.Equal(at.PK, globalPK) {
 		return fmt.Errorf("partition key %x in a global table", at.PK)
 	}
-	return s.verify(NewReader(r, at.PK), at, stored)
+	return s.verifyStored(NewReader(r, at.PK), at, stored)
 }
 
-// verify implements Schema: what is wrong with a stored row.
-func (t *Table[T]) verify(r *Reader, at Address, stored []byte) error {
+// verifyStored implements Schema. It checks the encoding, votes, parts and tombstone index entry of a stored
+// row, and runs the Verify hook.
+func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	rec, err := codec.Load[record](stored, t.def.Kind)
 	if err != nil {
 		return err
@@ -81,14 +82,14 @@ func (t *Table[T]) verify(r *Reader, at Address, stored []byte) error {
 				vote.Stamp))
 		}
 	}
-	if t.def.Parts != nil && !rec.Lacks {
+	if t.def.Parts != nil && !rec.Incomplete {
 		whole, err := t.def.Parts(r, at, v, func(Row) {})
 		if err == nil && !whole {
 			err = errors.New("parts of it are missing now")
 		}
 		faults = append(faults, err)
 	}
-	if entry := t.entryOf(r.KeyOf(t.def.ID, at.Sort), v); entry != nil && r.kv.Get(entry) == nil {
+	if entry := t.tombstoneEntry(r.KeyOf(t.def.ID, at.Sort), v); entry != nil && r.kv.Get(entry) == nil {
 		faults = append(faults, errors.New("a tombstone that is not in their index"))
 	}
 	if t.def.Verify != nil {
@@ -97,14 +98,14 @@ func (t *Table[T]) verify(r *Reader, at Address, stored []byte) error {
 	return errors.Join(faults...)
 }
 
-// Each calls f for the rows of the table in a store, until f returns false. They come in the order of the
-// prefixes of their partition keys. Each skips rows that cannot be decoded: Check names them.
+// Each calls f for every row of the table in a kv store, ordered by hash prefix, until f returns false. It
+// skips rows that cannot be decoded; Check reports them.
 func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	for from := []byte{rowkey.First}; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
 			if len(key) < rowkey.GroupLen+t.def.PKLen || ID(rowkey.Table(key)) != t.def.ID {
-				next = t.after(key)
+				next = t.nextCandidateKey(key)
 				return false
 			}
 			row, err := t.Unseal(stored)
@@ -112,13 +113,13 @@ func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 				return true
 			}
 			v, err := t.Decode(row)
-			return err != nil || f(t.at(key), v)
+			return err != nil || f(t.addressOf(key), v)
 		})
 		from = next
 	}
 }
 
-// RowPrefix is the first byte of the local keys of rows. All other records of a node have lower keys.
+// RowPrefix is the first byte of every row's local key. All other records of a node sort below it.
 const RowPrefix = rowkey.First
 
 // Name returns the name of a registered table.
@@ -131,25 +132,27 @@ func (r *Registry) Name(id ID) string {
 	return name
 }
 
-// ScanAt is Scan of a partition key in a store that no node uses.
+// ScanAt is like Scan, but reads all rows of a partition key directly from a kv store that is not in use by a
+// node.
 func (t *Table[T]) ScanAt(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
 	return t.Scan(NewReader(r, pk), nil, nil, f)
 }
 
-// GetAt is Get in a transaction of the caller.
+// GetAt is like Get, but reads from a kv transaction that the caller supplies.
 func (t *Table[T]) GetAt(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
 	return t.Get(NewReader(r, pk), sort)
 }
 
-// after returns the first key after one of another table that may belong to this table.
-func (t *Table[T]) after(key []byte) []byte {
+// nextCandidateKey returns the lowest key after key at which this table can have rows, or nil if there is no
+// such key. key must not be a row of this table.
+func (t *Table[T]) nextCandidateKey(key []byte) []byte {
 	if len(key) < rowkey.GroupLen {
 		return append(bytes.Clone(key), 0)
 	}
 	if ID(rowkey.Table(key)) < t.def.ID {
 		return append(bytes.Clone(key[:rowkey.GroupLen-1]), byte(t.def.ID))
 	}
-	if ID(rowkey.Table(key)) == t.def.ID { // too short a key
+	if ID(rowkey.Table(key)) == t.def.ID { // truncated key
 		return append(bytes.Clone(key), 0)
 	}
 	next := kv.PrefixEnd(key[:rowkey.GroupLen-1])
@@ -159,8 +162,8 @@ func (t *Table[T]) after(key []byte) []byte {
 	return append(next, 0)
 }
 
-// CheckRecord checks a record of this package that is not a row. known is false for records of other
-// packages.
+// CheckRecord validates a node-local record (not a row) of this package or of package merkle. known is false
+// for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	checks := []func(_, _ []byte) (bool, error){checkGCState, checkTombstone, checkAcceptor, checkFlag}
 	for _, check := range checks {
@@ -171,7 +174,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	return merkle.CheckRecord(key, value)
 }
 
-// checkTombstone checks an entry of the index of tombstones. known is false if it is none.
+// checkTombstone validates an entry of the tombstone index. known is false if key belongs to another kind of
+// record.
 func checkTombstone(key, _ []byte) (known bool, err error) {
 	if !bytes.HasPrefix(key, keyTombstone) {
 		return false, nil

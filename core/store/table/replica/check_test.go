@@ -11,9 +11,9 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// TestCheckKnowsVotes finds votes that cannot have been cast, and a row of a global table under a wrong
-// partition key. sim/world tests the other faults that Check finds, with whole nodes.
-func TestCheckKnowsVotes(t *testing.T) {
+// TestCheckFindsInvalidVotes verifies that Check reports impossible votes and a global row under the wrong
+// partition key. Package sim/world tests the other faults on whole nodes.
+func TestCheckFindsInvalidVotes(t *testing.T) {
 	def := markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
 	registry := &Registry{}

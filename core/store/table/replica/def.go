@@ -130,7 +130,7 @@ type TxHooks[T any] struct {
 // SpaceHooks account for the storage that rows use. Each is optional.
 type SpaceHooks[T any] struct {
 	// Data reports whether a row carries content that occupies space permanently. Such rows, from any sender,
-	// are rejected while StoreConfig.Room returns an error.
+	// are rejected while StoreConfig.CheckSpace returns an error.
 	Data func(T) bool
 	// Usage returns the counters that an encoded row contributes to Store.LocalUsage. It runs on every change,
 	// so it should extract fields with PickUint instead of decoding the row.

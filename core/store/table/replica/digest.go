@@ -7,8 +7,8 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// digest is the merkle.Hash of rows of any table.
-func (r *Registry) digest(key, stored []byte) merkle.Digest {
+// rowDigest is the merkle.Hash function for rows of any registered table.
+func (r *Registry) rowDigest(key, stored []byte) merkle.Digest {
 	if len(key) < rowkey.GroupLen {
 		return merkle.Digest{}
 	}
@@ -19,7 +19,8 @@ func (r *Registry) digest(key, stored []byte) merkle.Digest {
 	return s.digestOf(key, stored)
 }
 
-// digestOf implements Schema: the digest of a stored row. That of an unreadable row differs from all others.
+// digestOf implements Schema. It returns the Merkle digest of a stored row. The digest of an unreadable row
+// differs from the digest of any readable row.
 func (t *Table[T]) digestOf(key, stored []byte) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
@@ -31,46 +32,48 @@ func (t *Table[T]) digestOf(key, stored []byte) merkle.Digest {
 	return t.digestOfRecord(key, rec)
 }
 
-// digestOfRecord is digestOf before the record is encoded.
+// digestOfRecord returns the Merkle digest of a decoded record.
 func (t *Table[T]) digestOfRecord(key []byte, rec record) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
-	d := merkle.OfRow(key, rec.Row, rec.Lacks)
+	d := merkle.OfRow(key, rec.Row, rec.Incomplete)
 	if t.def.Usage != nil {
 		d.Usage = t.def.Usage(key[min(len(key), rowkey.GroupLen+t.def.PKLen):], rec.Row)
 	}
 	return d
 }
 
-// rowOverhead approximates what the store needs for a row besides its sort key and value, in bytes.
+// rowOverhead approximates the bytes that the kv store uses per row, in addition to the sort key and value.
 const rowOverhead = 128
 
 // RowCharge returns the number of bytes that quotas charge for a row with a sort key and an encoded value of
 // these lengths.
 func RowCharge(sortLen, valueLen int) int64 { return int64(rowOverhead + sortLen + valueLen) }
 
-func (t *Table[T]) tree(tx *Tx) merkle.Tree { return merkle.Tree{Writer: tx.w, Hash: t.digestOf} }
+func (t *Table[T]) merkleTree(tx *Tx) merkle.Tree { return merkle.Tree{Writer: tx.w, Hash: t.digestOf} }
 
 const (
-	// listMax is the most rows of a key range that is listed row by row. Some simulations use listMin.
+	// listMax is the largest number of rows for which anti-entropy lists a key range instead of splitting it.
+	// Some simulations use listMin instead.
 	listMax = 256
 	listMin = 4
 )
 
-// Digests reads the Merkle tree of the rows.
+// Digests returns a read-only view of the Merkle tree in a transaction.
 func (s *Store) Digests(r kv.Reader) merkle.View {
-	view := merkle.View{Reader: r, Hash: s.registry.digest, ListMax: listMax}
+	view := merkle.View{Reader: r, Hash: s.registry.rowDigest, ListMax: listMax}
 	if s.env.Buggify("table: spans are split early", 0.5) {
 		view.ListMax = listMin
 	}
 	return view
 }
 
-// LocalUsage returns the usage of the local rows of the partition key with sort in [start, end). A nil end
-// means no upper bound. An unreadable row counts as before it became so, until it is repaired.
+// LocalUsage returns the usage of the local rows of r's partition key with sort keys in [start, end). A nil
+// end means no upper bound. An unreadable row keeps its previous usage until it is repaired.
 //
-// Cost: at most some hundred rows and digests at each end, and a digest for every 16,000 rows between.
+// Cost: at most a few hundred rows and digests at each end of the range, plus one digest per 16,000 rows in
+// between.
 func (s *Store) LocalUsage(r *Reader, id ID, start, end []byte) merkle.Usage {
 	lo, hi := r.Bounds(id, start, end)
 	return s.Digests(r.kv).Digest(rowkey.Range{Lo: lo, Hi: hi}).Usage

@@ -73,8 +73,8 @@ func digestKeys() (keys [][]byte) {
 	return keys
 }
 
-// Digests equal those of a recount after any changes in any order: rows are added, changed and removed, lose
-// and regain their parts, and are undone.
+// The incrementally maintained digests match a recomputation after any sequence of inserts, updates,
+// removals, rollbacks, and lost or restored parts.
 func TestDigestsEqualARecount(t *testing.T) {
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 21))
@@ -96,16 +96,16 @@ func TestDigestsEqualARecount(t *testing.T) {
 			if i%100 > 0 {
 				continue
 			}
-			if err := merkle.Check(w, d.registry.digest); err != nil {
+			if err := merkle.Check(w, d.registry.rowDigest); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
 	}
 }
 
-// Rows rot. Others are added, changed and removed beside them, and split the ranges between them. Once all
-// unreadable rows are repaired or removed, the digests are those of a recount.
-func TestDigestsAfterRot(t *testing.T) {
+// Some rows are corrupted while neighboring rows are inserted, updated and removed, splitting their ranges.
+// Once every unreadable row is repaired or removed, the digests match a recomputation.
+func TestDigestsAfterCorruption(t *testing.T) {
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 24))
 		d, w := newDigested(), newWriter()
@@ -141,15 +141,16 @@ func TestDigestsAfterRot(t *testing.T) {
 					}
 				}
 			}
-			if err := merkle.Check(w, d.registry.digest); err != nil {
+			if err := merkle.Check(w, d.registry.rowDigest); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
 	}
 }
 
-// A row rots together with its part. The row is repaired first, and lacks the part until that is repaired.
-func TestRepairBesideRottenPart(t *testing.T) {
+// A row and its part are both corrupted. The row is repaired first, and stays incomplete until the part is
+// repaired.
+func TestRepairRowWithCorruptPart(t *testing.T) {
 	d, w, pk, sort, m := newDigested(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
 	d.merge(t, w, d.first, pk, sort, m, true)
 	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
@@ -165,10 +166,10 @@ func TestRepairBesideRottenPart(t *testing.T) {
 		err = d.first.Replace(tx, key, w.Get(key), value)
 	}
 	rec, bad := codec.Load[record](w.Get(key), d.first.def.Kind)
-	if err != nil || bad != nil || !rec.Lacks {
-		t.Errorf("%v, %v, lacks %v", err, bad, rec.Lacks)
+	if err != nil || bad != nil || !rec.Incomplete {
+		t.Errorf("%v, %v, lacks %v", err, bad, rec.Incomplete)
 	}
-	if err := merkle.Check(w, d.registry.digest); err != nil {
+	if err := merkle.Check(w, d.registry.rowDigest); err != nil {
 		t.Error(err)
 	}
 }
@@ -187,7 +188,7 @@ func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []by
 	case r.IntN(2) > 0:
 		err = d.last.Replace(tx, key, w.Get(key), nil)
 	default:
-		err = d.last.drop(tx, key, w.Get(key))
+		err = d.last.dropMoved(tx, key, w.Get(key))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -201,5 +202,5 @@ func (d *digested) remove(w kv.Writer, tab *Table[mark], pk, sort []byte) {
 	if stored == nil {
 		return
 	}
-	tab.remove(&Tx{w: w}, key, stored)
+	tab.removeRow(&Tx{w: w}, key, stored)
 }

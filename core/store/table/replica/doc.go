@@ -1,12 +1,16 @@
-// Package replica keeps the rows of one node: what a replica does alone, inside transactions of its kv store.
+// Package replica stores the table rows of a single node. It implements the operations that a replica
+// performs locally, inside transactions of its kv store.
 //
-//  1. Rows are described by a [Def] and kept in a [Table]. Its hooks run on every replica, inside the
-//     transaction that merges a row.
-//  2. Merging is the only write. What a replica checks before depends on the row's [Origin].
-//  3. A replica votes on rows with a Head: newest or superseded, once and for ever (package quorum).
-//  4. A row that fails its checksum is neither absent nor old. Whatever needs it fails with [ErrUnreadable].
-//  5. Each transaction keeps the Merkle tree of the rows up to date (package merkle).
-//  6. Rows below the GC watermark that are missing here are gone. Others cannot bring them back.
+//  1. A [Def] describes a table, and [Register] turns it into a [Table]. The table's hooks run on every
+//     replica, inside the transaction that merges a row.
+//  2. Every write is a CRDT merge. The checks that precede the merge depend on the row's [Origin].
+//  3. If a table's rows have a [Head], the replica votes on each write: newest or superseded. A vote never
+//     changes (see package quorum).
+//  4. A row that fails its checksum is never treated as missing or stale. Operations that need the row fail
+//     with [ErrUnreadable].
+//  5. Every transaction keeps the Merkle tree of the rows up to date (see package merkle).
+//  6. A row that is older than the GC watermark and missing locally has been deleted, and other nodes cannot
+//     resurrect it.
 //
-// Package table asks replicas on other nodes, and package repair keeps them equal.
+// Package table coordinates requests across replicas, and package repair makes the replicas converge.
 package replica

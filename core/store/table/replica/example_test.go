@@ -41,7 +41,7 @@ func ExampleDef() {
 				return err
 			}
 		}
-		return store.Local(game, func(r *replica.Reader) error {
+		return store.ViewLocal(game, func(r *replica.Reader) error {
 			best, _, err := scores.Get(r, player)
 			fmt.Println(best.Points)
 			return err

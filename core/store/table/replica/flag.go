@@ -8,15 +8,16 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// keyFlag begins the keys of flags. A flag marks a row for a background job of this node, and is never sent
-// to other replicas. It has no value:
+// keyFlag is the key prefix of flags. A flag marks a row for a background job of this node and is never
+// replicated. The record has an empty value, and the prefix is followed by:
 //
 //	table, 1 byte | local key of the row
 var keyFlag = []byte("\x01table/flag/")
 
 func flagKey(id ID, row []byte) []byte { return append(append(bytes.Clone(keyFlag), byte(id)), row...) }
 
-// SetFlag sets or clears the flag of a row. A flag may outlive its row: the job must clear it then.
+// SetFlag sets or clears the node-local flag that marks a row for a background job. A flag may outlive its
+// row, in which case the job must clear it.
 func (t *Table[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	key := flagKey(t.def.ID, tx.KeyOf(t.def.ID, sort))
 	switch was := tx.w.Get(key) != nil; {
@@ -27,7 +28,7 @@ func (t *Table[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	}
 }
 
-// Flagged returns the addresses of the table's flagged rows at this node, in the order of the store.
+// Flagged returns the addresses of the table's flagged rows on this node, in local key order.
 //
 // Cost: proportional to the number of flags.
 func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
@@ -35,7 +36,7 @@ func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(prefix, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
 			if row := k[len(prefix):]; len(row) >= rowkey.GroupLen+t.def.PKLen {
-				all = append(all, t.at(bytes.Clone(row)))
+				all = append(all, t.addressOf(bytes.Clone(row)))
 			}
 			return true
 		})
@@ -44,7 +45,7 @@ func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
 	return all, err
 }
 
-// checkFlag checks the record of a flag. known is false if it is none.
+// checkFlag validates a flag record. known is false if key belongs to another kind of record.
 func checkFlag(key, _ []byte) (known bool, err error) {
 	rest, ok := bytes.CutPrefix(key, keyFlag)
 	if ok && (len(rest) <= rowkey.GroupLen || rest[1] != rowkey.First || rest[0] != rowkey.Table(rest[1:])) {

@@ -17,37 +17,39 @@ import (
 	"granary/core/rt"
 )
 
-// GCState is the state of garbage collection under one hash prefix, at one replica. The age of a row is its
-// newest stamp.
+// GCState is a replica's garbage collection state for one hash prefix. Its marks are compared with the age of
+// a row, which is the row's newest timestamp.
 // Source: core/store/table/gc/DESIGN.md.
 type GCState struct {
 	Prefix layout.Prefix `cbor:"7,keyasint,omitempty"`
-	// Closed is the closed timestamp. Rows up to it come only by pulls that this replica began afterwards,
-	// from replicas in sync.
+	// Closed is the closed timestamp. The replica accepts rows at or below it only by pulling them from an
+	// in-sync replica, and only if the pull started after the timestamp was closed.
 	Closed hlc.Stamp `cbor:"1,keyasint"`
-	// Watermark is the GC watermark: all replicas had the same rows up to it.
+	// Watermark is the GC watermark: all replicas had identical rows up to this timestamp.
 	Watermark hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Purged is the purge mark: tombstones up to it may be gone.
+	// Purged is the purge mark: tombstones at or below this timestamp may have been removed.
 	Purged hlc.Stamp `cbor:"3,keyasint,omitempty"`
-	// Round is the GC round that closed the timestamp last. It alone may raise the watermark. 0: none may.
+	// Round identifies the GC round that last closed a timestamp. Only that round may raise the watermark. If
+	// Round is 0, no round may.
 	Round uint64 `cbor:"4,keyasint,omitempty"`
-	// Waiting is the watermark that becomes the purge mark next, and Since is when it began to wait, by the
-	// compliance clock. One watermark waits at a time. Else frequent rounds would start the wait again and
-	// again.
-	Waiting hlc.Stamp     `cbor:"5,keyasint,omitempty"`
-	Since   time.Duration `cbor:"6,keyasint,omitempty"`
-	// Copied is the watermark that came with a copy of another replica's rows; hlc.StampMax during the copy.
-	Copied hlc.Stamp `cbor:"8,keyasint,omitempty"`
+	// PendingPurge is the watermark that will become the next purge mark, and PendingSince is the compliance
+	// clock reading at which its delay started. Only one watermark is pending at a time; otherwise frequent
+	// GC rounds would keep restarting the delay.
+	PendingPurge hlc.Stamp     `cbor:"5,keyasint,omitempty"`
+	PendingSince time.Duration `cbor:"6,keyasint,omitempty"`
+	// CopiedWatermark is the watermark adopted when the rows were copied from another replica. It is
+	// hlc.StampMax during the copy.
+	CopiedWatermark hlc.Stamp `cbor:"8,keyasint,omitempty"`
 }
 
-// Final reports whether this replica knows what the purge mark says: that everything up to it happened at all
-// replicas, and that requests from before have ended. A replica that copied its rows does not know what was
-// replaced just before the copy. It has to take part in a GC round first.
-func (s GCState) Final() bool { return s.Purged > s.Copied }
+// PurgeMarkIsFinal reports whether this replica can rely on the guarantee of the purge mark: every write up
+// to the mark has reached all replicas, and requests from before the mark have ended. A replica that copied
+// its rows has not seen the objects replaced just before the copy, so it must take part in a GC round first.
+func (s GCState) PurgeMarkIsFinal() bool { return s.Purged > s.CopiedWatermark }
 
 var (
 	kindGCState = codec.Register(0x20, 1, "state of garbage collection")
-	// keyGCState begins the keys of GC states. The hash prefix follows, 2 bytes.
+	// keyGCState is the key prefix of GCState records. It is followed by the 2-byte hash prefix.
 	keyGCState = []byte("\x01table/gc/")
 )
 
@@ -55,7 +57,7 @@ func gcStateKey(p layout.Prefix) []byte {
 	return binary.BigEndian.AppendUint16(bytes.Clone(keyGCState), uint16(p))
 }
 
-// ReadGCState returns the state of garbage collection under a hash prefix.
+// ReadGCState returns the garbage collection state of a hash prefix.
 func ReadGCState(r kv.Reader, p layout.Prefix) (s GCState, err error) {
 	s.Prefix = p
 	if stored := r.Get(gcStateKey(p)); stored != nil {
@@ -66,7 +68,7 @@ func ReadGCState(r kv.Reader, p layout.Prefix) (s GCState, err error) {
 	return s, err
 }
 
-// GCState returns the state of garbage collection under the partition key's hash prefix.
+// GCState returns the garbage collection state of the partition key's hash prefix.
 func (r *Reader) GCState() (GCState, error) { return ReadGCState(r.kv, r.prefix) }
 
 // Purged returns the purge mark of the partition key's hash prefix.
@@ -75,7 +77,8 @@ func (r *Reader) Purged() (hlc.Stamp, error) {
 	return s.Purged, err
 }
 
-// EachGCState calls f for the GC states of a range of prefixes, in order, until it returns false.
+// EachGCState calls f for each stored GC state of the hash prefixes from first to last, in order, until f
+// returns false.
 func EachGCState(r kv.Reader, first, last layout.Prefix, f func(GCState) bool) (failed error) {
 	if first > last {
 		return nil
@@ -90,13 +93,13 @@ func EachGCState(r kv.Reader, first, last layout.Prefix, f func(GCState) bool) (
 	return failed
 }
 
-// forgetGCStates deletes the GC states of prefixes whose rows are about to move to other nodes. A row that is
-// missing here is not deleted then.
-func forgetGCStates(w kv.Writer, first, last layout.Prefix) {
+// deleteGCStates deletes the GC states of hash prefixes whose rows are moving to other nodes, so that the
+// absence of a moved row is not mistaken for a deletion.
+func deleteGCStates(w kv.Writer, first, last layout.Prefix) {
 	kv.DeleteRange(w, gcStateKey(first), append(gcStateKey(last), 0))
 }
 
-// checkGCState checks the record of a GC state. known is false if it is none.
+// checkGCState validates a stored GCState record. known is false if key belongs to another kind of record.
 func checkGCState(key, value []byte) (known bool, err error) {
 	prefix, ok := bytes.CutPrefix(key, keyGCState)
 	if !ok {
@@ -114,48 +117,50 @@ func checkGCState(key, value []byte) (known bool, err error) {
 	return true, err
 }
 
-// advance makes the waiting watermark the purge mark, once it has waited long enough. now is a reading of the
-// compliance clock.
-func (s *GCState) advance(now, wait time.Duration) {
-	if s.Since > now { // the clock's record was lost
-		s.Since = now
+// advancePurgeMark promotes the pending watermark to purge mark once the delay has elapsed, and starts the
+// delay for the next watermark. now is a reading of the compliance clock.
+func (s *GCState) advancePurgeMark(now, wait time.Duration) {
+	if s.PendingSince > now { // the compliance clock lost its stored value
+		s.PendingSince = now
 	}
-	if s.Waiting > 0 && now-s.Since >= wait {
-		s.Purged, s.Waiting = max(s.Purged, s.Waiting), 0
+	if s.PendingPurge > 0 && now-s.PendingSince >= wait {
+		s.Purged, s.PendingPurge = max(s.Purged, s.PendingPurge), 0
 	}
-	if s.Waiting == 0 && s.Watermark > s.Purged {
-		s.Waiting, s.Since = s.Watermark, now
+	if s.PendingPurge == 0 && s.Watermark > s.Purged {
+		s.PendingPurge, s.PendingSince = s.Watermark, now
 	}
 }
 
-// changeGCState changes the GC state of a prefix, and lets the purge mark advance.
-func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) error) (is GCState, err error) {
-	was, err := ReadGCState(w, p)
-	is = was
-	is.advance(s.compliance(), s.wait())
+// changeGCState applies f to the GC state of a hash prefix, advances the purge mark if it is due, and stores
+// the result.
+func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) error) (updated GCState, err error) {
+	old, err := ReadGCState(w, p)
+	updated = old
+	updated.advancePurgeMark(s.complianceClock(), s.currentPurgeDelay())
 	if err == nil {
-		err = f(&is)
+		err = f(&updated)
 	}
 	if err != nil {
-		return is, err
+		return updated, err
 	}
-	is.advance(s.compliance(), s.wait())
-	if is == was {
-		return is, nil
+	updated.advancePurgeMark(s.complianceClock(), s.currentPurgeDelay())
+	if updated == old {
+		return updated, nil
 	}
-	if is.Closed > was.Closed || is.Round != was.Round {
-		s.closings.add(is.Closed)
+	if updated.Closed > old.Closed || updated.Round != old.Round {
+		s.closed.recordClose(updated.Closed)
 	}
-	sealed, err := codec.Seal(kindGCState, 1, is)
+	sealed, err := codec.Seal(kindGCState, 1, updated)
 	if err == nil {
 		w.Put(gcStateKey(p), sealed)
 	}
-	return is, err
+	return updated, err
 }
 
-// ChangeGCStates changes the GC states of some prefixes for a step of a GC round.
+// ChangeGCStates applies f to the GC states of the given hash prefixes in one transaction, as a step of a GC
+// round.
 //
-// Errors: migration.ErrOldLayout, migration.ErrSyncing; those of f.
+// Errors: migration.ErrOldLayout, migration.ErrSyncing; errors from f.
 func (s *Store) ChangeGCStates(ctx context.Context, version uint64, under []layout.Prefix,
 	f func(*GCState) error) error {
 	return s.kv.Update(ctx, func(w kv.Writer) error {
@@ -171,23 +176,24 @@ func (s *Store) ChangeGCStates(ctx context.Context, version uint64, under []layo
 	})
 }
 
-// AdoptGCStates adopts the closed timestamps of another replica, whose rows this node copies. Once it has
-// them, it adopts the watermarks and purge marks, too. A GC round in progress does not end here.
+// AdoptGCStates adopts the closed timestamps of the replica from which this node is copying rows. If copied
+// is true, the copy is complete, and the watermarks and purge marks are adopted too. A GC round in progress
+// can no longer complete on this replica.
 //
-// Errors: hlc.ErrAhead if one of them is ahead of the clocks; those of the store.
+// Errors: hlc.ErrAhead if a timestamp is ahead of the cluster's clocks; kv store errors.
 func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) error {
 	for _, theirs := range all {
-		if err := s.checkMark(max(theirs.Closed, theirs.Watermark, theirs.Purged)); err != nil {
+		if err := s.checkGCStamp(max(theirs.Closed, theirs.Watermark, theirs.Purged)); err != nil {
 			return err
 		}
 	}
 	return s.kv.Update(ctx, func(w kv.Writer) error {
 		for _, theirs := range all {
 			_, err := s.changeGCState(w, theirs.Prefix, func(g *GCState) error {
-				g.Closed, g.Round, g.Copied = max(g.Closed, theirs.Closed), 0, hlc.StampMax
+				g.Closed, g.Round, g.CopiedWatermark = max(g.Closed, theirs.Closed), 0, hlc.StampMax
 				if copied {
 					g.Watermark, g.Purged = max(g.Watermark, theirs.Watermark), max(g.Purged, theirs.Purged)
-					g.Copied = g.Watermark
+					g.CopiedWatermark = g.Watermark
 				}
 				return nil
 			})
@@ -199,12 +205,13 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 	})
 }
 
-// AdoptPurge adopts the purge mark of another replica, and removes the tombstones up to it: all replicas have
-// known them, and the other one has waited. A replica that is not in sync ignores it.
+// AdoptPurge adopts another replica's purge mark and removes the local tombstones up to it. This is safe
+// because all replicas have seen these tombstones and the other replica has observed the purge delay. A
+// replica that is not in sync ignores the call.
 //
-// Errors: hlc.ErrAhead if it is ahead of the clocks; those of the store.
+// Errors: hlc.ErrAhead if the mark is ahead of the cluster's clocks; kv store errors.
 func (s *Store) AdoptPurge(ctx context.Context, p layout.Prefix, at hlc.Stamp) error {
-	if err := s.checkMark(at); err != nil {
+	if err := s.checkGCStamp(at); err != nil {
 		return err
 	}
 	err := s.kv.Update(ctx, func(w kv.Writer) error {
@@ -230,37 +237,41 @@ func (s *Store) AdoptPurge(ctx context.Context, p layout.Prefix, at hlc.Stamp) e
 
 var errNotInSync = errors.New("not in sync")
 
-// closings has what a node keeps in memory of its closed timestamps.
-type closings struct {
+// closedStamps is the in-memory summary of a node's closed timestamps.
+type closedStamps struct {
 	env   rt.Env
 	clock *hlc.Clock
-	// max is a bound of all closed timestamps. Newer rows, which are almost all, need not read a GC state.
+	// max is an upper bound of all closed timestamps. Newer rows, the common case, are merged without reading
+	// a GC state.
 	max atomic.Uint64
-	// count is how often a timestamp was closed.
+	// count is the number of times that a timestamp has been closed.
 	count atomic.Uint64
-	// slack is added to the stamp that an unsynced replica asks for, so that the retry is clearly new enough.
+	// slack is added to the minimum timestamp that an unsynced replica reports, so that the coordinator's
+	// retry is safely above the limit.
 	slack hlc.Stamp
 }
 
-func newClosings(env rt.Env, clock *hlc.Clock, keep time.Duration) *closings {
-	c := &closings{env: env, clock: clock, slack: hlc.Stamp(0).Add(keep / 2)}
-	c.max.Store(uint64(hlc.StampMax)) // until they are read
+func newClosedStamps(env rt.Env, clock *hlc.Clock, keep time.Duration) *closedStamps {
+	c := &closedStamps{env: env, clock: clock, slack: hlc.Stamp(0).AddVersion(keep / 2)}
+	c.max.Store(uint64(hlc.StampMax)) // until loadUpperBound has run
 	return c
 }
 
-func (c *closings) now() hlc.Stamp { return max(c.clock.Wall(), c.clock.Last()) }
+func (c *closedStamps) now() hlc.Stamp { return max(c.clock.Wall(), c.clock.Last()) }
 
-func (c *closings) bound() hlc.Stamp { return hlc.Stamp(c.max.Load()) }
+func (c *closedStamps) upperBound() hlc.Stamp { return hlc.Stamp(c.max.Load()) }
 
-// add notes that a timestamp is about to be closed, in the transaction that does it.
-func (c *closings) add(at hlc.Stamp) {
+// recordClose records a newly closed timestamp. It must be called inside the transaction that closes the
+// timestamp.
+func (c *closedStamps) recordClose(at hlc.Stamp) {
 	c.count.Add(1)
 	for now := c.max.Load(); now < uint64(at) && !c.max.CompareAndSwap(now, uint64(at)); now = c.max.Load() {
 	}
 }
 
-// load computes the bound after a start, before anything is written.
-func (c *closings) load(store kv.Store) error {
+// loadUpperBound initializes the upper bound from the stored GC states. It must run at startup, before any
+// write.
+func (c *closedStamps) loadUpperBound(store kv.Store) error {
 	var newest hlc.Stamp
 	err := store.View(func(r kv.Reader) error {
 		return EachGCState(r, 0, layout.Prefix(1<<16-1), func(s GCState) bool {
@@ -274,8 +285,8 @@ func (c *closings) load(store kv.Store) error {
 	return err
 }
 
-// ClosedMax returns an upper bound of this replica's closed timestamps under all prefixes.
-func (s *Store) ClosedMax() hlc.Stamp { return s.closings.bound() }
+// ClosedMax returns an upper bound of this replica's closed timestamps across all hash prefixes.
+func (s *Store) ClosedMax() hlc.Stamp { return s.closed.upperBound() }
 
-// Closings returns how often this replica has closed a timestamp.
-func (s *Store) Closings() uint64 { return s.closings.count.Load() }
+// CloseCount returns the number of times that this replica has closed a timestamp.
+func (s *Store) CloseCount() uint64 { return s.closed.count.Load() }

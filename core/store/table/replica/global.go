@@ -9,10 +9,11 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// globalPK is the partition key of every global table. So the rows of such a table are one group.
+// globalPK is the partition key of every global table, so all rows of such a table form one Merkle tree
+// group.
 var globalPK = []byte{0}
 
-// GlobalPK is the one-byte partition key of all global tables. Their Defs have PKLen 1.
+// GlobalPK returns the one-byte partition key shared by all global tables, which must set PKLen to 1.
 func GlobalPK() []byte { return globalPK }
 
 func globalRange(id ID) rowkey.Range {
@@ -28,7 +29,7 @@ func (s *Store) GlobalRanges() []rowkey.Range { return slices.Clone(s.registry.g
 // GlobalDigest returns the digest of all rows of the global tables.
 func (s *Store) GlobalDigest(r kv.Reader) (all merkle.Digest) {
 	for _, at := range s.registry.global {
-		all = all.Add(s.Digests(r).Group(at.Lo))
+		all = all.AddVersion(s.Digests(r).Group(at.Lo))
 	}
 	return all
 }

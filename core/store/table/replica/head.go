@@ -7,7 +7,8 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// Ballot orders the attempts to decide which state follows another one, by stamp, then by id.
+// Ballot is a Paxos ballot number. It orders competing attempts to decide the successor of a row's state, by
+// timestamp and then by ID.
 // Source: Paxos (Lamport).
 type Ballot struct {
 	Stamp hlc.Stamp `cbor:"1,keyasint"`
@@ -19,7 +20,7 @@ func (b Ballot) Compare(o Ballot) int {
 	return cmp.Or(cmp.Compare(b.Stamp, o.Stamp), bytes.Compare(b.ID[:], o.ID[:]))
 }
 
-// Higher returns the higher one of two ballots.
+// Higher returns the higher of two ballots.
 func (b Ballot) Higher(o Ballot) Ballot {
 	if b.Compare(o) < 0 {
 		return o
@@ -27,11 +28,11 @@ func (b Ballot) Higher(o Ballot) Ballot {
 	return b
 }
 
-// Head orders the states of a voted row. The zero Head is the oldest.
+// Head is the version of a voted row. Heads are totally ordered, and the zero Head is the oldest.
 //
-// Plain writes are ordered by stamp, then by id. A conditional write follows directly behind the state that
-// it replaced, Base. It has the same Root: the plain write that began the chain. So no plain write fits in
-// between: it is older than the whole chain, or newer.
+// Plain (unconditional) writes are ordered by timestamp and then by ID. A conditional write sorts directly
+// after Base, the state that it replaced, and inherits that state's Root, the plain write that started the
+// chain. No plain write can sort between the two: it is either older or newer than the whole chain.
 //
 // Source: the carstamps of Gryff (Burke, Cheng and Lloyd, 2020).
 type Head struct {
@@ -40,83 +41,85 @@ type Head struct {
 	Chain `cbor:"3,keyasint,omitzero"`
 }
 
-// Chain is the place of a conditional write behind a plain one. It is zero for a plain write.
+// Chain locates a conditional write in the sequence of conditional writes that follows a plain write. It is
+// zero for a plain write.
 type Chain struct {
 	Root Ballot `cbor:"1,keyasint"`
 	Base Ballot `cbor:"2,keyasint"`
-	// Past has the beginnings of the ids of the last states before Base, the newest first. So a write that
-	// was overtaken by others finds out whether it happened. If Base is a purge mark, these are the states
-	// that the mark stands in for: see [State.Next].
-	Past [12][8]byte `cbor:"3,keyasint"`
+	// Ancestors holds the ID prefixes of the states before Base, newest first. It lets a coordinator whose
+	// write was overtaken determine whether the write took effect. If Base is a purge mark, Ancestors lists
+	// the states that the mark replaces; see [State.Next].
+	Ancestors [12][8]byte `cbor:"3,keyasint"`
 }
 
-// Conditional reports whether the state was written under a condition.
+// Conditional reports whether h belongs to a conditional write.
 func (h Head) Conditional() bool { return h.Chain != Chain{} }
 
-// own returns the stamp and id of the write itself.
-func (h Head) own() Ballot { return Ballot{h.Stamp, h.ID} }
+// ownBallot returns the timestamp and ID of the write itself, without its chain.
+func (h Head) ownBallot() Ballot { return Ballot{h.Stamp, h.ID} }
 
-// root returns the plain write that began the chain.
-func (h Head) root() Ballot {
+// rootBallot returns the timestamp and ID of the plain write that started h's chain.
+func (h Head) rootBallot() Ballot {
 	if h.Conditional() {
 		return h.Root
 	}
-	return h.own()
+	return h.ownBallot()
 }
 
 // Compare returns -1, 0 or 1 as h is older than, the same as, or newer than o.
 func (h Head) Compare(o Head) int {
-	if c := h.root().Compare(o.root()); c != 0 || !h.Conditional() && !o.Conditional() {
+	if c := h.rootBallot().Compare(o.rootBallot()); c != 0 || !h.Conditional() && !o.Conditional() {
 		return c
 	}
 	var a, b Ballot
 	if h.Conditional() {
-		a = h.own()
+		a = h.ownBallot()
 	}
 	if o.Conditional() {
-		b = o.own()
+		b = o.ownBallot()
 	}
 	return a.Compare(b)
 }
 
-// Next returns the head of a state that replaces h under a condition. id is its own, and so is stamp if it is
-// later than that of h. A writer's clock may be behind h, and two clocks may show the same.
+// Next returns the head of a conditional write that replaces h. The result has the given id and stamp, except
+// that the timestamp is raised above h's if h is conditional too, because the writer's clock may lag behind h
+// or equal it.
 func (h Head) Next(stamp hlc.Stamp, id [16]byte) Head {
 	if h.Conditional() {
 		stamp = max(stamp, h.Stamp+1)
 	}
-	next := Head{stamp, id, Chain{Root: h.root(), Base: h.own()}}
-	next.Past[0] = [8]byte(h.Base.ID[:8])
-	copy(next.Past[1:], h.Past[:])
+	next := Head{stamp, id, Chain{Root: h.rootBallot(), Base: h.ownBallot()}}
+	next.Ancestors[0] = [8]byte(h.Base.ID[:8])
+	copy(next.Ancestors[1:], h.Ancestors[:])
 	return next
 }
 
-// history returns the id prefixes of h and of the states before it, newest first. Zeros follow the oldest one
-// if the history is complete.
-func (h Head) history() [][8]byte {
-	return append([][8]byte{[8]byte(h.ID[:8]), [8]byte(h.Base.ID[:8])}, h.Past[:]...)
+// ancestorIDs returns the ID prefixes of h and of its predecessors, newest first. If the list is complete,
+// zeros follow the oldest entry.
+func (h Head) ancestorIDs() [][8]byte {
+	return append([][8]byte{[8]byte(h.ID[:8]), [8]byte(h.Base.ID[:8])}, h.Ancestors[:]...)
 }
 
-// Fate reports whether a proposal was decided, given the state h that a write quorum holds after a higher
-// ballot was prepared. known is false if a plain write came between, or too many conditional ones.
+// Outcome reports whether a proposal was decided, given the head h that a write quorum holds after a higher
+// ballot was prepared. known is false if a plain write or too many conditional writes have intervened.
 //
-// The two may have different roots without any plain write, since replicas raise their purge marks at
-// different times. A write that a purge mark covers is older than any request in progress, so it cannot have
-// replaced the proposal.
-func (h Head) Fate(proposed Head) (happened, known bool) {
+// h and proposed can have different roots without an intervening plain write, because replicas raise their
+// purge marks at different times. A write below a purge mark is older than any request in progress, so it
+// cannot have replaced the proposal.
+func (h Head) Outcome(proposed Head) (decided, known bool) {
 	replaced := [8]byte(proposed.Base.ID[:8])
 	switch {
 	case !h.Conditional():
 		return false, false
 	case h.Root == proposed.Root:
-	case h.Compare(proposed) < 0: // the state would be at least the proposal
+	case h.Compare(proposed) < 0: // a decided proposal would not be newer than h
 		return false, true
-	case h.Root.ID != lastID || proposed.Stamp <= h.Root.Stamp:
+	case h.Root.ID != maxID || proposed.Stamp <= h.Root.Stamp:
 		return false, false
-	case proposed.Base.ID == lastID:
-		replaced = proposed.Past[0]
+	case proposed.Base.ID == maxID:
+		replaced = proposed.Ancestors[0]
 	}
-	for _, id := range h.history() {
+	for _, id := range h.ancestorIDs() {
 		switch id {
 		case [8]byte(proposed.ID[:8]):
 			return true, true
@@ -127,7 +130,7 @@ func (h Head) Fate(proposed Head) (happened, known bool) {
 	return false, false
 }
 
-// Replaced returns the head that a conditional write replaced, without the Base of that.
+// Replaced returns the head that the conditional write h replaced. The Base of the result is not filled in.
 func (h Head) Replaced() Head {
 	if h.Base == h.Root {
 		return Head{Stamp: h.Base.Stamp, ID: h.Base.ID}
@@ -135,8 +138,9 @@ func (h Head) Replaced() Head {
 	return Head{h.Base.Stamp, h.Base.ID, Chain{Root: h.Root}}
 }
 
-// Exceed returns the stamp that a plain write must exceed to be newer than h.
-func (h Head) Exceed() hlc.Stamp { return h.root().Stamp }
+// RootStamp returns the timestamp of the plain write that started h's chain. A plain write must exceed it to
+// be newer than h.
+func (h Head) RootStamp() hlc.Stamp { return h.rootBallot().Stamp }
 
-// lastID is that of the newest head of a stamp.
-var lastID = [16]byte(bytes.Repeat([]byte{0xff}, 16))
+// maxID is the highest possible ID. A head with this ID sorts after all other heads with the same timestamp.
+var maxID = [16]byte(bytes.Repeat([]byte{0xff}, 16))

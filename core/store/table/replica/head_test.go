@@ -6,8 +6,8 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// TestHeadNext: a state is newer than the one that it replaces, whatever the clock of its writer says, and
-// older than later plain writes.
+// A conditional write's head is newer than the head it replaces, regardless of the writer's clock, and older
+// than later plain writes.
 func TestHeadNext(t *testing.T) {
 	low, high := [16]byte{1}, [16]byte{2}
 	for stamp := range hlc.Stamp(20) {
@@ -15,23 +15,23 @@ func TestHeadNext(t *testing.T) {
 		for _, id := range [][16]byte{low, high, low} {
 			next := h.Next(stamp, id)
 			if next.Compare(h) <= 0 || next.Replaced().Compare(h) != 0 {
-				t.Errorf("stamp %d: %v follows %v", stamp, next.own(), h.own())
+				t.Errorf("stamp %d: %v follows %v", stamp, next.ownBallot(), h.ownBallot())
 			}
 			if plain := (Head{Stamp: 11}); next.Compare(plain) >= 0 {
-				t.Errorf("stamp %d: %v is newer than a later plain write", stamp, next.own())
+				t.Errorf("stamp %d: %v is newer than a later plain write", stamp, next.ownBallot())
 			}
 			h = next
 		}
 	}
 }
 
-// TestFateAcrossPurgeMarks checks the outcome that a proposer derives when it and later writers saw different
-// purge marks.
-func TestFateAcrossPurgeMarks(t *testing.T) {
+// TestOutcomeAcrossPurgeMarks checks the outcome that a proposer derives when it and later writers saw
+// different purge marks.
+func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 	var writes byte
 	after := func(h Head, purged hlc.Stamp) Head { // a conditional write after the deletion h
 		writes++
-		return State{Head: h, Gone: true}.Next(purged, 100+hlc.Stamp(writes), [16]byte{writes})
+		return State{Head: h, Absent: true}.Next(purged, 100+hlc.Stamp(writes), [16]byte{writes})
 	}
 	later := func(h Head, n int) Head {
 		for range n {
@@ -49,7 +49,7 @@ func TestFateAcrossPurgeMarks(t *testing.T) {
 	second := later(mine, 1)
 	afterLongChain := later(mine, 20)
 	rebased := after(afterLongChain, 20)
-	slowClock := State{Gone: true}.Next(10, 12, [16]byte{204})
+	slowClock := State{Absent: true}.Next(10, 12, [16]byte{204})
 	for _, tc := range []struct {
 		name            string
 		proposed, now   Head
@@ -70,7 +70,7 @@ func TestFateAcrossPurgeMarks(t *testing.T) {
 		{"a plain write came between", mine, after(newTombstone, 20), false, false},
 		{"decided with a stamp below the mark", slowClock, after(slowClock, 20), false, false},
 	} {
-		if happened, known := tc.now.Fate(tc.proposed); happened != tc.happened || known != tc.known {
+		if happened, known := tc.now.Outcome(tc.proposed); happened != tc.happened || known != tc.known {
 			t.Errorf("%s: happened %v, known %v; want %v, %v", tc.name, happened, known, tc.happened,
 				tc.known)
 		}

@@ -6,11 +6,11 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// newest returns the newest stamp that a later head may have to exceed.
-func (h Head) newest() hlc.Stamp { return max(h.Stamp, h.Root.Stamp, h.Base.Stamp) }
+// maxStamp returns the highest timestamp in h. A later head may have to exceed it.
+func (h Head) maxStamp() hlc.Stamp { return max(h.Stamp, h.Root.Stamp, h.Base.Stamp) }
 
-// exceed returns the newest stamp that a later change of a row may have to exceed.
-func (t *Table[T]) exceed(v T) (at hlc.Stamp) {
+// maxStamp returns the highest timestamp in a row that a later write may have to exceed.
+func (t *Table[T]) maxStamp(v T) (at hlc.Stamp) {
 	for _, stamp := range []func(T) hlc.Stamp{t.def.Stamp, t.def.Newest} {
 		if stamp != nil {
 			at = max(at, stamp(v))
@@ -18,38 +18,39 @@ func (t *Table[T]) exceed(v T) (at hlc.Stamp) {
 	}
 	for _, head := range []func(T) Head{t.def.Head, t.def.Last} {
 		if head != nil {
-			at = max(at, head(v).newest())
+			at = max(at, head(v).maxStamp())
 		}
 	}
 	return at
 }
 
-// stamped reports whether later changes of rows have to exceed a stamp.
-func (t *Table[T]) stamped() bool {
+// hasStamps reports whether the table's rows contain timestamps that later writes must exceed.
+func (t *Table[T]) hasStamps() bool {
 	return t.def.Stamp != nil || t.def.Newest != nil || t.def.Head != nil || t.def.Last != nil
 }
 
 // checkStamp implements Schema.
 func (t *Table[T]) checkStamp(clock *hlc.Clock, row []byte) error {
-	if !t.stamped() {
+	if !t.hasStamps() {
 		return nil
 	}
 	v, err := t.Decode(row)
 	if err != nil {
 		return err
 	}
-	return believe(clock, t.def.Name, t.exceed(v))
+	return checkHorizon(clock, t.def.Name, t.maxStamp(v))
 }
 
-// believe refuses a stamp of another node that no later write could exceed soon.
-func believe(clock *hlc.Clock, of string, at hlc.Stamp) error {
+// checkHorizon returns hlc.ErrAhead if a timestamp from another node is beyond the clock's horizon, where
+// later writes could not exceed it.
+func checkHorizon(clock *hlc.Clock, subject string, at hlc.Stamp) error {
 	if limit := clock.Horizon(); at > limit {
-		return fmt.Errorf("%s: stamp %v, at most %v here: %w", of, at, limit, hlc.ErrAhead)
+		return fmt.Errorf("%s: stamp %v, at most %v here: %w", subject, at, limit, hlc.ErrAhead)
 	}
 	return nil
 }
 
-// CheckStamp refuses a row of another node whose stamps are beyond hlc.Clock.Horizon.
+// CheckStamp rejects a row from another node if its timestamps are beyond hlc.Clock.Horizon.
 //
 // Errors: hlc.ErrAhead; ErrMalformedRow, ErrUnknownTable.
 func (s *Store) CheckStamp(row Row) error {
@@ -60,13 +61,13 @@ func (s *Store) CheckStamp(row Row) error {
 	return schema.checkStamp(s.clock, row.Value)
 }
 
-// CheckBallot is CheckStamp for a ballot of another node, and for a proposal if p is not nil.
+// CheckBallot is like CheckStamp, but checks a ballot from another node and, if p is not nil, a proposal.
 func (s *Store) CheckBallot(b Ballot, p *Proposal) error {
 	if p == nil {
 		p = &Proposal{}
 	}
-	at := max(b.Stamp, p.Ballot.Stamp, p.Head.newest())
-	if err := believe(s.clock, "conditional write", at); err != nil {
+	at := max(b.Stamp, p.Ballot.Stamp, p.Head.maxStamp())
+	if err := checkHorizon(s.clock, "conditional write", at); err != nil {
 		return err
 	}
 	for _, row := range p.Rows {
@@ -77,9 +78,10 @@ func (s *Store) CheckBallot(b Ballot, p *Proposal) error {
 	return nil
 }
 
-// checkMark refuses a closed timestamp, GC watermark or purge mark of another node that is ahead of the
-// clocks. An honest one is older, since every replica has compared it with its own clock.
-func (s *Store) checkMark(at hlc.Stamp) error {
+// checkGCStamp rejects a closed timestamp, GC watermark or purge mark from another node if it is ahead of the
+// cluster's clocks. A legitimate value is always in the past, because every replica has checked it against
+// its own clock.
+func (s *Store) checkGCStamp(at hlc.Stamp) error {
 	if limit := s.clock.Limit(); at > limit {
 		return fmt.Errorf("garbage collection up to %v, at most %v here: %w", at, limit, hlc.ErrAhead)
 	}

@@ -5,16 +5,17 @@ import (
 	"cmp"
 )
 
-// Position identifies a conditional write, and has the order of its Head. The zero Position is the oldest.
+// Position is a compact identifier of a conditional write, ordered like the write's Head. The zero Position
+// is the oldest.
 type Position struct {
 	Root Ballot `cbor:"1,keyasint"`
 	Own  Ballot `cbor:"2,keyasint"`
 }
 
-// Position returns the position of a state that was written under a condition.
-func (h Head) Position() Position { return Position{h.Root, h.own()} }
+// Position returns the position of the conditional write h.
+func (h Head) Position() Position { return Position{h.Root, h.ownBallot()} }
 
-// Later returns the later one of two positions.
+// Later returns the later of two positions.
 func (p Position) Later(o Position) Position {
 	if cmp.Or(p.Root.Compare(o.Root), p.Own.Compare(o.Own)) < 0 {
 		return o
@@ -25,17 +26,20 @@ func (p Position) Later(o Position) Position {
 // Confirms reports whether the row records that a lasting proposal was decided.
 func (s State) Confirms(p *Proposal) bool { return p.Lasting && s.Lasted == p.Head.Position() }
 
-// Overtook reports whether a plain write has replaced the base of a lasting proposal. That does not end the
-// proposal: it may have been decided, and then its other rows must be stored.
-func (s State) Overtook(p *Proposal) bool { return p.Lasting && p.Head.Root.Compare(s.Head.root()) < 0 }
-
-// passed reports whether the state has moved beyond a proposal, so that accepting it would change nothing.
-func (s State) passed(p *Proposal) bool {
-	return s.Confirms(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.Overtook(p)
+// PlainWriteOvertook reports whether a plain write has replaced the base of a lasting proposal. The proposal
+// stays pending in that case: it may have been decided, and then its other rows must still be stored.
+func (s State) PlainWriteOvertook(p *Proposal) bool {
+	return p.Lasting && p.Head.Root.Compare(s.Head.rootBallot()) < 0
 }
 
-// mergeLasting merges the other rows of a decided lasting proposal, unless they are here already. The voted
-// row may arrive without them, by read repair or anti-entropy.
+// supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
+// no effect.
+func (s State) supersedes(p *Proposal) bool {
+	return s.Confirms(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.PlainWriteOvertook(p)
+}
+
+// mergeLasting merges the unvoted rows of a decided lasting proposal that are not yet stored locally. Read
+// repair and anti-entropy can deliver the voted row without them.
 func (tx *Tx) mergeLasting(p *Proposal) error {
 	var missing []Row
 	for _, row := range p.Rows[:len(p.Rows)-1] {
@@ -43,20 +47,20 @@ func (tx *Tx) mergeLasting(p *Proposal) error {
 		if err != nil {
 			return err
 		}
-		if !tx.stores(s, row.Sort, row.Value) {
+		if !tx.hasExactRow(s, row.Sort, row.Value) {
 			missing = append(missing, row)
 		}
 	}
 	learned := *tx
 	learned.began = 0
-	_, err := learned.Offer(Learned, missing)
+	_, err := learned.MergeFrom(Learned, missing)
 	return err
 }
 
-// stores reports whether exactly this row is stored here.
-func (tx *Tx) stores(s Schema, sort, value []byte) bool {
+// hasExactRow reports whether the local row at sort has exactly the given encoded value.
+func (tx *Tx) hasExactRow(s Schema, sort, value []byte) bool {
 	id, _, _ := s.Describe()
-	stored := tx.stored(id, sort)
+	stored := tx.storedRecord(id, sort)
 	if stored == nil {
 		return false
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func TestRecordIsGolden(t *testing.T) {
-	rec := record{Row: []byte("row"), Votes: []Head{{Stamp: 5, ID: [16]byte{1}}}, Forgot: 3}
+	rec := record{Row: []byte("row"), Votes: []Head{{Stamp: 5, ID: [16]byte{1}}}, ForgottenUpTo: 3}
 	got, err := codec.Seal(kindMark, 1, rec)
 	want := "f101a30143726f770281a20105025001000000000000000000000000000000" + "0303"
 	if err != nil || fmt.Sprintf("%x", got[:len(got)-4]) != want {
@@ -59,16 +59,16 @@ func (v *voter) apply(m mark, byMerge bool) quorum.Answer {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	b, err := v.tab.apply(tx, Address{markPK, []byte("k")}, row)
+	b, err := v.tab.applyRow(tx, Address{markPK, []byte("k")}, row)
 	if err != nil {
 		v.t.Fatal(err)
 	}
 	return b
 }
 
-// A replica gives the same vote on a stamp for ever: Newest if the row was the newest when it first came,
-// from any sender, else Superseded. Only when it has forgotten the vote does it answer Stored.
-func TestVoteIsOnceAndForEver(t *testing.T) {
+// A replica always repeats its vote on a timestamp: Newest if the row was the newest on first arrival, from
+// any origin, and otherwise Superseded. It answers Stored only after forgetting the vote.
+func TestVoteNeverChanges(t *testing.T) {
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		v := newVoter(t)
@@ -92,8 +92,8 @@ func TestVoteIsOnceAndForEver(t *testing.T) {
 	}
 }
 
-// Votes that are forgotten, by number or by age, become Stored.
-func TestForgottenVotesAreNoVotes(t *testing.T) {
+// A vote that was evicted by count or by age is reported as Stored.
+func TestForgottenVotesBecomeStored(t *testing.T) {
 	v := newVoter(t)
 	for stamp := range uint64(votesMax + 3) {
 		v.apply(mark{Stamp: 10 + stamp}, false)
@@ -107,13 +107,13 @@ func TestForgottenVotesAreNoVotes(t *testing.T) {
 	v = newVoter(t)
 	old := hlc.Stamp(1 << 40)
 	v.apply(mark{Stamp: uint64(old)}, false)
-	v.apply(mark{Stamp: uint64(old.Add(voteAge) + 1)}, false)
+	v.apply(mark{Stamp: uint64(old.AddVersion(voteRetention) + 1)}, false)
 	if got := v.apply(mark{Stamp: uint64(old)}, false).Vote; got != quorum.Stored {
 		t.Errorf("an old vote: %d, want Stored", got)
 	}
 }
 
-// Replicas that got the same rows in other orders, some twice, hold the same value.
+// Replicas converge when they receive the same rows in different orders and with duplicates.
 func TestApplyIsAJoin(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 7))
@@ -139,7 +139,7 @@ func TestApplyIsAJoin(t *testing.T) {
 	}
 }
 
-func TestUndoTakesBackEverything(t *testing.T) {
+func TestUndoRestoresAllKeys(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 8))
 		w := newWriter()
@@ -169,27 +169,27 @@ func TestUndoTakesBackEverything(t *testing.T) {
 	}
 }
 
-// rowOf agrees with the decoder on every form of a record.
-func TestRowOf(t *testing.T) {
+// rowInRecord agrees with the decoder on every form of record.
+func TestRowInRecord(t *testing.T) {
 	for _, n := range []int{0, 1, 23, 24, 255, 256, 65_535, 65_536, 200_000} {
-		both := record{Votes: make([]Head, 32), Forgot: 1 << 60}
-		for _, rec := range []record{{}, {Votes: []Head{{Stamp: 5}}}, {Forgot: 9}, both} {
+		both := record{Votes: make([]Head, 32), ForgottenUpTo: 1 << 60}
+		for _, rec := range []record{{}, {Votes: []Head{{Stamp: 5}}}, {ForgottenUpTo: 9}, both} {
 			rec.Row = bytes.Repeat([]byte{7}, n)
 			b, err := codec.Marshal(rec)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if row, ok := rowOf(b); !ok || !bytes.Equal(row, rec.Row) {
+			if row, ok := rowInRecord(b); !ok || !bytes.Equal(row, rec.Row) {
 				t.Errorf("row of %d bytes: %d, %v", n, len(row), ok)
 			}
 		}
 	}
 }
 
-// TestMirror: a node copies a replica that lacks its row. The row was deleted there if it is as old as the GC
-// watermark. If it is newer, that replica does not have it yet. That is so, too, if it is a change of an
-// older object: a version that was deleted or locked.
-func TestMirror(t *testing.T) {
+// A node copies a replica that lacks one of its rows. A row at or below the source's GC watermark was deleted
+// and must be removed. A newer row has not reached the source yet and must be kept, as must a recent change
+// to an older object, such as a deleted or locked version.
+func TestMirrorDeletions(t *testing.T) {
 	const watermark = 10
 	for name, tt := range map[string]struct {
 		head, oldest, decided hlc.Stamp
@@ -210,7 +210,7 @@ func TestMirror(t *testing.T) {
 		v := &voter{t: t, tab: Register(&Registry{}, def), w: newWriter()}
 		v.apply(mark{Stamp: uint64(tt.head)}, false)
 		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
-		left, err := v.tab.mirror(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)
+		left, err := v.tab.mirrorDeletion(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)
 		_, there, e := v.tab.Get(&tx.Reader, []byte("k"))
 		if err != nil || e != nil || left != tt.left || there != left {
 			t.Errorf("%s: left %v, there %v; %v, %v", name, left, there, err, e)

@@ -1,37 +1,39 @@
 package replica
 
-// Origin is who brings a row to a replica.
+// Origin identifies the path by which a row reaches a replica. It determines the checks that precede the
+// merge.
 type Origin uint8
 
 // The origins of rows.
 const (
-	// Coordinator is the node that a client asked.
+	// Coordinator marks a new write from the node that is serving the client's request.
 	Coordinator Origin = iota
-	// WriteBack is a monotonic read, which found the row at replicas in sync.
+	// WriteBack marks a row that a monotonic read found on in-sync replicas and is writing back.
 	WriteBack
-	// ReadRepair is any other read, which found that this replica lacks the row.
+	// ReadRepair marks a row that a non-monotonic read found to be missing or stale on this replica.
 	ReadRepair
-	// AntiEntropy is another replica in sync, which this one asked for its rows.
+	// AntiEntropy marks a row that this replica pulled from an in-sync replica.
 	AntiEntropy
-	// Unsynced is another replica that is not in sync, which this one asked for its rows.
+	// Unsynced marks a row that this replica pulled from a replica that is not in sync.
 	Unsynced
-	// Bootstrap is a replica in sync whose rows this node copies. It knows what is gone.
+	// Bootstrap marks a row from the in-sync replica that this node is copying. The source is authoritative
+	// about deletions.
 	Bootstrap
-	// Learned is the end of a conditional write.
+	// Learned marks a row of a decided conditional write.
 	Learned
-	// Local is a hook or a job of this node.
+	// Local marks a row written by a hook or a background job of this node.
 	Local
 )
 
-// checks says what a replica checks before it merges a row:
+// checksByOrigin lists the checks that a replica applies before it merges a row:
 //
-//   - valid: the stamp is not ahead of the clocks, and Def.Validate accepts the row.
+//   - valid: the timestamp is not ahead of the clocks, and the Validate hook accepts the row.
 //   - closed: the row is newer than the closed timestamp.
-//   - purged: the row is no tombstone that this replica has removed.
-//   - whole: all parts of the row are here, or come with it.
+//   - purged: the row is not a tombstone that this replica has already purged.
+//   - whole: all parts of the row are stored locally or arrive with it.
 //
-// Whatever comes from another node must also have stamps up to hlc.Clock.Horizon.
-var checks = [...]struct{ valid, closed, purged, whole bool }{
+// In addition, the timestamps of any row from another node must not exceed hlc.Clock.Horizon.
+var checksByOrigin = [...]struct{ valid, closed, purged, whole bool }{
 	//             valid, closed, purged, whole
 	Coordinator: {true, true, false, false},
 	WriteBack:   {true, true, false, false},

@@ -7,24 +7,24 @@ import (
 	"granary/core/lib/codec"
 )
 
-// Field names a field of an encoded struct, by its integer key, that Pick keeps. In nil keeps the whole
-// field. Else the field is a struct, and Pick keeps the fields of In.
+// Field selects a field of an encoded struct for Pick, by its integer CBOR key. If In is nil, the whole field
+// is kept. Otherwise the field is a struct, and only its subfields listed in In are kept.
 type Field struct {
 	Key uint64
 	In  []Field
 }
 
-// pickMax is the most fields of one struct that Pick keeps: more would not fit into the first byte of the
-// encoding.
+// pickMax is the maximum number of fields that Pick keeps per struct. A larger count would not fit into the
+// first byte of a CBOR map.
 const pickMax = 23
 
-// Pick appends to dst the encoding of a struct with only the fields that keep names. encoded must come from
-// package codec. The result is that of decoding, clearing the other fields and encoding, if empty fields are
-// omitted. A Def.Summary is made of it, at a tenth of the cost.
+// Pick appends to dst the encoding of a struct reduced to the fields in keep. encoded must have been produced
+// by package codec. Provided that empty fields are omitted, the result is the same as decoding, clearing the
+// other fields and encoding again, at a tenth of the cost. Summary hooks are built on it.
 //
-// Errors: ErrMalformedRow; dst then has an incomplete struct at its end.
+// Errors: ErrMalformedRow, in which case dst ends with an incomplete struct.
 func Pick(dst, encoded []byte, keep []Field) ([]byte, error) {
-	dst, rest, ok := pick(dst, encoded, keep)
+	dst, rest, ok := pickStruct(dst, encoded, keep)
 	if !ok || len(rest) > 0 {
 		return dst, fmt.Errorf("pick %d fields of %d bytes, stopped %d before the end: %w",
 			len(keep), len(encoded), len(rest), ErrMalformedRow)
@@ -32,8 +32,8 @@ func Pick(dst, encoded []byte, keep []Field) ([]byte, error) {
 	return dst, nil
 }
 
-// PickUint returns the unsigned integer in an encoded struct at a path of fields. It returns 0 if there is
-// none, or a value of another type.
+// PickUint returns the unsigned integer at a path of field keys in an encoded struct. It returns 0 if the
+// field is missing or has another type.
 func PickUint(encoded []byte, path ...uint64) uint64 {
 	if major, n, _, ok := cborHead(PickAt(encoded, path...)); ok && major == cborUint {
 		return n
@@ -41,7 +41,8 @@ func PickUint(encoded []byte, path ...uint64) uint64 {
 	return 0
 }
 
-// PickAt returns an encoded struct from the value at a path of fields on, nil if there is none.
+// PickAt returns the suffix of an encoded struct that starts with the value at a path of field keys, or nil
+// if the field is missing.
 func PickAt(encoded []byte, path ...uint64) []byte {
 	for _, key := range path {
 		major, n, rest, ok := cborHead(encoded)
@@ -64,8 +65,8 @@ func PickAt(encoded []byte, path ...uint64) []byte {
 	return encoded
 }
 
-// PickFields sets fields[k] to the encoding of field k of an encoded struct, as a slice of it. It ignores
-// greater keys.
+// PickFields sets fields[k] to the subslice of encoded that holds the struct field with key k. Keys beyond
+// the length of fields are ignored.
 //
 // Errors: ErrMalformedRow.
 func PickFields(fields [][]byte, encoded []byte) error {
@@ -84,7 +85,7 @@ func PickFields(fields [][]byte, encoded []byte) error {
 	return nil
 }
 
-// PickBytes is PickUint for bytes or text. It returns a slice of encoded.
+// PickBytes is like PickUint, but for a byte string or a text string. The result aliases encoded.
 func PickBytes(encoded []byte, path ...uint64) []byte {
 	major, n, rest, ok := cborHead(PickAt(encoded, path...))
 	if !ok || major != cborBytes && major != cborText || n > uint64(len(rest)) {
@@ -93,7 +94,8 @@ func PickBytes(encoded []byte, path ...uint64) []byte {
 	return rest[:n:n]
 }
 
-// PickFirst returns an encoded list from its first element on, nil if it has none.
+// PickFirst returns the suffix of an encoded array that starts with its first element, or nil if the array is
+// empty.
 func PickFirst(encoded []byte) []byte {
 	if major, n, rest, ok := cborHead(encoded); ok && major == cborArray && n > 0 {
 		return rest
@@ -101,7 +103,7 @@ func PickFirst(encoded []byte) []byte {
 	return nil
 }
 
-func pick(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
+func pickStruct(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
 	major, n, rest, ok := cborHead(b)
 	if !ok || major != cborMap {
 		return dst, b, false
@@ -114,10 +116,10 @@ func pick(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
 		if kind, key, rest, ok = cborHead(rest); !ok || kind != cborUint {
 			return dst, entry, false
 		}
-		f := find(keep, key)
+		f := findField(keep, key)
 		if f != nil && f.In != nil {
 			dst = append(dst, entry[:len(entry)-len(rest)]...)
-			dst, rest, ok = pick(dst, rest, f.In)
+			dst, rest, ok = pickStruct(dst, rest, f.In)
 		} else if rest, ok = cborSkip(rest, codec.DepthMax); ok && f != nil {
 			dst = append(dst, entry[:len(entry)-len(rest)]...)
 		}
@@ -132,7 +134,7 @@ func pick(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
 	return dst, rest, true
 }
 
-func find(keep []Field, key uint64) *Field {
+func findField(keep []Field, key uint64) *Field {
 	for i := range keep {
 		if keep[i].Key == key {
 			return &keep[i]
@@ -151,18 +153,18 @@ const (
 	cborTag   = 6
 )
 
-// cborHead reads the head of an item: its major type, and its number, length or count. It refuses indefinite
-// lengths.
+// cborHead parses the head of a CBOR data item and returns its major type and its argument (a value, length
+// or count). It rejects indefinite lengths.
 func cborHead(b []byte) (major, n uint64, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, 0, b, false
 	}
-	const shortMax = 23 // greatest number that the first byte itself holds
+	const shortMax = 23 // largest argument that fits into the initial byte
 	major, info, rest := uint64(b[0]>>5), b[0]&0x1f, b[1:]
 	if info <= shortMax {
 		return major, uint64(info), rest, true
 	}
-	w := 1 << (info - shortMax - 1) // bytes of the number
+	w := 1 << (info - shortMax - 1) // width of the argument in bytes
 	if w > 8 || len(rest) < w {
 		return 0, 0, b, false
 	}
@@ -179,8 +181,8 @@ func cborHead(b []byte) (major, n uint64, rest []byte, ok bool) {
 	return major, n, rest[w:], true
 }
 
-// cborLen has the length of each item whose first byte tells it: numbers, and short bytes and texts. It has 0
-// for others. Most fields of a row are such items.
+// cborLen maps the initial byte of a CBOR item to the item's total length, for numbers and short strings,
+// which make up most fields of a row. It is 0 for all other items.
 var cborLen = func() (lengths [256]uint8) {
 	for first := range lengths {
 		item := [9]byte{byte(first)}
@@ -196,7 +198,7 @@ var cborLen = func() (lengths [256]uint8) {
 	return lengths
 }()
 
-// cborSkip skips one item that nests at most depth deep.
+// cborSkip skips one CBOR item that is nested at most depth levels deep.
 func cborSkip(b []byte, depth int) (rest []byte, ok bool) {
 	if len(b) > 0 && depth >= 0 {
 		if n := int(cborLen[b[0]]); 0 < n && n <= len(b) {

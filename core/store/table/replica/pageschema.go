@@ -2,7 +2,7 @@ package replica
 
 import "granary/core/lib/codec"
 
-// Page appends to dst the part of a stored row that listings need, and reports whether the row is live.
+// Page appends the listing projection of a stored row to dst, and reports whether the row is live.
 func (t *Table[T]) Page(dst, stored []byte) (projected []byte, live bool, err error) {
 	row, err := t.Unseal(stored)
 	if err != nil {
@@ -26,8 +26,8 @@ func (t *Table[T]) Page(dst, stored []byte) (projected []byte, live bool, err er
 	return dst, live, err
 }
 
-// Shown implements ListSchema.
-func (t *Table[T]) Shown(row []byte) (bool, error) {
+// Visible implements ListSchema.
+func (t *Table[T]) Visible(row []byte) (bool, error) {
 	if t.def.Live == nil {
 		return true, nil
 	}
@@ -51,10 +51,10 @@ func (t *Table[T]) Skip(sort []byte) []byte {
 	return t.def.Skip(sort)
 }
 
-// rowOf finds the row in an encoded record without decoding the record. The row is field 1, which the
-// deterministic encoding puts first, in a map of up to three fields. ok is false if the record does not begin
-// so.
-func rowOf(record []byte) (row []byte, ok bool) {
+// rowInRecord extracts the row from an encoded record without decoding the record. The row is field 1, which
+// the deterministic encoding puts first in a map of up to three fields. ok is false if the record has any
+// other layout.
+func rowInRecord(record []byte) (row []byte, ok bool) {
 	if len(record) < 3 || record[0] < 0xa1 || record[0] > 0xa3 || record[1] != 0x01 {
 		return nil, false
 	}

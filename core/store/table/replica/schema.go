@@ -15,10 +15,10 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// ID names a table in local keys and on the wire. All codes are given out below.
+// ID identifies a table in local keys and on the wire. All IDs are assigned in this package.
 type ID uint8
 
-// The tables of a node. A released code keeps its meaning.
+// Table IDs. Once released, an ID must never be reused for another table.
 const (
 	Object    ID = 1
 	Garbage   ID = 2
@@ -37,72 +37,74 @@ const (
 	Change    ID = 17
 )
 
-// Address names a row inside its table.
+// Address identifies a row within its table by partition key and sort key.
 type Address struct {
-	PK   []byte // partition key, of the table's fixed length
+	PK   []byte // partition key; its length is fixed per table
 	Sort []byte
 }
 
-// Table is a registered Def.
+// Table provides typed access to the local rows of a registered table. Create it with Register.
 type Table[T any] struct {
-	def Def[T]
-	cut bool // rows have parts of several ages, which Def.Above separates
+	def         Def[T]
+	splitsByAge bool // rows hold values of different ages, which the Above hook separates
 }
 
-// Schema is a Table of any row type. Rows are as in Row.Value, stored rows as in the kv store. Its methods do
-// what the functions of Def do, or say whether there are any.
+// Schema is the type-erased form of a Table. A row argument is encoded like Row.Value, and a stored argument
+// is a record as found in the kv store. Most methods call the table's hook of the same name, or report
+// whether the table has that hook.
 type Schema interface {
 	ListSchema
-	// Describe returns the table's code, its name, and the length of its partition key.
+	// Describe returns the table's ID, name and partition key length.
 	Describe() (id ID, name string, pkLen int)
-	// Voted reports whether replicas vote on rows, and Ages whether rows can be tombstones that go.
+	// Voted reports whether replicas vote on writes. Collectable reports whether the table has tombstones
+	// that garbage collection removes.
 	Voted() bool
-	Ages() bool
-	// Global and Derived are as in Def.
+	Collectable() bool
+	// Global and Derived return the Def fields of the same name.
 	Global() bool
 	Derived() bool
 	Head(row []byte) (Head, error)
-	// Conditional reports whether rows are written under conditions.
+	// Conditional reports whether the table supports conditional writes.
 	Conditional() bool
-	// State returns the state of a row, and Decide raises the decided ballot of a row. nil stands for a
-	// missing row.
+	// State returns the conditional write state of a row, and Decide raises the row's highest resolved
+	// ballot. A nil row means that the row is missing.
 	State(row []byte) (State, error)
 	Decide(row []byte, b Ballot) ([]byte, error)
-	// Age returns the newest stamp in a row, and whether the row is a tombstone.
+	// Age returns the newest timestamp in a row, and whether the row is a tombstone.
 	Age(row []byte) (newest hlc.Stamp, tombstone bool, err error)
-	// Retain reports whether a tombstone must stay at any age.
+	// Retain reports whether the tombstone at a local key must be kept regardless of its age.
 	Retain(r kv.Reader, key []byte) (bool, error)
-	Parts(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error)
-	PartOf(r *Reader, at Address) (table ID, sort []byte, needed bool, err error)
-	// Unseal returns the row in a stored one, as a slice of it.
+	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
+	PartOf(r *Reader, addressOf Address) (table ID, sort []byte, needed bool, err error)
+	// Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
 	Unseal(stored []byte) ([]byte, error)
-	// Page appends to dst the part of a stored row that listings need.
+	// Page appends the listing projection of a stored row to dst.
 	Page(dst, stored []byte) (row []byte, live bool, err error)
 	Skip(sort []byte) []byte
 	// Replace stores value in place of an unreadable row, or removes the row if value is nil.
 	Replace(tx *Tx, key, stored, value []byte) error
 
-	at(key []byte) Address
-	apply(tx *Tx, at Address, in []byte) (quorum.Answer, error)
-	check(tx *Tx, at Address, in []byte) error
-	// checkStamp refuses a row of another node that no later write could exceed soon.
+	addressOf(key []byte) Address
+	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.Answer, error)
+	checkProposed(tx *Tx, addressOf Address, in []byte) error
+	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.
 	checkStamp(clock *hlc.Clock, row []byte) error
-	drop(tx *Tx, key, stored []byte) error
-	collect(tx *Tx, key []byte) error
-	mirror(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
+	dropMoved(tx *Tx, key, stored []byte) error
+	collectRow(tx *Tx, key []byte) error
+	mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
 	digestOf(key, stored []byte) merkle.Digest
-	verify(r *Reader, at Address, stored []byte) error
+	verifyStored(r *Reader, addressOf Address, stored []byte) error
 }
 
-// Registry holds the tables of a node by ID. It is filled before the node starts and only read afterwards.
+// Registry maps table IDs to tables. It is populated before the node starts and is read-only afterwards.
 type Registry struct {
 	tables [256]Schema
-	global []rowkey.Range // of the global tables, in order
+	global []rowkey.Range // key ranges of the global tables, sorted
 }
 
-// Register adds a table and returns it. It panics if the code is taken.
+// Register adds a table to the registry and returns it. It panics if the ID is already registered.
 func Register[T any](r *Registry, def Def[T]) *Table[T] {
-	t := &Table[T]{def: def, cut: def.Above != nil}
+	t := &Table[T]{def: def, splitsByAge: def.Above != nil}
 	if def.Newest != nil && def.Oldest == nil {
 		t.def.Oldest = def.Newest
 	}
@@ -120,7 +122,7 @@ func Register[T any](r *Registry, def Def[T]) *Table[T] {
 	return t
 }
 
-// Schema returns the table with a code.
+// Schema returns the table with the given ID.
 //
 // Errors: ErrUnknownTable.
 func (r *Registry) Schema(id ID) (Schema, error) {
@@ -130,17 +132,17 @@ func (r *Registry) Schema(id ID) (Schema, error) {
 	return nil, fmt.Errorf("table %d: %w", id, ErrUnknownTable)
 }
 
-// Aging returns the tables whose rows may be tombstones that are collected.
-func (r *Registry) Aging() (all []Schema) {
+// CollectableTables returns the tables that have tombstones for garbage collection to remove.
+func (r *Registry) CollectableTables() (all []Schema) {
 	for _, s := range r.tables {
-		if s != nil && s.Ages() {
+		if s != nil && s.Collectable() {
 			all = append(all, s)
 		}
 	}
 	return all
 }
 
-// Locate returns the table and the address of the row at a local key, as slices of the key.
+// Locate parses a local key into the row's table and address. The address aliases key.
 //
 // Errors: ErrMalformedRow, ErrUnknownTable.
 func (r *Registry) Locate(key []byte) (s Schema, at Address, err error) {
@@ -161,15 +163,15 @@ func addressIn(key []byte, pkLen int) Address {
 	return Address{PK: key[rowkey.GroupLen : rowkey.GroupLen+pkLen], Sort: key[rowkey.GroupLen+pkLen:]}
 }
 
-// Kinds of errors, for errors.Is.
+// Sentinel errors, for use with errors.Is.
 var (
 	ErrUnknownTable = errors.New("unknown table")
 	ErrMalformedRow = errors.New("malformed row")
-	// ErrFull means that a node has no room for more data. It changed nothing.
+	// ErrFull means that a node has too little free space for more data. The operation had no effect.
 	ErrFull = rpc.RegisterError("table.full", errors.New("disk full"))
 )
 
-// Row is a row as it travels between nodes. Value is the codec encoding of the table's row type.
+// Row is the wire form of a row. Value is the codec encoding of the table's row type.
 type Row struct {
 	Table ID     `cbor:"1,keyasint"`
 	Sort  []byte `cbor:"2,keyasint"`
@@ -185,7 +187,7 @@ func (t *Table[T]) Row(sort []byte, v T) (Row, error) {
 	return Row{Table: t.def.ID, Sort: sort, Value: value}, nil
 }
 
-// Decode reads a row's value.
+// Decode decodes the Value of a Row.
 func (t *Table[T]) Decode(value []byte) (T, error) {
 	var v T
 	if err := codec.Unmarshal(value, &v); err != nil {
@@ -194,11 +196,11 @@ func (t *Table[T]) Decode(value []byte) (T, error) {
 	return v, nil
 }
 
-// ID returns the table's code.
+// ID returns the table's ID.
 func (t *Table[T]) ID() ID { return t.def.ID }
 
-// at returns the address of the table's row at a local key.
-func (t *Table[T]) at(key []byte) Address { return addressIn(key, t.def.PKLen) }
+// addressOf returns the row address contained in a local key of this table.
+func (t *Table[T]) addressOf(key []byte) Address { return addressIn(key, t.def.PKLen) }
 
 // Describe implements Schema.
 func (t *Table[T]) Describe() (ID, string, int) { return t.def.ID, t.def.Name, t.def.PKLen }
@@ -209,13 +211,13 @@ func (t *Table[T]) Global() bool { return t.def.Global }
 // Voted implements Schema.
 func (t *Table[T]) Voted() bool { return t.def.Head != nil }
 
-// Ages implements Schema.
-func (t *Table[T]) Ages() bool { return t.def.Newest != nil }
+// Collectable implements Schema.
+func (t *Table[T]) Collectable() bool { return t.def.Newest != nil }
 
 // Derived implements Schema.
 func (t *Table[T]) Derived() bool { return t.def.Derived }
 
-// Head returns the state of an encoded row that replicas vote on.
+// Head returns the version of an encoded row, on which replicas vote.
 func (t *Table[T]) Head(row []byte) (Head, error) {
 	v, err := t.Decode(row)
 	if err != nil {
@@ -224,8 +226,8 @@ func (t *Table[T]) Head(row []byte) (Head, error) {
 	return t.def.Head(v), nil
 }
 
-// Blank implements ListSchema.
-func (t *Table[T]) Blank(row []byte) bool {
+// HasZeroHead implements ListSchema.
+func (t *Table[T]) HasZeroHead(row []byte) bool {
 	if !t.Voted() {
 		return false
 	}
@@ -233,7 +235,7 @@ func (t *Table[T]) Blank(row []byte) bool {
 	return err == nil && h == Head{}
 }
 
-// Parts calls f for the parts of an encoded row that are here.
+// Parts calls f for each locally stored part of an encoded row, and reports whether all parts are present.
 func (t *Table[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error) {
 	if t.def.Parts == nil {
 		return true, nil
@@ -261,17 +263,18 @@ func (t *Table[T]) Join(a, b []byte) ([]byte, error) {
 	return codec.Marshal(t.def.Join(x, y))
 }
 
-// ListSchema is the part of a table that listings need.
+// ListSchema is the subset of Schema that listings use.
 type ListSchema interface {
 	// Join merges two projected rows.
 	Join(a, b []byte) ([]byte, error)
-	// Shown reports whether a listing shows a projected row.
-	Shown(row []byte) (bool, error)
-	// Foldable returns the length of the part of a sort key in which delimiters count.
+	// Visible reports whether a projected row appears in listings.
+	Visible(row []byte) (bool, error)
+	// Foldable returns the length of the leading part of a sort key that is searched for delimiters.
 	Foldable(sort []byte) int
-	// Settled reports whether a projected row is a tombstone that some replicas have removed. purged is the
-	// newest purge mark of a replica.
-	Settled(row []byte, purged hlc.Stamp) bool
-	// Blank reports whether a projected row has a zero head: no reader sees it, and replicas may refuse it.
-	Blank(row []byte) bool
+	// BelowPurgeMark reports whether a projected row is a tombstone that some replicas may already have
+	// purged. purged is the highest purge mark among the replicas.
+	BelowPurgeMark(row []byte, purged hlc.Stamp) bool
+	// HasZeroHead reports whether a projected row has the zero Head. Such a row is invisible to readers, and
+	// replicas may refuse it.
+	HasZeroHead(row []byte) bool
 }

@@ -13,94 +13,94 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// StoreConfig has what the rows of a node need.
+// StoreConfig holds the dependencies and settings of a Store.
 type StoreConfig struct {
 	Env      rt.Env
 	KV       kv.Store
 	Clock    *hlc.Clock
 	Registry *Registry
-	// Room returns an error that wraps ErrFull when the node can take no more data. It must not wait. nil:
-	// there is always room.
-	Room func() error
-	// Keep is the least age of a tombstone that may be collected; 0: they stay.
-	Keep time.Duration
-	// PurgeWait is how long a GC watermark waits before tombstones up to it go, by the compliance clock. nil:
-	// the time since the start of the process.
-	PurgeWait       time.Duration
+	// CheckSpace returns an error that wraps ErrFull if the node has no free space for more data. It must not
+	// block. If it is nil, space is unlimited.
+	CheckSpace func() error
+	// MinAge is the minimum age at which a tombstone may be collected. Zero disables collection.
+	MinAge time.Duration
+	// PurgeDelay is the time between raising the GC watermark and purging the tombstones below it, measured
+	// by ComplianceClock. A nil ComplianceClock defaults to the time since the process started.
+	PurgeDelay      time.Duration
 	ComplianceClock func() time.Duration
-	// Unreadable is called with the local key of each unreadable row that a transaction met.
-	Unreadable func(key []byte)
+	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters.
+	OnUnreadable func(key []byte)
 }
 
-// Store is the rows of one node.
+// Store holds one node's local copy of the table rows.
 type Store struct {
-	env      rt.Env
-	kv       kv.Store
-	clock    *hlc.Clock
-	registry *Registry
-	room     func() error
-	keep     time.Duration
-	closings *closings
-	// compliance and purgeWait are as in StoreConfig.
-	compliance func() time.Duration
-	purgeWait  time.Duration
-	hurry      atomic.Int64 // the end of the present hurry, by Env.Now
+	env        rt.Env
+	kv         kv.Store
+	clock      *hlc.Clock
+	registry   *Registry
+	checkSpace func() error
+	minAge     time.Duration
+	closed     *closedStamps
+	// complianceClock and purgeDelay come from StoreConfig.
+	complianceClock func() time.Duration
+	purgeDelay      time.Duration
+	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
 }
 
-// HurryMax is the longest time that requests may take while garbage is collected in a hurry.
-const HurryMax = time.Minute
+// ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
+const ExpeditedRequestMax = time.Minute
 
-// Hurry makes GC watermarks wait for HurryMax at most, for some time.
-func (s *Store) Hurry(d time.Duration) { s.hurry.Store(int64(s.env.Now() + d)) }
+// ExpediteGC caps the purge delay at ExpeditedRequestMax for the duration d.
+func (s *Store) ExpediteGC(d time.Duration) { s.expeditedUntil.Store(int64(s.env.Now() + d)) }
 
-// Hurrying reports whether garbage is collected in a hurry.
-func (s *Store) Hurrying() bool { return int64(s.env.Now()) < s.hurry.Load() }
+// GCExpedited reports whether garbage collection is currently expedited.
+func (s *Store) GCExpedited() bool { return int64(s.env.Now()) < s.expeditedUntil.Load() }
 
-// wait is how long a GC watermark waits now.
-func (s *Store) wait() time.Duration {
-	if s.Hurrying() {
-		return min(s.purgeWait, HurryMax)
+// currentPurgeDelay returns the purge delay, which is shorter while garbage collection is expedited.
+func (s *Store) currentPurgeDelay() time.Duration {
+	if s.GCExpedited() {
+		return min(s.purgeDelay, ExpeditedRequestMax)
 	}
-	return s.purgeWait
+	return s.purgeDelay
 }
 
-// NewStore returns the rows in a node's kv store.
+// NewStore returns a Store backed by the node's kv store.
 func NewStore(c StoreConfig) *Store {
 	if c.ComplianceClock == nil {
 		c.ComplianceClock = c.Env.Now
 	}
-	return &Store{env: c.Env, kv: watchedStore{c.KV, c.Unreadable}, clock: c.Clock, registry: c.Registry,
-		room: c.Room, keep: c.Keep, closings: newClosings(c.Env, c.Clock, c.Keep),
-		compliance: c.ComplianceClock, purgeWait: c.PurgeWait}
+	return &Store{env: c.Env, kv: reportingStore{c.KV, c.OnUnreadable}, clock: c.Clock, registry: c.Registry,
+		checkSpace: c.CheckSpace, minAge: c.MinAge, closed: newClosedStamps(c.Env, c.Clock, c.MinAge),
+		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay}
 }
 
-// Registry returns the node's tables.
+// Registry returns the node's table registry.
 func (s *Store) Registry() *Registry { return s.registry }
 
-// KV returns the node's kv store. Its transactions report unreadable rows.
+// KV returns the node's kv store, wrapped so that its transactions report unreadable rows.
 func (s *Store) KV() kv.Store { return s.kv }
 
-// Change runs f in one local transaction of this node, and returns when it is durable. f gets the node's own
-// rows of a partition key by rows. Change sends nothing to other replicas. The rules for f are those of
+// UpdateLocal runs f in one local write transaction and returns once the transaction is durable. f calls rows
+// to obtain a Tx for a partition key. The changes are not sent to other replicas. f must follow the rules of
 // kv.Store.Update.
-func (s *Store) Change(ctx context.Context, f func(rows func(pk []byte) *Tx) error) error {
+func (s *Store) UpdateLocal(ctx context.Context, f func(rows func(pk []byte) *Tx) error) error {
 	var after []func()
 	err := s.kv.Update(ctx, func(w kv.Writer) error {
 		return f(func(pk []byte) *Tx {
-			return s.txOn(w, pk, &after)
+			return s.newTx(w, pk, &after)
 		})
 	})
-	return finish(after, err)
+	return runAfterCommit(after, err)
 }
 
-// txOn returns the rows of a partition key in a transaction of this node.
-func (s *Store) txOn(w kv.Writer, pk []byte, after *[]func()) *Tx {
-	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, room: s.room,
-		after: after, closings: s.closings}
+// newTx returns a Tx for a partition key in a local write transaction.
+func (s *Store) newTx(w kv.Writer, pk []byte, after *[]func()) *Tx {
+	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, checkSpace: s.checkSpace,
+		afterCommit: after, closed: s.closed}
 }
 
-// finish runs the functions that waited for a transaction to be durable.
-func finish(after []func(), err error) error {
+// runAfterCommit runs the callbacks registered with Tx.AfterCommit if err is nil, and returns err.
+func runAfterCommit(after []func(), err error) error {
 	if err == nil {
 		for _, f := range after {
 			f()
@@ -109,19 +109,20 @@ func finish(after []func(), err error) error {
 	return err
 }
 
-// Records returns the node's own records, which are not rows: their keys begin with a byte below that of
-// rows. They change in the same transaction.
+// Records returns a writer for node-local records in the same transaction. These records are not replicated,
+// and their keys sort below all row keys.
 func (tx *Tx) Records() kv.Writer { return tx.w }
 
-// After calls f once the transaction is durable, and not if it fails. f must not wait.
-func (tx *Tx) After(f func()) {
-	if tx.after != nil {
-		*tx.after = append(*tx.after, f)
+// AfterCommit registers f to run once the transaction is durable. f does not run if the transaction fails,
+// and must not block.
+func (tx *Tx) AfterCommit(f func()) {
+	if tx.afterCommit != nil {
+		*tx.afterCommit = append(*tx.afterCommit, f)
 	}
 }
 
-// ApplyRows merges rows of this transaction's partition key that another replica sent. Nothing is refused or
-// voted on.
+// ApplyRows merges rows of this transaction's partition key that were received from another replica. The rows
+// are not validated, and no vote is returned.
 func (tx *Tx) ApplyRows(rows []Row) error {
 	sent := *tx
 	sent.origin = AntiEntropy
@@ -129,49 +130,51 @@ func (tx *Tx) ApplyRows(rows []Row) error {
 	return err
 }
 
-// Local reads this node's own rows of a partition key, without a round trip. f must not wait.
-func (s *Store) Local(pk []byte, f func(*Reader) error) error {
+// ViewLocal calls f with a reader for the local rows of a partition key, without contacting other replicas. f
+// must not block.
+func (s *Store) ViewLocal(pk []byte, f func(*Reader) error) error {
 	return s.kv.View(func(r kv.Reader) error { return f(NewReader(r, pk)) })
 }
 
-// Apply merges rows into this node's own, durably. The caller knows that they are valid, for example because
-// a Paxos register decided them.
+// Apply durably merges rows into the local store. The caller must have established that they are valid, for
+// example because a Paxos register decided them.
 func (s *Store) Apply(ctx context.Context, pk []byte, rows []Row) error {
 	return s.kv.Update(ctx, func(w kv.Writer) error { return s.ApplyIn(w, pk, rows) })
 }
 
-// ApplyIn merges a coordinator's unvoted rows into this node's own, in a transaction of the caller.
+// ApplyIn merges a coordinator's unvoted rows into the local store, in a transaction that the caller
+// supplies.
 func (s *Store) ApplyIn(w kv.Writer, pk []byte, rows []Row) error {
-	return s.MergeUnvoted(s.txOn(w, pk, nil), rows)
+	return s.MergeUnvoted(s.newTx(w, pk, nil), rows)
 }
 
-// MergeUnvoted merges a coordinator's unvoted rows of a transaction's partition key.
+// MergeUnvoted merges a coordinator's unvoted rows, which must have the partition key of tx.
 //
-// Errors: *Refusal; quorum.ErrTooOld if they are too old.
+// Errors: *Refusal; quorum.ErrTooOld if the rows are too old.
 func (s *Store) MergeUnvoted(tx *Tx, rows []Row) error {
 	sent := *tx
 	sent.origin, sent.stampMax = Coordinator, hlc.StampMax
 	if !migration.InSync(s.env, tx.w) {
-		sent.late = s.lateUnsynced(tx.w)
+		sent.unsyncedFloor = s.unsyncedFloor(tx.w)
 	}
 	_, err := sent.applyItem(rows)
 	return err
 }
 
-// CheckDigests computes the digests of all rows of this node again, and compares them with the stored ones.
+// CheckDigests recomputes the Merkle digests of all local rows and compares them with the stored digests.
 //
-// Cost: a read of all rows, in one transaction.
+// Cost: a full scan of the rows in one transaction.
 func (s *Store) CheckDigests() error {
-	return s.kv.View(func(r kv.Reader) error { return merkle.Check(r, s.registry.digest) })
+	return s.kv.View(func(r kv.Reader) error { return merkle.Check(r, s.registry.rowDigest) })
 }
 
-// Prepare loads what tables keep in memory, and builds the Merkle tree of a store that has none. Call it
-// before anything is written.
+// Prepare loads the store's in-memory state and builds the Merkle tree if the store has none. It must be
+// called before the first write.
 func (s *Store) Prepare(ctx context.Context) error {
-	if err := s.closings.load(s.kv); err != nil {
+	if err := s.closed.loadUpperBound(s.kv); err != nil {
 		return err
 	}
-	if err := merkle.Build(ctx, s.kv, s.registry.digest); err != nil {
+	if err := merkle.Build(ctx, s.kv, s.registry.rowDigest); err != nil {
 		return fmt.Errorf("build the digests of the rows: %w", err)
 	}
 	return nil

@@ -10,41 +10,42 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// DropSurplus removes up to most rows with prefixes from first to last, without a trace: since a version of
-// the layout they belong to other nodes. It returns how many it removed; fewer than most means that none is
-// left. Global tables stay. It does nothing if this node knows a newer version.
+// DropSurplus removes up to limit rows in the hash prefixes from first to last, which the given layout
+// version has assigned to other nodes. It leaves no tombstones and skips global tables. It returns the number
+// of rows removed; a result below limit means that no rows remain. It has no effect if this node has learned
+// a newer layout version.
 //
-// Errors: those of the store and of OnMove hooks.
-func (s *Store) DropSurplus(ctx context.Context, first, last layout.Prefix, version uint64, most int) (n int,
+// Errors: kv store errors; errors from OnMove hooks.
+func (s *Store) DropSurplus(ctx context.Context, first, last layout.Prefix, version uint64, limit int) (n int,
 	err error) {
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) error {
 		if g, ok := migration.ReadGuard(w); !ok || g.Newest != version {
 			return nil
 		}
-		forgetGCStates(w, first, last) // what follows is no deletion
-		forgetAcceptors(w, first, last)
+		deleteGCStates(w, first, last) // the removals below must not look like deletions
+		deleteAcceptors(w, first, last)
 		var failed error
-		n, failed = s.dropSome(w, rowkey.Under(first, last), most, &after)
+		n, failed = s.dropRows(w, rowkey.Under(first, last), limit, &after)
 		return failed
 	})
-	return n, finish(after, err)
+	return n, runAfterCommit(after, err)
 }
 
-func (s *Store) dropSome(w kv.Writer, at rowkey.Range, most int, after *[]func()) (n int, err error) {
+func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func()) (n int, err error) {
 	var keys [][]byte
 	w.Ascend(at.Lo, at.Hi, func(k, _ []byte) bool {
 		if tab, err := s.registry.Schema(ID(rowkey.Table(k))); err == nil && !tab.Global() {
 			keys = append(keys, bytes.Clone(k))
 		}
-		return len(keys) < most
+		return len(keys) < limit
 	})
 	for _, key := range keys {
 		tab, at, err := s.registry.Locate(key)
 		if err != nil {
 			return n, err
 		}
-		if err := tab.drop(s.txOn(w, at.PK, after), key, w.Get(key)); err != nil {
+		if err := tab.dropMoved(s.newTx(w, at.PK, after), key, w.Get(key)); err != nil {
 			return n, err
 		}
 		n++
@@ -52,10 +53,10 @@ func (s *Store) dropSome(w kv.Writer, at rowkey.Range, most int, after *[]func()
 	return n, nil
 }
 
-// drop removes a row and updates the digests.
-func (t *Table[T]) drop(tx *Tx, key, stored []byte) error {
+// dropMoved removes a row that has moved to other nodes, updates the Merkle tree and runs the OnMove hook.
+func (t *Table[T]) dropMoved(tx *Tx, key, stored []byte) error {
 	row, err := t.Unseal(stored)
-	t.remove(tx, key, stored)
+	t.removeRow(tx, key, stored)
 	if t.def.OnMove == nil {
 		return nil
 	}
@@ -65,5 +66,5 @@ func (t *Table[T]) drop(tx *Tx, key, stored []byte) error {
 			old = v
 		}
 	}
-	return t.def.OnMove(tx, t.at(key), old)
+	return t.def.OnMove(tx, t.addressOf(key), old)
 }

@@ -3,8 +3,8 @@ package replica
 import "time"
 
 const (
-	// WriteTimeout is the deadline of a write whose context has none, and the longest deadline of any write.
+	// WriteTimeout is the default and maximum timeout of a write.
 	WriteTimeout = 10 * time.Second
-	// ReadTimeout is the deadline of a read whose context has none.
+	// ReadTimeout is the timeout of a read if its context has no deadline.
 	ReadTimeout = 10 * time.Second
 )

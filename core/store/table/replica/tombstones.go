@@ -13,15 +13,17 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// keyTombstone begins the keys of the index of tombstones. Each tombstone has an entry without a value:
+// keyTombstone is the key prefix of the tombstone index. Each tombstone has an entry with an empty value, in
+// which the prefix is followed by:
 //
-//	hash prefix, 2 bytes | age of the tombstone, 8 | its local key
+//	hash prefix, 2 bytes | newest timestamp, 8 bytes | local key of the row
 var keyTombstone = []byte("\x01table/tombstone/")
 
-// tombstoneLen is the length of an entry's key up to the local key.
+// tombstoneLen is the offset of the row's local key within a tombstone index key.
 var tombstoneLen = len(keyTombstone) + 10
 
-// tombstoneKey returns the key of an entry. Without a row it is the first key of that age.
+// tombstoneKey returns a key of the tombstone index. With a nil row it is the lowest key for that prefix and
+// age.
 func tombstoneKey(p layout.Prefix, age hlc.Stamp, row []byte) []byte {
 	key := binary.BigEndian.AppendUint16(bytes.Clone(keyTombstone), uint16(p))
 	return append(binary.BigEndian.AppendUint64(key, uint64(age)), row...)
@@ -31,37 +33,37 @@ func ageOfTombstone(key []byte) hlc.Stamp {
 	return hlc.Stamp(binary.BigEndian.Uint64(key[tombstoneLen-8:]))
 }
 
-// entryOf returns the entry of a row in the index; nil if the row is no tombstone.
-func (t *Table[T]) entryOf(key []byte, v T) []byte {
+// tombstoneEntry returns a row's key in the tombstone index, or nil if the row is not a tombstone.
+func (t *Table[T]) tombstoneEntry(key []byte, v T) []byte {
 	if t.def.Newest == nil || !t.def.Tombstone(v) {
 		return nil
 	}
 	return tombstoneKey(rowkey.Prefix(key), t.def.Newest(v), key)
 }
 
-// reindex replaces an entry of the index of tombstones. nil: there is none.
-func reindex(w kv.Writer, was, is []byte) {
-	if bytes.Equal(was, is) {
+// updateTombstoneIndex replaces oldEntry with newEntry in the tombstone index. Either may be nil.
+func updateTombstoneIndex(w kv.Writer, oldEntry, newEntry []byte) {
+	if bytes.Equal(oldEntry, newEntry) {
 		return
 	}
-	if was != nil {
-		w.Delete(was)
+	if oldEntry != nil {
+		w.Delete(oldEntry)
 	}
-	if is != nil {
-		w.Put(is, []byte{})
+	if newEntry != nil {
+		w.Put(newEntry, []byte{})
 	}
 }
 
-// remove deletes a stored row, readable or not, and updates the digests.
-func (t *Table[T]) remove(tx *Tx, key, stored []byte) {
+// removeRow deletes a stored row, readable or not, and updates the Merkle tree and the tombstone index.
+func (t *Table[T]) removeRow(tx *Tx, key, stored []byte) {
 	was := t.digestOf(key, stored)
-	if v, err := t.open(stored); err != nil {
-		was = t.tree(tx).Recount(key, stored)
+	if v, err := t.decodeStored(stored); err != nil {
+		was = t.merkleTree(tx).Recount(key, stored)
 	} else {
-		reindex(tx.w, t.entryOf(key, v), nil)
+		updateTombstoneIndex(tx.w, t.tombstoneEntry(key, v), nil)
 	}
 	tx.w.Delete(key)
-	t.tree(tx).Change(key, was, merkle.Digest{})
+	t.merkleTree(tx).Change(key, was, merkle.Digest{})
 }
 
 // Age implements Schema.
@@ -75,50 +77,52 @@ func (t *Table[T]) Age(row []byte) (newest hlc.Stamp, tombstone bool, err error)
 
 // Retain implements Schema.
 func (t *Table[T]) Retain(r kv.Reader, key []byte) (bool, error) {
-	if t.Conditional() && r.Get(acceptorKey(key)) != nil { // what is being decided follows it
+	if t.Conditional() && r.Get(acceptorKey(key)) != nil { // a pending conditional write builds on the tombstone
 		return true, nil
 	}
 	if t.def.Retain == nil {
 		return false, nil
 	}
-	v, err := t.open(r.Get(key))
+	v, err := t.decodeStored(r.Get(key))
 	if err != nil {
-		return false, AtKey(key, err)
+		return false, WrapUnreadable(key, err)
 	}
-	at := t.at(bytes.Clone(key))
+	at := t.addressOf(bytes.Clone(key))
 	return t.def.Retain(NewReader(r, at.PK), at, v)
 }
 
-// Settled implements ListSchema.
-func (t *Table[T]) Settled(row []byte, purged hlc.Stamp) bool {
-	if purged == 0 || !t.Ages() {
+// BelowPurgeMark implements ListSchema.
+func (t *Table[T]) BelowPurgeMark(row []byte, purged hlc.Stamp) bool {
+	if purged == 0 || !t.Collectable() {
 		return false
 	}
 	newest, tombstone, err := t.Age(row)
 	return err == nil && tombstone && newest <= purged
 }
 
-// collect implements Schema. It removes a row that is gone at all replicas, or will be.
-func (t *Table[T]) collect(tx *Tx, key []byte) error {
+// collectRow implements Schema. It removes a row that all replicas have deleted or will delete, and runs the
+// OnCollect hook.
+func (t *Table[T]) collectRow(tx *Tx, key []byte) error {
 	stored := tx.w.Get(key)
-	v, err := t.open(stored)
+	v, err := t.decodeStored(stored)
 	if err != nil {
-		return AtKey(key, err)
+		return WrapUnreadable(key, err)
 	}
-	t.remove(tx, key, stored)
+	t.removeRow(tx, key, stored)
 	if t.def.OnCollect == nil {
 		return nil
 	}
-	return t.def.OnCollect(tx, t.at(key), v)
+	return t.def.OnCollect(tx, t.addressOf(key), v)
 }
 
-// mirror implements Schema. It removes the part of a row up to the GC watermark of the replica that this node
-// copies, and reports whether anything is left. atSource is true if that replica has a different row under
-// the same key, which has been merged here already; otherwise it has no such row.
-func (t *Table[T]) mirror(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
-	v, err := t.open(tx.w.Get(key))
+// mirrorDeletion implements Schema. While this node copies another replica, it removes the portion of a local
+// row at or below the source's GC watermark, and reports whether anything remains. atSource is true if the
+// source has a different row under the same key, which has already been merged locally, and false if the
+// source has no such row.
+func (t *Table[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
+	v, err := t.decodeStored(tx.w.Get(key))
 	if err != nil {
-		return true, AtKey(key, err)
+		return true, WrapUnreadable(key, err)
 	}
 	own, err := tx.GCState()
 	switch {
@@ -126,35 +130,35 @@ func (t *Table[T]) mirror(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (le
 		return true, err
 	case own.Watermark >= mark:
 		// This replica took part in the same GC round, so it has seen every deletion up to the mark. It may
-		// be serving reads for the previous layout, and must not lose the row even for a moment.
+		// be serving reads for the previous layout, and must not lose the row even temporarily.
 		return true, nil
-	case t.cut && atSource:
-		// The merge has already dropped the parts that the source knows to be superseded. The old parts
-		// that remain may be live there, and Def.Above would mark them as deleted for all replicas.
+	case t.splitsByAge && atSource:
+		// The merge has already dropped the values that were superseded at the source. The remaining old
+		// values may be live there, and the Above hook would mark them as deleted for all replicas.
 		return true, nil
-	case !t.cut && t.Conditional() && t.stateOf(v).Head.Stamp > mark:
+	case !t.splitsByAge && t.Conditional() && t.stateOf(v).Head.Stamp > mark:
 		return true, nil // a recent change of an old row, which the source has not received yet
 	}
 	above, left := t.def.Above(v, mark)
 	switch {
 	case !left:
-		return false, t.collect(tx, key)
+		return false, t.collectRow(tx, key)
 	case t.def.Oldest(v) <= mark:
-		return true, t.Merge(tx, t.at(key).Sort, above)
+		return true, t.Merge(tx, t.addressOf(key).Sort, above)
 	}
 	return true, nil
 }
 
-// Mirror removes local rows that were deleted and collected at the replica that this node copies, according
-// to the GC watermarks of that replica. The source has no rows under the keys in missing, and different ones
-// under those in differing. Mirror returns the keys of the rows that remain.
-func (s *Store) Mirror(ctx context.Context, missing, differing [][]byte,
+// MirrorDeletions removes local rows that were deleted and purged on the replica that this node is copying,
+// according to that replica's GC watermarks. missing lists the keys that the source lacks, and differing the
+// keys for which it has a different row. The result lists the keys of the rows that remain.
+func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte,
 	marks map[layout.Prefix]hlc.Stamp) (left [][]byte, err error) {
 	keys := slices.Concat(missing, differing)
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	err = s.Change(ctx, func(rows func([]byte) *Tx) error {
+	err = s.UpdateLocal(ctx, func(rows func([]byte) *Tx) error {
 		left = left[:0]
 		for i, key := range keys {
 			tab, at, err := s.registry.Locate(key)
@@ -162,8 +166,8 @@ func (s *Store) Mirror(ctx context.Context, missing, differing [][]byte,
 				return err
 			}
 			tx, more := rows(at.PK), true
-			if mark := marks[rowkey.Prefix(key)]; mark > 0 && tab.Ages() && tx.w.Get(key) != nil {
-				if more, err = tab.mirror(tx, key, mark, i >= len(missing)); err != nil {
+			if mark := marks[rowkey.Prefix(key)]; mark > 0 && tab.Collectable() && tx.w.Get(key) != nil {
+				if more, err = tab.mirrorDeletion(tx, key, mark, i >= len(missing)); err != nil {
 					return err
 				}
 				s.env.Sometimes("a row went that is gone elsewhere", !more)
@@ -177,20 +181,22 @@ func (s *Store) Mirror(ctx context.Context, missing, differing [][]byte,
 	return left, err
 }
 
-// Aged is a hash prefix with tombstones. Oldest is the age of the oldest one that needs a GC round; 0: there
-// is none. Purge says that there are some up to the purge mark, or that the mark can advance.
-type Aged struct {
-	Prefix layout.Prefix
-	Oldest hlc.Stamp
-	Purge  bool
+// PrefixTombstones summarizes the tombstones under one hash prefix. Oldest is the timestamp of the oldest
+// tombstone that still needs a GC round, or 0 if none does. Purgeable is set if some tombstones are below the
+// purge mark, or if the mark can advance.
+type PrefixTombstones struct {
+	Prefix    layout.Prefix
+	Oldest    hlc.Stamp
+	Purgeable bool
 }
 
-// agedMax bounds the hash prefixes that one transaction looks at.
-const agedMax = 256
+// tombstonePrefixesMax limits the number of hash prefixes that Tombstones examines in one transaction.
+const tombstonePrefixesMax = 256
 
-// Tombstones returns the first hash prefixes from one on with tombstones. more is whether others follow.
-func (s *Store) Tombstones(from layout.Prefix) (all []Aged, more bool, err error) {
-	now := s.compliance()
+// Tombstones returns a page of the hash prefixes that have tombstones, starting at from. more reports whether
+// further prefixes follow.
+func (s *Store) Tombstones(from layout.Prefix) (all []PrefixTombstones, more bool, err error) {
+	now := s.complianceClock()
 	err = s.kv.View(func(r kv.Reader) error {
 		first := func(lo []byte) (p layout.Prefix, age hlc.Stamp, ok bool) {
 			r.Ascend(lo, kv.PrefixEnd(keyTombstone), func(k, _ []byte) bool {
@@ -201,22 +207,23 @@ func (s *Store) Tombstones(from layout.Prefix) (all []Aged, more bool, err error
 			return p, age, ok
 		}
 		p, oldest, ok := first(tombstoneKey(from, 0, nil))
-		for ; ok && len(all) < agedMax; p, oldest, ok = first(tombstoneKey(p, hlc.StampMax, []byte{0xff})) {
+		for ; ok && len(all) < tombstonePrefixesMax; p, oldest,
+			ok = first(tombstoneKey(p, hlc.StampMax, []byte{0xff})) {
 			g, err := ReadGCState(r, p)
 			if err != nil {
 				return err
 			}
 			was := g
-			g.advance(now, s.wait())
-			one := Aged{Prefix: p, Purge: oldest <= g.Purged || oldest <= g.Watermark && g != was}
+			g.advancePurgeMark(now, s.currentPurgeDelay())
+			summary := PrefixTombstones{Prefix: p, Purgeable: oldest <= g.Purged || oldest <= g.Watermark && g != was}
 			above := g.Watermark + 1
-			if g.Watermark <= g.Copied { // a GC round must follow the copy
+			if g.Watermark <= g.CopiedWatermark { // the rows were copied, so every tombstone needs a new GC round
 				above = 1
 			}
 			if at, age, ok := first(tombstoneKey(p, above, nil)); ok && at == p {
-				one.Oldest = age
+				summary.Oldest = age
 			}
-			all = append(all, one)
+			all = append(all, summary)
 		}
 		more = ok
 		return nil
@@ -224,11 +231,12 @@ func (s *Store) Tombstones(from layout.Prefix) (all []Aged, more bool, err error
 	return all, more, err
 }
 
-// purgeMax is how many tombstones one transaction removes.
+// purgeMax is the maximum number of tombstones that one transaction removes.
 const purgeMax = 256
 
-// Purge removes the next tombstones under a hash prefix up to the purge mark, which advances first. from is
-// nil, or where the last call ended. next is nil at the end.
+// Purge advances the purge mark of a hash prefix if it is due, and removes one batch of the tombstones below
+// the mark. from is nil for the first call, and afterwards the previous result. next is nil after the last
+// batch.
 func (s *Store) Purge(ctx context.Context, p layout.Prefix, from []byte) (next []byte, err error) {
 	purged := 0
 	var after []func()
@@ -259,7 +267,7 @@ func (s *Store) Purge(ctx context.Context, p layout.Prefix, from []byte) (next [
 			if gone {
 				purged++
 			}
-			if w.Get(entry) != nil && gone { // a part of the row is left
+			if w.Get(entry) != nil && gone { // OnCollect merged part of the row back in
 				next = entry
 				break
 			}
@@ -268,31 +276,31 @@ func (s *Store) Purge(ctx context.Context, p layout.Prefix, from []byte) (next [
 	})
 	s.env.Sometimes("tombstones went", purged > 0 && err == nil)
 	s.env.Count("table_tombstones_total", float64(purged))
-	return next, finish(after, err)
+	return next, runAfterCommit(after, err)
 }
 
-// purgeEntry removes the tombstone of an entry of the index. After the repair of an unreadable row, the entry
-// may be of a row that is gone: then the entry goes alone.
+// purgeEntry removes the tombstone to which an index entry refers. The repair of an unreadable row can leave
+// a stale entry, in which case only the entry is deleted.
 func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged bool, err error) {
 	key := entry[tombstoneLen:]
-	tab, at, err := s.registry.Locate(key)
+	schema, at, err := s.registry.Locate(key)
 	if err != nil {
 		return false, err
 	}
 	if stored := w.Get(key); stored != nil {
-		row, err := tab.Unseal(stored)
+		row, err := schema.Unseal(stored)
 		if err != nil {
-			return false, AtKey(key, err)
+			return false, WrapUnreadable(key, err)
 		}
-		newest, tombstone, err := tab.Age(row)
+		newest, tombstone, err := schema.Age(row)
 		if err != nil {
 			return false, err
 		}
 		if tombstone && newest == ageOfTombstone(entry) {
-			if kept, err := tab.Retain(w, key); kept || err != nil {
+			if kept, err := schema.Retain(w, key); kept || err != nil {
 				return false, err
 			}
-			return true, tab.collect(s.txOn(w, at.PK, after), key)
+			return true, schema.collectRow(s.newTx(w, at.PK, after), key)
 		}
 	}
 	w.Delete(entry)

@@ -11,26 +11,29 @@ import (
 	"granary/core/lib/kv"
 )
 
-// tooOld means that nothing of a row's item is stored, because the row is too old. It has the answer.
-type tooOld struct {
+// tooOldError rejects a whole batch item because one of its rows is too old. It carries the replica's answer.
+type tooOldError struct {
 	quorum.Answer
-	purged hlc.Stamp // the purge mark, if the row is a tombstone up to that; else 0
+	purged hlc.Stamp // the purge mark if the row is a tombstone below it, otherwise 0
 }
 
 // Error implements error.
-func (o *tooOld) Error() string { return fmt.Sprintf("no newer than %v, which is too old", o.Head) }
+func (o *tooOldError) Error() string {
+	return fmt.Sprintf("no newer than %v, which is too old", o.Head)
+}
 
-// Unwrap returns the error that a coordinator gets.
-func (o *tooOld) Unwrap() error { return quorum.ErrTooOld }
+// Unwrap returns quorum.ErrTooOld.
+func (o *tooOldError) Unwrap() error { return quorum.ErrTooOld }
 
-// checkAge returns the part of a row to store, with its encoding, or a *tooOld. old is the row that is here.
+// checkAge returns the portion of an incoming row that may be stored, with its encoding, or a *tooOldError.
+// old is the encoded local row, or nil.
 //
-// Rows up to the closed timestamp come only by pulls from replicas in sync, unless they change nothing. Old
-// tombstones do not come at all: this replica has removed them.
+// A row at or below the closed timestamp is accepted only if it was pulled from an in-sync replica or would
+// not change the local row. Tombstones that this replica has already purged are never accepted.
 func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
-	check := checks[tx.origin]
-	if t.def.Newest == nil || tx.closings == nil || !check.closed && !check.purged ||
-		t.def.Oldest(incoming) > max(tx.closings.bound(), tx.late) {
+	check := checksByOrigin[tx.origin]
+	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged ||
+		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
 		return incoming, in, nil
 	}
 	g, err := tx.GCState()
@@ -39,10 +42,10 @@ func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byt
 	}
 	age := t.def.Newest(incoming)
 	if check.closed {
-		if tx.origin != Coordinator { // the row is a join, which may have old parts
+		if tx.origin != Coordinator { // the row is a join, which may contain old values
 			age = t.def.Oldest(incoming)
 		}
-		if age <= max(g.Closed, tx.late) {
+		if age <= max(g.Closed, tx.unsyncedFloor) {
 			return incoming, in, t.refuseOld(tx, g, old, incoming, in)
 		}
 		return incoming, in, nil
@@ -51,22 +54,23 @@ func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byt
 		return incoming, in, nil
 	}
 	if t.def.Tombstone(incoming) && age <= g.Purged {
-		tx.closings.env.Sometimes("an old tombstone was left out", true)
-		return incoming, in, &tooOld{quorum.Answer{Vote: quorum.Stored}, g.Purged}
+		tx.closed.env.Sometimes("an old tombstone was left out", true)
+		return incoming, in, &tooOldError{quorum.Answer{Vote: quorum.Stored}, g.Purged}
 	}
-	if !t.cut || t.def.Oldest(incoming) > g.Watermark {
+	if !t.splitsByAge || t.def.Oldest(incoming) > g.Watermark {
 		return incoming, in, nil
 	}
 	above, left := t.def.Above(incoming, g.Watermark)
 	if !left {
-		return incoming, in, &tooOld{Answer: quorum.Answer{Vote: quorum.Stored}}
+		return incoming, in, &tooOldError{Answer: quorum.Answer{Vote: quorum.Stored}}
 	}
 	in, err = codec.Marshal(above)
 	return above, in, err
 }
 
-// refuseOld refuses a row that is not newer than the closed timestamp, unless it changes nothing here. An old
-// tombstone of which there is no row changes nothing, either: it was here.
+// refuseOld rejects a row at or below the closed timestamp, unless merging it would not change the local row.
+// An old tombstone without a local row is acknowledged but not stored, because this replica had it and purged
+// it.
 func (t *Table[T]) refuseOld(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
 	if old != nil {
 		joined, err := t.Join(old, in)
@@ -77,66 +81,67 @@ func (t *Table[T]) refuseOld(tx *Tx, g GCState, old []byte, incoming T, in []byt
 	newest := t.def.Newest(incoming)
 	if old == nil && tx.origin != Coordinator && t.def.Tombstone(incoming) && newest <= g.Watermark {
 		if t.def.Head == nil {
-			return &tooOld{Answer: quorum.Answer{Vote: quorum.Stored}}
+			return &tooOldError{Answer: quorum.Answer{Vote: quorum.Stored}}
 		}
-		return &tooOld{Answer: quorum.Answer{Vote: quorum.Newest}}
+		return &tooOldError{Answer: quorum.Answer{Vote: quorum.Newest}}
 	}
-	e := &tooOld{Answer: quorum.Answer{Vote: quorum.TooOld, Head: g.Closed}}
-	if newest <= tx.late {
-		e.Head = max(e.Head, tx.late+tx.closings.slack)
+	e := &tooOldError{Answer: quorum.Answer{Vote: quorum.TooOld, Head: g.Closed}}
+	if newest <= tx.unsyncedFloor {
+		e.Head = max(e.Head, tx.unsyncedFloor+tx.closed.slack)
 	}
 	return e
 }
 
-// RefusedLate is the code of the refusal of a write that began too long ago.
+// RefusedLate is the Refusal code for a write whose request began at or before the closed timestamp.
 const RefusedLate = "late"
 
 var errLate = &Refusal{Code: RefusedLate,
 	Msg: "the request took too long, and its data may be deleted: begin again, in smaller parts"}
 
-// checkBegan refuses a write whose request began at the closed timestamp or before.
+// checkBegan refuses a write whose request began at or before the closed timestamp.
 //
-// Errors: errLate; migration.ErrSyncing if only other replicas can tell.
+// Errors: errLate; migration.ErrSyncing if this replica is not in sync and cannot decide.
 func (tx *Tx) checkBegan() error {
 	if tx.origin != Coordinator {
 		return nil
 	}
-	late, err := tx.upTo(tx.began, func(g GCState) hlc.Stamp { return g.Closed })
+	late, err := tx.atOrBelowMark(tx.began, func(g GCState) hlc.Stamp { return g.Closed })
 	if late {
 		return errLate
 	}
 	return err
 }
 
-// Forgot reports whether a row that was created at a stamp, and is not here, was collected. For 0 it is
-// false.
+// WasCollected reports whether a row that was created at the given timestamp and is missing locally has been
+// garbage collected. It returns false for a zero timestamp.
 //
-// Errors: migration.ErrSyncing if only other replicas can tell.
-func (tx *Tx) Forgot(created hlc.Stamp) (bool, error) {
-	return tx.upTo(created, func(g GCState) hlc.Stamp { return g.Watermark })
+// Errors: migration.ErrSyncing if this replica is not in sync and cannot decide.
+func (tx *Tx) WasCollected(created hlc.Stamp) (bool, error) {
+	return tx.atOrBelowMark(created, func(g GCState) hlc.Stamp { return g.Watermark })
 }
 
-// upTo reports whether a stamp is up to one of the stamps of garbage collection.
-func (tx *Tx) upTo(at hlc.Stamp, mark func(GCState) hlc.Stamp) (bool, error) {
-	if at == 0 || tx.closings == nil || at > max(tx.closings.bound(), tx.late) {
+// atOrBelowMark reports whether a timestamp is at or below the GCState field that mark selects.
+func (tx *Tx) atOrBelowMark(at hlc.Stamp, mark func(GCState) hlc.Stamp) (bool, error) {
+	if at == 0 || tx.closed == nil || at > max(tx.closed.upperBound(), tx.unsyncedFloor) {
 		return false, nil
 	}
 	g, err := tx.GCState()
-	if err == nil && at > mark(g) && at <= tx.late {
+	if err == nil && at > mark(g) && at <= tx.unsyncedFloor {
 		err = fmt.Errorf("what ended since %v: %w", at, migration.ErrSyncing)
 	}
 	return err == nil && at <= mark(g), err
 }
 
-// lateUnsynced returns the stamp up to which a replica that is not in sync refuses the rows of coordinators
-// and readers. It may have closed such timestamps before it lost its store; in a hurry, also younger ones.
-func (s *Store) lateUnsynced(r kv.Reader) hlc.Stamp {
-	if s.keep == 0 {
+// unsyncedFloor returns the timestamp up to which a replica that is not in sync refuses rows from
+// coordinators and readers. Before it lost its store, the replica may have closed any timestamp up to this
+// value. For a replacement store the limit also covers expedited garbage collection.
+func (s *Store) unsyncedFloor(r kv.Reader) hlc.Stamp {
+	if s.minAge == 0 {
 		return 0
 	}
-	keep := s.keep
+	keep := s.minAge
 	if guard, ok := migration.ReadGuard(r); ok && guard.Replacement {
-		keep = min(keep, HurryMax)
+		keep = min(keep, ExpeditedRequestMax)
 	}
-	return s.closings.now().Add(-keep)
+	return s.closed.now().AddVersion(-keep)
 }

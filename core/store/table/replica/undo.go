@@ -2,27 +2,28 @@ package replica
 
 import "granary/core/lib/kv"
 
-// undoWriter remembers the values that it overwrites, so that one item of a batch can be undone alone.
+// undoWriter is a kv.Writer that logs the values it overwrites, so that a single item of a batch can be
+// rolled back.
 type undoWriter struct {
 	kv.Writer
 	before []undoEntry
 }
 
-type undoEntry struct{ key, value []byte } // value nil: the key was absent
+type undoEntry struct{ key, value []byte } // a nil value means that the key did not exist
 
 // Put implements kv.Writer.
 func (u *undoWriter) Put(key, value []byte) {
-	u.remember(key)
+	u.saveOldValue(key)
 	u.Writer.Put(key, value)
 }
 
 // Delete implements kv.Writer.
 func (u *undoWriter) Delete(key []byte) {
-	u.remember(key)
+	u.saveOldValue(key)
 	u.Writer.Delete(key)
 }
 
-func (u *undoWriter) remember(key []byte) {
+func (u *undoWriter) saveOldValue(key []byte) {
 	e := undoEntry{key: append([]byte(nil), key...)}
 	if v := u.Writer.Get(key); v != nil {
 		e.value = append([]byte{}, v...)

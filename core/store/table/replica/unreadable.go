@@ -12,60 +12,63 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// ErrUnreadable means that a stored row fails its checksum. The row is not absent, but its content is unknown
-// here. The replica neither returns it nor votes on it until it has a copy from others.
+// ErrUnreadable means that a stored row fails its checksum. The row exists, but its content is unknown. The
+// replica neither returns the row nor votes on it until it has been repaired from other replicas.
 var ErrUnreadable = rpc.RegisterError("table.unreadable", errors.New("unreadable row"))
 
-// unreadable is an ErrUnreadable with the row's local key.
-type unreadable struct {
+// unreadableError is an ErrUnreadable that carries the row's local key.
+type unreadableError struct {
 	key []byte
 	err error
 }
 
 // Error implements error.
-func (u *unreadable) Error() string { return fmt.Sprintf("%v: %v", ErrUnreadable, u.err) }
+func (u *unreadableError) Error() string { return fmt.Sprintf("%v: %v", ErrUnreadable, u.err) }
 
-// Unwrap returns kind and cause.
-func (u *unreadable) Unwrap() []error { return []error{ErrUnreadable, u.err} }
+// Unwrap returns ErrUnreadable and the underlying error.
+func (u *unreadableError) Unwrap() []error { return []error{ErrUnreadable, u.err} }
 
-// AtKey adds the row's key to the error of reading it.
-func AtKey(key []byte, err error) error {
+// WrapUnreadable converts codec.ErrCorrupt into an ErrUnreadable that carries the row's local key, so that
+// the row is queued for repair. It returns any other error unchanged.
+func WrapUnreadable(key []byte, err error) error {
 	if !errors.Is(err, codec.ErrCorrupt) {
 		return err
 	}
-	return &unreadable{bytes.Clone(key), err}
+	return &unreadableError{bytes.Clone(key), err}
 }
 
-// watchedStore is a store whose transactions report the rows that they could not read.
-type watchedStore struct {
+// reportingStore is a kv.Store that calls onUnreadable when a transaction fails on an unreadable row.
+type reportingStore struct {
 	kv.Store
-	found func(key []byte)
+	onUnreadable func(key []byte)
 }
 
 // View implements kv.Store.
-func (s watchedStore) View(f func(kv.Reader) error) error { return s.report(s.Store.View(f)) }
-
-// Update implements kv.Store.
-func (s watchedStore) Update(ctx context.Context, f func(kv.Writer) error) error {
-	return s.report(s.Store.Update(ctx, f))
+func (s reportingStore) View(f func(kv.Reader) error) error {
+	return s.reportUnreadable(s.Store.View(f))
 }
 
-func (s watchedStore) report(err error) error {
+// Update implements kv.Store.
+func (s reportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+	return s.reportUnreadable(s.Store.Update(ctx, f))
+}
+
+func (s reportingStore) reportUnreadable(err error) error {
 	if err == nil {
 		return nil
 	}
-	if u := (*unreadable)(nil); errors.As(err, &u) {
-		s.found(u.key)
+	if u := (*unreadableError)(nil); errors.As(err, &u) {
+		s.onUnreadable(u.key)
 	}
 	return err
 }
 
 // Replace implements Schema. It stores value in place of an unreadable row, or removes the row if value is
-// nil. OnMerge does not run: it ran here when the row was first merged, as at the other replicas.
+// nil. OnMerge is not called, because it already ran when the row was first merged.
 func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
-	at := t.at(key)
-	was := t.tree(tx).Recount(key, stored)
-	var is merkle.Digest
+	at := t.addressOf(key)
+	was := t.merkleTree(tx).Recount(key, stored)
+	var digest merkle.Digest
 	var row *T
 	if value == nil {
 		tx.w.Delete(key)
@@ -74,12 +77,12 @@ func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
 		if err != nil {
 			return err
 		}
-		if is, err = t.put(tx, at, key, value, v); err != nil {
+		if digest, err = t.putRepaired(tx, at, key, value, v); err != nil {
 			return err
 		}
 		row = &v
 	}
-	t.tree(tx).Change(key, was, is)
+	t.merkleTree(tx).Change(key, was, digest)
 	if t.def.OnRepair == nil {
 		return nil
 	}
@@ -89,26 +92,26 @@ func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
 	return nil
 }
 
-// put stores a copy of a row from other replicas, and returns its digest. This replica has no memory of votes
-// on it.
-func (t *Table[T]) put(tx *Tx, at Address, key, value []byte, v T) (is merkle.Digest, err error) {
+// putRepaired stores a row recovered from other replicas and returns its digest. This replica's earlier votes
+// on the row are marked as forgotten.
+func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (digest merkle.Digest, err error) {
 	rec := record{Row: value}
 	if t.def.Head != nil {
-		rec.Forgot = t.def.Head(v).Stamp
+		rec.ForgottenUpTo = t.def.Head(v).Stamp
 	}
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, v, func(Row) {})
-		if err != nil && !errors.Is(err, ErrUnreadable) { // the repair of a part may wait for this one
-			return is, err
+		if err != nil && !errors.Is(err, ErrUnreadable) { // an unreadable part may be waiting for this repair
+			return digest, err
 		}
-		rec.Lacks = !whole
+		rec.Incomplete = !whole
 	}
 	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 	if err != nil {
-		return is, err
+		return digest, err
 	}
 	tx.w.Put(key, sealed)
-	reindex(tx.w, nil, t.entryOf(key, v))
+	updateTombstoneIndex(tx.w, nil, t.tombstoneEntry(key, v))
 	return t.digestOfRecord(key, rec), nil
 }
 

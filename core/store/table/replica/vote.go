@@ -7,29 +7,30 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// record is a stored row: the replicated value, and this replica's memory of its votes.
+// record is the stored form of a row: the replicated value and this replica's vote history.
 type record struct {
 	Row []byte `cbor:"1,keyasint"`
-	// Votes are the plain heads on which this replica voted Newest, and which something newer has replaced.
+	// Votes lists the heads of plain writes on which this replica voted Newest and that have since been
+	// replaced.
 	Votes []Head `cbor:"2,keyasint,omitempty"`
-	// Forgot is the newest stamp among the votes that were dropped from Votes. Up to it this replica cannot
-	// tell how it voted.
-	Forgot hlc.Stamp `cbor:"3,keyasint,omitempty"`
-	// Lacks says that parts of the row were missing here when it was last merged.
-	Lacks bool `cbor:"4,keyasint,omitempty"`
+	// ForgottenUpTo is the newest timestamp that was dropped from Votes. The replica's votes on heads up to
+	// this timestamp are unknown.
+	ForgottenUpTo hlc.Stamp `cbor:"3,keyasint,omitempty"`
+	// Incomplete is set if parts of the row were missing locally when the row was last merged.
+	Incomplete bool `cbor:"4,keyasint,omitempty"`
 }
 
 const (
-	// votesMax bounds the votes remembered per row.
+	// votesMax limits the number of votes remembered per row.
 	votesMax = 32
-	// voteAge is how long a vote is remembered: several times the longest deadline of a write.
-	voteAge = 2 * time.Minute
+	// voteRetention is how long a vote is remembered. It is several times WriteTimeout.
+	voteRetention = 2 * time.Minute
 )
 
-// vote returns the vote on a head. It is Newest if the row was the newest when it was first merged here,
-// from any sender; else Superseded. The same head gets the same vote for ever, or Stored once the vote is
-// forgotten. Only Batch.VoteAgain asks for a new one.
-func (t *Table[T]) vote(tx *Tx, rec *record, old *T, incoming T) quorum.Answer {
+// castVote returns this replica's vote on an incoming head: Newest if the head was the newest when it was
+// first merged here, whatever its origin, and otherwise Superseded. A head always receives the same vote, or
+// Stored once the vote has been forgotten. Only Batch.VoteAgain forces a new vote.
+func (t *Table[T]) castVote(tx *Tx, rec *record, old *T, incoming T) quorum.Answer {
 	if t.def.Head == nil {
 		return quorum.Answer{Vote: quorum.Stored}
 	}
@@ -45,34 +46,35 @@ func (t *Table[T]) vote(tx *Tx, rec *record, old *T, incoming T) quorum.Answer {
 	case order == 0:
 		return quorum.Answer{Vote: quorum.Newest}
 	case order > 0:
-		if head != (Head{}) && head.root() != in.root() {
-			rec.remember(head.root(), in.Stamp)
+		if head != (Head{}) && head.rootBallot() != in.rootBallot() {
+			rec.rememberVote(head.rootBallot(), in.Stamp)
 		}
 		return quorum.Answer{Vote: quorum.Newest}
-	case !in.Conditional() && in.root() == head.root(): // a quorum held it when the chain began
+	// a write quorum held this plain write when the chain started
+	case !in.Conditional() && in.rootBallot() == head.rootBallot():
 		return quorum.Answer{Vote: quorum.Newest}
 	}
 	if tx.voteAgain {
-		return quorum.Answer{Vote: quorum.Superseded, Head: head.Exceed()}
+		return quorum.Answer{Vote: quorum.Superseded, Head: head.RootStamp()}
 	}
 	for _, v := range rec.Votes {
 		if v == in {
 			return quorum.Answer{Vote: quorum.Newest}
 		}
 	}
-	if in.Stamp <= rec.Forgot {
+	if in.Stamp <= rec.ForgottenUpTo {
 		return quorum.Answer{Vote: quorum.Stored}
 	}
-	return quorum.Answer{Vote: quorum.Superseded, Head: head.Exceed()}
+	return quorum.Answer{Vote: quorum.Superseded, Head: head.RootStamp()}
 }
 
-// remember keeps a Newest vote for a plain head, which in is about to replace. It forgets votes so old that
-// no write can ask for them.
-func (r *record) remember(head Ballot, in hlc.Stamp) {
+// rememberVote records a Newest vote for a plain write that is being replaced by a write with timestamp in.
+// It drops votes that exceed votesMax or are too old for any write to still depend on them.
+func (r *record) rememberVote(head Ballot, in hlc.Stamp) {
 	r.Votes = append(r.Votes, Head{Stamp: head.Stamp, ID: head.ID})
 	drop := 0
-	for drop < len(r.Votes) && (len(r.Votes)-drop > votesMax || r.Votes[drop].Stamp.Add(voteAge) < in) {
-		r.Forgot = max(r.Forgot, r.Votes[drop].Stamp)
+	for drop < len(r.Votes) && (len(r.Votes)-drop > votesMax || r.Votes[drop].Stamp.AddVersion(voteRetention) < in) {
+		r.ForgottenUpTo = max(r.ForgottenUpTo, r.Votes[drop].Stamp)
 		drop++
 	}
 	r.Votes = r.Votes[drop:]

@@ -7,14 +7,14 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// WalkSeeks bounds the hash prefixes that one Walk visits, so that its transaction stays short.
+// WalkSeeks limits the number of hash prefixes that one call of Walk visits, to keep its transaction short.
 const WalkSeeks = 1024
 
-// Walk calls f for up to max rows that this node holds of a table, of all partition keys, in the order of the
-// store. It starts at from; nil is the beginning. It returns where to continue, nil at the end. f's arguments
-// are valid until Walk returns.
+// Walk calls f for up to max local rows of the table, across all partition keys, in local key order. It
+// starts at from, or at the beginning if from is nil, and returns the key at which to continue, or nil at the
+// end. The arguments of f are valid until Walk returns.
 //
-// Errors: those of the store; an unreadable row.
+// Errors: kv store errors; ErrUnreadable.
 // Cost: one short read transaction.
 func (t *Table[T]) Walk(s *Store, from []byte, max int, f func(at Address, v T)) (next []byte, err error) {
 	return t.WalkUnder(s, nil, from, max, acceptAll, f)
@@ -22,13 +22,13 @@ func (t *Table[T]) Walk(s *Store, from []byte, max int, f func(at Address, v T))
 
 func acceptAll(kv.Reader) error { return nil }
 
-// WalkUnder is Walk over the rows whose partition keys begin with head. It returns the error of admit, which
-// runs first, in the same transaction.
-func (t *Table[T]) WalkUnder(s *Store, head, from []byte, max int, admit func(kv.Reader) error,
+// WalkUnder is like Walk, but visits only partition keys that start with pkPrefix. It first calls admit in
+// the same transaction, and fails if admit does.
+func (t *Table[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit func(kv.Reader) error,
 	f func(at Address, v T)) (next []byte, err error) {
 	key := bytes.Clone(from)
 	if key == nil {
-		key = append([]byte{rowkey.First, 0, 0, byte(t.def.ID)}, head...)
+		key = append([]byte{rowkey.First, 0, 0, byte(t.def.ID)}, pkPrefix...)
 	}
 	end := []byte{rowkey.First + 1}
 	err = s.kv.View(func(r kv.Reader) (failed error) {
@@ -39,8 +39,8 @@ func (t *Table[T]) WalkUnder(s *Store, head, from []byte, max int, admit func(kv
 			at := key
 			key = nil
 			r.Ascend(at, end, func(k, stored []byte) bool {
-				if k[rowkey.GroupLen-1] != byte(t.def.ID) || !bytes.HasPrefix(k[rowkey.GroupLen:], head) {
-					key = GroupAfter(k, byte(t.def.ID), head)
+				if k[rowkey.GroupLen-1] != byte(t.def.ID) || !bytes.HasPrefix(k[rowkey.GroupLen:], pkPrefix) {
+					key = GroupAfter(k, byte(t.def.ID), pkPrefix)
 					return false
 				}
 				if max == 0 {
@@ -48,12 +48,12 @@ func (t *Table[T]) WalkUnder(s *Store, head, from []byte, max int, admit func(kv
 					return false
 				}
 				var v T
-				if v, failed = t.open(stored); failed != nil {
-					failed = AtKey(k, failed)
+				if v, failed = t.decodeStored(stored); failed != nil {
+					failed = WrapUnreadable(k, failed)
 					return false
 				}
 				max--
-				f(t.at(k), v)
+				f(t.addressOf(k), v)
 				return true
 			})
 			if failed != nil {
@@ -65,8 +65,8 @@ func (t *Table[T]) WalkUnder(s *Store, head, from []byte, max int, admit func(kv
 	return key, err
 }
 
-// open decodes a stored row.
-func (t *Table[T]) open(stored []byte) (v T, err error) {
+// decodeStored verifies the checksum of a stored record and decodes its row.
+func (t *Table[T]) decodeStored(stored []byte) (v T, err error) {
 	row, err := t.Unseal(stored)
 	if err != nil {
 		return v, err
@@ -74,11 +74,11 @@ func (t *Table[T]) open(stored []byte) (v T, err error) {
 	return t.Decode(row)
 }
 
-// GroupAfter returns the first local key from k on at which a table may have rows whose partition keys begin
-// with head. k itself is not such a row. nil: there is none.
-func GroupAfter(k []byte, id byte, head []byte) []byte {
+// GroupAfter returns the lowest local key after k at which table id can have rows with a partition key that
+// starts with pkPrefix, or nil if there is no such key. k itself must not be such a row.
+func GroupAfter(k []byte, id byte, pkPrefix []byte) []byte {
 	prefix := k[:rowkey.GroupLen-1]
-	if bytes.Compare(k[rowkey.GroupLen-1:], append([]byte{id}, head...)) > 0 {
+	if bytes.Compare(k[rowkey.GroupLen-1:], append([]byte{id}, pkPrefix...)) > 0 {
 		if prefix = kv.PrefixEnd(prefix); len(prefix) < rowkey.GroupLen-1 {
 			prefix = append(prefix, make([]byte, rowkey.GroupLen-1-len(prefix))...)
 		}
@@ -86,5 +86,5 @@ func GroupAfter(k []byte, id byte, head []byte) []byte {
 			return nil
 		}
 	}
-	return append(append(bytes.Clone(prefix), id), head...)
+	return append(append(bytes.Clone(prefix), id), pkPrefix...)
 }

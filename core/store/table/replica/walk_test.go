@@ -13,7 +13,8 @@ import (
 	"granary/sim/sched"
 )
 
-// TestWalk: pages of any length return every row of a table once, in order, while neighbouring tables change.
+// Walk returns every row of a table exactly once and in order, for any page size, while neighboring tables
+// change.
 func TestWalk(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)

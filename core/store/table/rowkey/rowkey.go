@@ -1,8 +1,8 @@
-// Package rowkey has the keys under which a node's store keeps replicated rows:
+// Package rowkey defines the local keys under which a node's kv store holds replicated rows:
 //
 //	0x80 | hash prefix, 2 bytes | table, 1 byte | partition key | sort key
 //
-// A node's own records share the store. Their keys begin with a lower byte.
+// Node-local records share the store, and use keys that start with a lower byte.
 package rowkey
 
 import (
@@ -13,37 +13,37 @@ import (
 )
 
 const (
-	// First is the first byte of the key of every row.
+	// First is the first byte of every row key.
 	First = 0x80
-	// GroupLen is the length of a key up to the partition key. Rows with the same bytes there are a *group*:
-	// those of one table under one hash prefix.
+	// GroupLen is the offset of the partition key within a row key. Rows that share these leading bytes form
+	// a group: the rows of one table under one hash prefix.
 	GroupLen = 4
 )
 
-// Append appends the key of a row.
+// Append appends the local key of a row to dst.
 func Append(dst []byte, p layout.Prefix, table uint8, pk, sort []byte) []byte {
 	dst = append(dst, First, byte(p>>8), byte(p), table)
 	dst = append(dst, pk...)
 	return append(dst, sort...)
 }
 
-// Prefix returns the hash prefix in a key of at least three bytes.
+// Prefix returns the hash prefix of a row key, which must be at least three bytes long.
 func Prefix(key []byte) layout.Prefix { return layout.Prefix(key[1])<<8 | layout.Prefix(key[2]) }
 
-// Table returns the table in a key of at least GroupLen bytes.
+// Table returns the table ID of a row key, which must be at least GroupLen bytes long.
 func Table(key []byte) uint8 { return key[GroupLen-1] }
 
-// Group returns the common start of all keys in a row's group.
+// Group returns the key prefix shared by all rows in the group of key.
 func Group(key []byte) []byte { return key[:GroupLen] }
 
-// Range is a range of keys, [Lo, Hi), in the order of the store.
+// Range is the half-open range [Lo, Hi) of local keys.
 type Range struct {
 	Lo []byte `cbor:"1,keyasint"`
 	Hi []byte `cbor:"2,keyasint"`
 }
 
-// Under returns the range of all rows with hash prefixes from first to last. It ends where that of the next
-// prefix begins.
+// Under returns the key range of all rows with hash prefixes from first to last. The ranges of adjacent
+// prefixes are contiguous.
 func Under(first, last layout.Prefix) Range {
 	lo := []byte{First, byte(first >> 8), byte(first)}
 	if last == math.MaxUint16 {
@@ -74,7 +74,7 @@ func (r Range) SplitAt(starts [][]byte) (all []Range) {
 	return append(all, Range{lo, r.Hi})
 }
 
-// Extend adds a range to ordered ones. It extends the last one if the two are adjacent.
+// Extend appends next to a sorted list of ranges, coalescing it with the last range if the two are adjacent.
 func Extend(all []Range, next Range) []Range {
 	if n := len(all); n > 0 && string(all[n-1].Hi) == string(next.Lo) {
 		all[n-1].Hi = next.Hi

@@ -15,7 +15,7 @@ func TestKeyIsGolden(t *testing.T) {
 	}
 }
 
-// Ranges of neighbouring prefixes have no gap, and tell their prefixes.
+// The ranges of adjacent prefixes are contiguous, and Prefixes is the inverse of Under.
 func TestUnder(t *testing.T) {
 	for _, at := range [][2]layout.Prefix{{0, 0}, {0, 0xffff}, {0xff, 0x100}, {0xffff, 0xffff}, {3, 0x7f00}} {
 		r := Under(at[0], at[1])
@@ -28,7 +28,7 @@ func TestUnder(t *testing.T) {
 	}
 }
 
-// TestExtend: any number of adjacent partitions are one range.
+// Extend coalesces any number of adjacent partitions into one range.
 func TestExtend(t *testing.T) {
 	for _, partitions := range []int{1, 16, 256, 1024, 1 << 16} {
 		var all []Range
