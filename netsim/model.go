@@ -17,7 +17,7 @@ const MTU = 1500
 type RandFunc func() uint64
 
 // ErrUnknownName means that a name is not a node or, for a fault, not a node, a zone or Any.
-var ErrUnknownName = errors.New("no such name in the topology")
+var ErrUnknownName = errors.New("unknown name in the topology")
 
 // Model simulates packet delivery over a topology. It is not safe for concurrent use.
 //

@@ -39,7 +39,8 @@ func Load(name string, read func(name string) ([]byte, error)) (Topology, error)
 	}
 	data, err := read(name)
 	if err != nil {
-		return Topology{}, fmt.Errorf("topology %q is none of the presets %v: %w", name, Presets(), err)
+		return Topology{}, fmt.Errorf("topology %q is neither a preset %v nor a readable file: %w", name, Presets(),
+			err)
 	}
 	return Parse(data)
 }

@@ -47,7 +47,7 @@ func DefaultTCP() TCP {
 }
 
 // ErrTCP is wrapped by all errors about invalid TCP parameters.
-var ErrTCP = errors.New("bad TCP numbers")
+var ErrTCP = errors.New("invalid TCP parameters")
 
 // Validate reports all invalid parameters at once.
 func (t TCP) Validate() error {
@@ -59,16 +59,16 @@ func (t TCP) Validate() error {
 	}
 	check(t.Segment > 0 && t.Segment <= 64<<10, "Segment %d, want 1 to 65536", t.Segment)
 	check(t.Header > 0 && t.Header <= 1<<10, "Header %d, want 1 to 1024", t.Header)
-	check(t.InitialWindow > 0 && t.InitialWindow <= 1<<16, "Initial %d, want 1 to 65536", t.InitialWindow)
+	check(t.InitialWindow > 0 && t.InitialWindow <= 1<<16, "InitialWindow %d, want 1 to 65536", t.InitialWindow)
 	check(t.Train > 0 && t.Train*(t.Segment+t.Header) <= PacketMax,
 		"Train %d of %d bytes, want 1 or more and at most %d bytes in all",
 		t.Train, t.Segment+t.Header, PacketMax)
 	check(t.Window >= int64(t.Segment), "Window %d, want a Segment or more", t.Window)
 	check(t.Receive >= 2*int64(t.Segment), "Receive %d, want two Segments or more", t.Receive)
 	check(t.MinRTO > 0 && t.MinRTO <= t.InitialRTO && t.InitialRTO <= t.MaxRTO && t.MaxRTO <= DelayMax,
-		"time-outs Least %v, First %v, Most %v: want 0 < Least <= First <= Most <= %v",
+		"MinRTO %v, InitialRTO %v, MaxRTO %v: want 0 < MinRTO <= InitialRTO <= MaxRTO <= %v",
 		t.MinRTO, t.InitialRTO, t.MaxRTO, DelayMax)
-	check(t.AckDelay >= 0 && t.AckDelay < t.MinRTO, "AckDelay %v, want 0 or more and less than Least",
+	check(t.AckDelay >= 0 && t.AckDelay < t.MinRTO, "AckDelay %v, want 0 or more and less than MinRTO",
 		t.AckDelay)
 	if faults == nil {
 		return nil

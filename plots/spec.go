@@ -143,8 +143,8 @@ func (f *Figure) listProblems() []string {
 	local := func(name, ending string) bool {
 		return filepath.Base(name) == name && strings.HasSuffix(name, ending) && name != ending
 	}
-	check(local(f.File, ".svg"), "file: want NAME.svg, without a folder")
-	check(local(f.Data, ".csv"), "data is %q, want NAME.csv, without a folder", f.Data)
+	check(local(f.File, ".svg"), "file: want NAME.svg, without a directory")
+	check(local(f.Data, ".csv"), "data is %q, want NAME.csv, without a directory", f.Data)
 	check(f.Kind == Lines || f.Kind == Bars, "kind is %q, want %q or %q", f.Kind, Lines, Bars)
 	check(f.Title != "", "no title")
 	check(f.X.Label != "" && f.Y.Label != "", "an axis has no label")

@@ -89,7 +89,8 @@ func checkDifferences(client string, found []string, named string) error {
 			if i := slices.Index(found, entry); i >= 0 {
 				found = slices.Delete(found, i, i+1)
 			} else if strings.HasPrefix(entry, "> "+client+": ") {
-				errs = append(errs, fmt.Errorf("a difference of %s is gone:\n%s", differencesFile, entry))
+				errs = append(errs, fmt.Errorf("a difference listed in %s no longer occurs:\n%s", differencesFile,
+					entry))
 			}
 		}
 	}

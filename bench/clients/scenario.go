@@ -145,7 +145,7 @@ func (s *scene) checkFiles(folder string) error {
 		if sum, ok := got[name]; !ok {
 			return fmt.Errorf("%d files, want %d; %q is missing", len(got), len(s.hashes), name)
 		} else if sum != want {
-			return fmt.Errorf("%q has other bytes", name)
+			return fmt.Errorf("%q has different content", name)
 		}
 	}
 	if len(got) != len(s.hashes) {

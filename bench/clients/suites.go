@@ -122,14 +122,14 @@ func checkResults(results map[string]bool, known map[string]string) error {
 	var wrong []string
 	for name, passed := range results {
 		if _, listed := known[name]; passed && listed {
-			wrong = append(wrong, name+" passes, but known.txt has it")
+			wrong = append(wrong, name+" passes, but is listed in known.txt")
 		} else if !passed && !listed {
 			wrong = append(wrong, name+" fails")
 		}
 	}
 	for name := range known {
 		if _, ran := results[name]; !ran {
-			wrong = append(wrong, name+" did not run, but known.txt has it")
+			wrong = append(wrong, name+" did not run, but is listed in known.txt")
 		}
 	}
 	if len(wrong) == 0 {

@@ -87,7 +87,7 @@ func FreePorts(count int) (addrs []string, err error) {
 			l.Close()
 			addrs = append(addrs, addr)
 		} else if failed++; failed == portCount {
-			return nil, fmt.Errorf("no port is free: %w", err)
+			return nil, fmt.Errorf("no free port: %w", err)
 		}
 	}
 	return addrs, nil
@@ -132,7 +132,7 @@ func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 // startProcess starts the node with a command that serves in the foreground, such as init, join or server.
 func (n *Node) startProcess(args ...string) error {
 	if n.Up() {
-		return fmt.Errorf("node %s runs already", n.Name)
+		return fmt.Errorf("node %s is already running", n.Name)
 	}
 	var err error
 	n.proc, err = startLogged(n.newCommand(args...), n.Log)
@@ -195,7 +195,7 @@ func (n *Node) awaitCondition(ctx context.Context, what string, f func() error) 
 	defer cancel(nil)
 	err := Poll(ctx, pollInterval, func() error {
 		if !n.Up() {
-			cancel(errors.New("its process has ended"))
+			cancel(errors.New("process exited"))
 		}
 		return f()
 	})
@@ -288,7 +288,7 @@ func (n *Node) Kill(ctx context.Context) error { return n.signalAndWait(ctx, sys
 // Signal sends a signal to the process without waiting for it to exit.
 func (n *Node) Signal(s syscall.Signal) error {
 	if !n.Up() {
-		return fmt.Errorf("node %s does not run", n.Name)
+		return fmt.Errorf("node %s is not running", n.Name)
 	}
 	return n.proc.cmd.Process.Signal(s)
 }
@@ -313,7 +313,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		return err
 	}
 	if n.proc != nil && n.proc.err != nil {
-		return fmt.Errorf("node %s ended badly: %w\n%s", n.Name, n.proc.err, n.LogTail(10))
+		return fmt.Errorf("node %s did not exit cleanly: %w\n%s", n.Name, n.proc.err, n.LogTail(10))
 	}
 	return nil
 }
@@ -333,7 +333,7 @@ func (n *Node) signalAndWait(ctx context.Context, s syscall.Signal) error {
 // Usage returns the CPU time and memory used by the running process.
 func (n *Node) Usage() (Usage, error) {
 	if !n.Up() {
-		return Usage{}, fmt.Errorf("node %s does not run", n.Name)
+		return Usage{}, fmt.Errorf("node %s is not running", n.Name)
 	}
 	return usageOf(n.proc.cmd.Process.Pid)
 }

@@ -81,10 +81,10 @@ func (a readerAt) ReadAt(p []byte, off int64) (n int, err error) {
 }
 
 // ErrCorrupt means that the bytes read do not match any generated content.
-var ErrCorrupt = errors.New("wrong bytes")
+var ErrCorrupt = errors.New("corrupt content")
 
 // ErrTruncated means that a stream was interrupted. All bytes before the interruption were correct.
-var ErrTruncated = errors.New("cut off")
+var ErrTruncated = errors.New("stream truncated")
 
 // truncationReader wraps the io.ErrUnexpectedEOF of net/http in ErrTruncated, so that an interrupted stream
 // can be distinguished from one that ended normally.

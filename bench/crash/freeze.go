@@ -74,7 +74,8 @@ func FreezeNodes(ctx context.Context, o Options) error {
 		}
 		o.Note("%s is frozen for %v: before, %v; meanwhile, %v", n.Name, freezeDuration, before, meanwhile)
 		if meanwhile.Max > frozenLatencyMax {
-			return fmt.Errorf("an operation through another node took %v, at most %v", meanwhile.Max, frozenLatencyMax)
+			return fmt.Errorf("an operation through another node took %v, want at most %v", meanwhile.Max,
+				frozenLatencyMax)
 		}
 	}
 	stop()

@@ -36,7 +36,7 @@ const (
 func FullDisk(ctx context.Context, o Options) (err error) {
 	folder := filepath.Join(o.Folder, "full")
 	if os.Getuid() != 0 {
-		o.Note("the test of a full disk is skipped: it needs root to mount one")
+		o.Note("skipping the full-disk test: mounting a tmpfs requires root")
 		return nil
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {
@@ -86,7 +86,7 @@ func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder s
 		diskReserve, large, small)
 	status, err := c.Nodes[0].Run(ctx, "status")
 	if err == nil && !strings.Contains(status, "disk is full") {
-		err = fmt.Errorf("granary status does not say that the disk is full:\n%s", status)
+		err = fmt.Errorf("granary status does not report the full disk:\n%s", status)
 	}
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder s
 	for _, size := range []int64{fillSize, smallSize} {
 		what := content.Content{ID: fillMax + 1, Size: size}
 		if err := put(ctx, client, "with more room", what); err != nil {
-			return fmt.Errorf("with more room: %w", err)
+			return fmt.Errorf("after enlarging the disk: %w", err)
 		}
 	}
 	if err := runMount("-o", "remount,size="+diskSize, folder); err != nil {
@@ -137,7 +137,7 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 	for {
 		err := put(ctx, client, "room again", what)
 		if err == nil {
-			o.Note("%.0f s after granary reclaim --now writes work again", time.Since(began).Seconds())
+			o.Note("writes succeed again %.0f s after granary reclaim --now", time.Since(began).Seconds())
 			return nil
 		}
 		if !isFull(err) || time.Since(began) > reclaimTimeout {
@@ -174,7 +174,7 @@ func fillDisk(ctx context.Context, client *minio.Core, prefix string, size int64
 			return n, nil
 		}
 		if err != nil {
-			return n, fmt.Errorf("want a refusal because the disk is full: %w", err)
+			return n, fmt.Errorf("want a disk-full error: %w", err)
 		}
 	}
 	return n, fmt.Errorf("%d objects of %d bytes fit, which is more than the disk holds", n, size)

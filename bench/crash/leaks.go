@@ -35,7 +35,7 @@ func Leaks(ctx context.Context, o Options) error {
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
-	o.Note("%d kills; %v for the nodes to free what is left over", leakKills, leakWait)
+	o.Note("%d kills; waiting %v for the nodes to reclaim unreferenced data", leakKills, leakWait)
 	if err := sleep(ctx, leakWait); err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 		text += "\n" + v.String()
 	}
 	if key := all[0].Key; key != "" && lines != nil {
-		text += "\nall about " + key + ":\n" + strings.Join(lines(key), "\n")
+		text += "\nall operations on " + key + ":\n" + strings.Join(lines(key), "\n")
 	}
 	return fmt.Errorf("%s", text)
 }

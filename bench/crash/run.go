@@ -97,9 +97,9 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
-	o.Note("judged: %s", l.Summary())
+	o.Note("verified: %s", l.Summary())
 	if n, first := l.Failures(); n > 0 {
-		return fmt.Errorf("nothing is lost, but %d operations through live nodes failed, the first %w", n,
+		return fmt.Errorf("no data was lost, but %d operations through live nodes failed, the first %w", n,
 			first)
 	}
 	return c.Stop(ctx)

@@ -42,9 +42,9 @@ func devStory(ctx context.Context, s *scene) {
 		tool.runSteps(ctx, s, c)
 	}
 	checkBadInput(ctx, s, c)
-	s.step("200 stalled clients, more than there is memory for, do not stop others",
+	s.step("200 stalled clients that exceed the memory budget do not block other clients",
 		func() error { return checkStalledClients(ctx, c) })
-	s.step("SIGTERM ends it cleanly, and the next start has its objects and key",
+	s.step("SIGTERM stops it cleanly, and objects and key survive the restart",
 		func() error { return checkRestart(ctx, c) })
 	s.step("granary env fails with a reason when no server answers",
 		func() error { return checkEnvWithoutServer(ctx, c) })

@@ -25,7 +25,7 @@ const (
 // expiryStory checks that a retention period ends and that an object expires on time. The node is new and is
 // never restarted, like the node that receives a user's first locked backup.
 func expiryStory(ctx context.Context, s *scene) {
-	s.printHeading("Time passes: retention and lifecycle")
+	s.printHeading("Retention and lifecycle expiration")
 	var c *cluster.Cluster
 	var core *minio.Core
 	started := s.step("a --dev store starts with a short lifecycle day", func() (err error) {

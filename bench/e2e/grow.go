@@ -36,10 +36,10 @@ func growStory(ctx context.Context, s *scene) {
 			return errors.Join(c.AddNode(ctx, opts), c.WaitReady(ctx), awaitStatusText(ctx, first, "one more node"),
 				c.writeAndVerify(ctx))
 		}) &&
-		s.step("another joins, and the cluster survives the loss of any site", func() error {
-			return errors.Join(c.AddNode(ctx, opts), awaitStatusText(ctx, c.Nodes[1], "loss of: any site"))
+		s.step("another joins, and the cluster survives the loss of any zone", func() error {
+			return errors.Join(c.AddNode(ctx, opts), awaitStatusText(ctx, c.Nodes[1], "loss of: any zone"))
 		}) &&
-		s.step("the first node is killed, and all objects are there", func() error {
+		s.step("the first node is killed, and all objects remain readable", func() error {
 			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.writeAndVerify(ctx))
 		})
 }
@@ -56,7 +56,7 @@ func awaitOutput(ctx context.Context, n *cluster.Node, text string, args ...stri
 	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
 		out, err := n.Run(ctx, args...)
 		if err == nil && !strings.Contains(out, text) {
-			err = fmt.Errorf("%s does not say %q:\n%s", n.Name, text, out)
+			err = fmt.Errorf("output of %s does not contain %q:\n%s", n.Name, text, out)
 		}
 		return err
 	})

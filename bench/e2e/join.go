@@ -32,7 +32,7 @@ func joinStory(ctx context.Context, s *scene) {
 			}
 			return expectWaitingForNodes(ctx, c, "1 more node needed")
 		}) &&
-		s.step("another joins, and all three serve by themselves", func() error {
+		s.step("another joins, and all three become ready automatically", func() error {
 			if err := c.AddNode(ctx, opts); err != nil {
 				return err
 			}

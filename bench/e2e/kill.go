@@ -37,7 +37,7 @@ func killStory(ctx context.Context, s *scene) {
 	defer c.Close()
 	stop := l.Start(ctx)
 	defer stop()
-	s.step(fmt.Sprintf("%d kills under load: others serve, granary check finds nothing wrong", s.kills),
+	s.step(fmt.Sprintf("%d kills under load: the other nodes keep serving, and granary check finds no errors", s.kills),
 		func() error {
 			for i := range s.kills {
 				if err := killOne(ctx, s, l, i%len(c.Nodes)); err != nil {
@@ -46,7 +46,7 @@ func killStory(ctx context.Context, s *scene) {
 			}
 			return nil
 		})
-	s.step(fmt.Sprintf("a node is frozen for %v: the others go on", freezeDuration), func() error {
+	s.step(fmt.Sprintf("a node is frozen for %v: the others keep serving", freezeDuration), func() error {
 		return freezeOne(ctx, s, l)
 	})
 	stop()

@@ -64,15 +64,15 @@ func mailStory(ctx context.Context, s *scene) {
 	p := &mailCluster{folder: filepath.Join(s.folder, "mail")}
 	s.runClient("mbsync with swaks", func() {
 		_ = s.step("three nodes serve mail for a user", func() error { return p.start(ctx, s.binary) }) &&
-			s.step("each node takes a message by LMTP, and mbsync fetches all from the first", func() error {
+			s.step("each node accepts a message by LMTP, and mbsync fetches all from the first", func() error {
 				return errors.Join(p.deliverMessage(ctx, 0, "one"), p.deliverMessage(ctx, 1, "two"),
 					p.deliverMessage(ctx, 2, "three"), p.syncMaildir(ctx, 0, "laptop", "one:", "three:", "two:"))
 			}) &&
-			s.step("that node is killed: mbsync goes on at another, in both directions", func() error {
+			s.step("that node is killed: mbsync continues on another, in both directions", func() error {
 				return errors.Join(p.Nodes[0].Kill(ctx), p.deliverMessage(ctx, 1, "four"), p.editMaildir("laptop"),
 					p.syncMaildir(ctx, 2, "laptop", afterEdits...))
 			}) &&
-			s.step("the node comes back, and has all changes", func() error {
+			s.step("the node restarts and has all changes", func() error {
 				_, err := p.Nodes[0].Restart(ctx)
 				return errors.Join(err, p.syncMaildir(ctx, 0, "desktop", afterEdits...))
 			})

@@ -13,7 +13,7 @@ import (
 
 // upgradeStory performs a rolling upgrade from the previous commit's binary to the current one.
 func upgradeStory(ctx context.Context, s *scene) {
-	s.printHeading("An upgrade: the program of the last commit beside this one")
+	s.printHeading("Rolling upgrade from the previous commit")
 	var err error
 	if s.before == "" {
 		if s.before, err = previousCommit(ctx); err != nil {
@@ -37,7 +37,8 @@ func upgradeStory(ctx context.Context, s *scene) {
 	first := c.Nodes[0]
 	first.SetBinary(s.binary)
 	// granary check verifies the data format before it notices that the directory is in use.
-	if _, err := first.Run(ctx, "check"); err != nil && strings.Contains(err.Error(), "another format") {
+	if _, err := first.Run(ctx, "check"); err != nil && strings.Contains(err.Error(),
+		"unsupported data directory format") {
 		s.skip("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
 			s.before, err))
 		return
@@ -46,7 +47,7 @@ func upgradeStory(ctx context.Context, s *scene) {
 		name, binary string
 		node         int
 	}{
-		{"one node is upgraded", s.binary, 0}, {"it goes back", opts.Binary, 0},
+		{"one node is upgraded", s.binary, 0}, {"it is rolled back", opts.Binary, 0},
 		{"it is upgraded again", s.binary, 0}, {"the second follows", s.binary, 1},
 		{"the third follows", s.binary, 2},
 	} {

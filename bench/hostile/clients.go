@@ -42,7 +42,7 @@ func (b *bench) measureClients(ctx context.Context) error {
 	}
 	b.checkSlowdown("PUT", &quiet.puts, &hostile.puts)
 	b.checkSlowdown("GET", &quiet.gets, &hostile.gets)
-	b.checkBound(hostile.memory <= memoryMax, "the node took %d MB of memory, more than %d", hostile.memory/1e6,
+	b.checkBound(hostile.memory <= memoryMax, "the node used %d MB of memory, more than %d", hostile.memory/1e6,
 		memoryMax/1_000_000)
 	return nil
 }
@@ -164,7 +164,7 @@ func (b *bench) watchMemory(ctx context.Context, n *cluster.Node, done <-chan ti
 			return peak, fmt.Errorf("%w\n%s", err, n.LogTail(10))
 		}
 		if peak = u.Peak; u.RSS > 3*memoryMax {
-			return peak, fmt.Errorf("the node took %d MB of memory: ended", u.RSS/1e6)
+			return peak, fmt.Errorf("aborted: the node used %d MB of memory", u.RSS/1e6)
 		}
 		select {
 		case <-done:

@@ -126,13 +126,13 @@ func (m *importRun) killAt(ctx context.Context, objects int) error {
 	err := cluster.Poll(ctx, time.Duration(m.objects)*20*time.Microsecond, func() error {
 		out, err := m.to.Nodes[0].Run(ctx, "bucket", "info", bucket, "--json")
 		if err = errors.Join(err, json.Unmarshal([]byte(out), &info)); info.Usage.Objects < objects {
-			return errors.Join(err, errors.New("too few objects are here"))
+			return errors.Join(err, errors.New("too few objects have been imported"))
 		}
 		return nil
 	})
 	kill()
 	if how := <-ended; err != nil || how == nil || info.Usage.Objects == m.objects {
-		return errors.Join(errors.New("it ended before the kill"), how, err)
+		return errors.Join(errors.New("the import ended before it was killed"), how, err)
 	}
 	fmt.Println("killed at", info.Usage.Objects, "objects")
 	return nil

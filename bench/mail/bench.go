@@ -84,7 +84,7 @@ func timeCommand(c *client.IMAP, command, text string, n int) (time.Duration, er
 	answer, err := c.Do("%s", command)
 	took := time.Since(began)
 	if got := strings.Count(answer, text); err == nil && got != n {
-		err = fmt.Errorf("the answer to %s has %q %d times, not %d: %.300q", command, text, got, n, answer)
+		err = fmt.Errorf("the response to %s contains %q %d times, want %d: %.300q", command, text, got, n, answer)
 	}
 	return took, err
 }

@@ -64,7 +64,7 @@ func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (
 		}
 		g.Cluster = g.sites.Cluster
 	default:
-		return nil, errors.New("no such setup; there are dovecot, one, three and sites")
+		return nil, errors.New("unknown setup: want dovecot, one, three or sites")
 	}
 	if err := g.serveMail(ctx, p.users()); err != nil {
 		return nil, errors.Join(err, g.close())
@@ -163,7 +163,7 @@ func (g *granaryServer) memory(ctx context.Context) (used int64, err error) {
 	before, err := n.SumCounters(ctx, collections)
 	for now, asked := before, 0; err == nil && now < before+3; asked++ {
 		if asked == 1000 {
-			return 0, fmt.Errorf("%s collects no garbage", n.Name)
+			return 0, fmt.Errorf("%s does not run the garbage collector", n.Name)
 		}
 		now, err = n.SumCounters(ctx, collections)
 	}

@@ -40,7 +40,7 @@ func QuorumBound(t netsim.Topology, node string, need int) (time.Duration, error
 		return 0, err
 	}
 	if need < 1 || need > len(sites)+1 {
-		return 0, fmt.Errorf("answers of %d sites: there are %d", need, len(sites)+1)
+		return 0, fmt.Errorf("cannot wait for %d zones: the topology has %d", need, len(sites)+1)
 	}
 	if need == 1 {
 		return 0, nil

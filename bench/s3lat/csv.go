@@ -17,7 +17,7 @@ var columns = []string{"world", "system", "topology", "operation", "size_bytes",
 	"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound"}
 
 // ErrCSV is wrapped by every error caused by a malformed results file.
-var ErrCSV = errors.New("bad file of latencies")
+var ErrCSV = errors.New("malformed latency file")
 
 // WriteCSV writes rows with their header, in the order given.
 func WriteCSV(w io.Writer, rows []Row) error {

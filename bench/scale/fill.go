@@ -153,7 +153,7 @@ func (b *bench) startAll(ctx context.Context) error {
 		return cluster.Poll(ctx, time.Second, func() error {
 			if !n.Up() {
 				cancel()
-				return fmt.Errorf("%s has ended:\n%s", n.Name, n.LogTail(10))
+				return fmt.Errorf("%s has exited:\n%s", n.Name, n.LogTail(10))
 			}
 			return n.Ready(ctx)
 		})

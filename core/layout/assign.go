@@ -43,8 +43,8 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	}
 	best := c.optimalSize()
 	if best == 0 {
-		return nil, fmt.Errorf("layout: %d storing nodes cannot hold %d replicas of %d one-byte partitions"+
-			" in %d zones: %w; capacities are in bytes: check their units",
+		return nil, fmt.Errorf("layout: %d storage nodes cannot hold %d replicas of %d one-byte partitions in "+
+			"%d zones: %w; capacities are in bytes: check their units",
 			len(c.capacity), c.replicas, c.partitions, c.minZones, ErrCapacity)
 	}
 	v := &Version{Number: 1, Params: params, Roles: roles, Algorithm: Algorithm}

@@ -161,7 +161,7 @@ func (b *Bound) HasSurplus(l *LevelBound, node rt.NodeID) bool {
 func (b *Bound) nodeIndex(node rt.NodeID) int {
 	v, ok := slices.BinarySearchFunc(b.nodes, node, rt.NodeID.Compare)
 	if !ok {
-		rt.Break("layout: a bound of %d nodes is asked for node %s", len(b.nodes), node.Short())
+		rt.Break("layout: a bound over %d nodes does not include node %s", len(b.nodes), node.Short())
 	}
 	return v
 }

@@ -27,7 +27,7 @@ func (c *cluster) targetLoads(size uint64) []int {
 	heap.Init(&queue)
 	for left := c.replicas * c.partitions; left > 0; {
 		if len(queue.nodes) == 0 {
-			rt.Break("layout: size %d is feasible, yet %d replicas have no node", size, left)
+			rt.Break("layout: size %d is feasible, but %d replicas have no node", size, left)
 		}
 		v := queue.nodes[0]
 		full := loads[v] == c.maxPartitions(v, size)

@@ -164,7 +164,7 @@ func (g *hubGraph) ownersIn(p, z int) []int {
 // the targets, by pushing flow back from overflow along arcs of zero reduced cost.
 func (g *hubGraph) solve() {
 	if got, want := g.flowNetwork.solve(source, sink), g.replicas*g.partitions; got != want {
-		rt.Break("layout: the size is feasible, yet %d of %d replicas have a node", got, want)
+		rt.Break("layout: the size is feasible, but only %d of %d replicas have a node", got, want)
 	}
 	last := len(g.head) - 2 // the arc from overflow to sink
 	g.residual[last], g.residual[last+1] = 0, 0

@@ -145,7 +145,7 @@ func TestDoubling(t *testing.T) {
 	copy(broken.Table[:3], again.Table[len(again.Table)-3:])
 	copy(broken.Table[len(again.Table)-3:], again.Table[:3])
 	err := broken.Validate()
-	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "was one with") {
+	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "was split from the same partition as") {
 		t.Errorf("halves on different nodes: %v", err)
 	}
 }
@@ -206,7 +206,7 @@ func TestAssignErrors(t *testing.T) {
 		want   error
 		text   string
 	}{
-		{"no nodes", nil, DefaultParams(), ErrTooFewNodes, "0 storing nodes, 3 needed"},
+		{"no nodes", nil, DefaultParams(), ErrTooFewNodes, "0 storage nodes, 3 needed"},
 		{"gateways do not count", []Role{a, b, role(3, "c", 0)}, DefaultParams(), ErrTooFewNodes,
 			"2 storing"},
 		{"zones", []Role{a, role(2, "a", 1)}, params(2, 2, 1), ErrTooFewZones, `nodes ["a"], 2 needed`},

@@ -43,8 +43,8 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 	if prev.Split > 0 { // apply the moves that the partition split deferred
 		rows = c.reassignRows(previous, c.optimalSize())
 		if left -= countMoves(rows, previous); left < 0 {
-			return nil, fmt.Errorf("layout: rebalance with a budget of %d moves: %d are needed to make use"+
-				" of the partitions that were doubled: %w", budget, budget-left, ErrParams)
+			return nil, fmt.Errorf("layout: rebalance with a budget of %d moves: %d are needed to make use of "+
+				"the doubled partitions: %w", budget, budget-left, ErrParams)
 		}
 	}
 	d := newDispersion(c, rows, previous)

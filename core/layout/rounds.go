@@ -30,7 +30,7 @@ func TransferRounds(prev, next *Version, perNode int, down []rt.NodeID) [][]Move
 	for s.remaining > 0 {
 		round := s.nextRound()
 		if len(round) == 0 {
-			rt.Break("layout: %d moves are left, and none can be made", s.remaining)
+			rt.Break("layout: %d moves remain, but none can be scheduled", s.remaining)
 		}
 		rounds = append(rounds, round)
 	}

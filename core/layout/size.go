@@ -60,29 +60,30 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 		c.index = append(c.index, uint16(i))
 	}
 	if have := len(c.capacity); have < c.replicas {
-		return nil, fmt.Errorf("layout: %d storing nodes, %d needed for %d replicas: %w;"+
-			" add nodes with capacity, or lower the replicas", have, c.replicas, c.replicas, ErrTooFewNodes)
+		return nil, fmt.Errorf("layout: %d storage nodes, %d needed for %d replicas: %w; add nodes with "+
+			"capacity, or lower the number of replicas", have, c.replicas, c.replicas, ErrTooFewNodes)
 	}
 	if c.minZones == 0 {
 		c.minZones = min(c.replicas, len(names))
 	}
 	c.minZones = max(c.minZones, c.minRegions)
 	if len(regions) < c.minRegions {
-		return nil, fmt.Errorf("layout: %d regions with storing nodes %.200q, %d needed: %w; add a node in"+
-			" another region (the text before the slash of its zone), or lower the regions", len(regions),
+		return nil, fmt.Errorf("layout: %d regions with storage nodes %.200q, %d needed: %w; add a node in "+
+			"another region (the part of the zone name before the slash), or lower the minimum number of "+
+			"regions", len(regions),
 			regions, c.minRegions, ErrTooFewZones)
 	}
 	if pairs := c.partitions * len(names); pairs > PairsMax {
-		return nil, fmt.Errorf("layout: %d partitions in %d zones: want at most %d, one times the other: %w;"+
-			" use fewer partitions, or larger zones", c.partitions, len(names), PairsMax, ErrParams)
+		return nil, fmt.Errorf("layout: %d partitions in %d zones: their product must be at most %d: %w; use "+
+			"fewer partitions, or larger zones", c.partitions, len(names), PairsMax, ErrParams)
 	}
 	c.levels = []failureLevel{{c.minZones, len(c.zones), c.zone}}
 	if c.minRegions > 1 {
 		c.levels = append(c.levels, failureLevel{c.minRegions, len(c.regions), c.region})
 	}
 	if len(names) < c.minZones {
-		return nil, fmt.Errorf("layout: %d zones with storing nodes %.200q, %d needed: %w;"+
-			" add a node in another zone, or lower the zones", len(names), names, c.minZones, ErrTooFewZones)
+		return nil, fmt.Errorf("layout: %d zones with storage nodes %.200q, %d needed: %w; add a node in "+
+			"another zone, or lower the minimum number of zones", len(names), names, c.minZones, ErrTooFewZones)
 	}
 	return c, nil
 }

@@ -35,7 +35,7 @@ func (w StagedRole) Validate(node rt.NodeID) error {
 	case !w.Remove:
 		return Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags}.Validate()
 	case w.Zone != "" || w.Capacity > 0 || len(w.Tags) > 0:
-		return fmt.Errorf("node %s is to be removed, and has a role: %w", node.Short(), ErrParams)
+		return fmt.Errorf("node %s is staged for removal but also has a role: %w", node.Short(), ErrParams)
 	}
 	return nil
 }

@@ -134,9 +134,9 @@ func (p Params) Validate() error {
 		}
 	}
 	check(p.Replicas >= 1 && p.Replicas <= ReplicasMax, "replicas %d: want 1 to %d", p.Replicas, ReplicasMax)
-	check(p.MinZones >= 0 && p.MinZones <= p.Replicas, "zones %d: want 0 to %d, the replicas",
+	check(p.MinZones >= 0 && p.MinZones <= p.Replicas, "zones %d: want 0 to %d, the number of replicas",
 		p.MinZones, p.Replicas)
-	check(p.MinRegions >= 0 && p.MinRegions <= p.Replicas, "regions %d: want 0 to %d, the replicas",
+	check(p.MinRegions >= 0 && p.MinRegions <= p.Replicas, "regions %d: want 0 to %d, the number of replicas",
 		p.MinRegions, p.Replicas)
 	power := p.Partitions >= 1 && p.Partitions <= PartitionsMax && p.Partitions&(p.Partitions-1) == 0
 	check(power, "partitions %d: want a power of two up to %d", p.Partitions, PartitionsMax)

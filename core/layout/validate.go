@@ -16,7 +16,8 @@ import (
 func (v *Version) Validate() error {
 	faults := &violationList{number: v.Number}
 	if v.Number == 0 || (v.Number == 1) != (v.Parent == Hash{}) {
-		faults.add("number %d with parent %v: the first, and only it, has none", v.Number, v.Parent)
+		faults.add("number %d with parent %v: every version except the first must have a parent, and the first "+
+			"must not", v.Number, v.Parent)
 	}
 	if v.Algorithm == 0 {
 		faults.add("no algorithm number")
@@ -31,7 +32,7 @@ func (v *Version) Validate() error {
 	}
 	for i, index := range v.Table {
 		if int(index) >= len(v.Roles) || !v.Roles[index].Stores() {
-			faults.add("table entry %d is role %d: want one of %d that stores", i, index, len(v.Roles))
+			faults.add("table entry %d is role %d: want a storage node among the %d roles", i, index, len(v.Roles))
 		}
 	}
 	if faults.nonEmpty() {
@@ -56,7 +57,7 @@ func (v *Version) validateRoles(faults *violationList) {
 			faults.add("%v", err)
 		}
 		if i > 0 && v.Roles[i-1].Node.Compare(r.Node) >= 0 {
-			faults.add("role %d, node %s: not above the role before it", i, r.Node.Short())
+			faults.add("role %d, node %s: not above the previous role in node order", i, r.Node.Short())
 		}
 	}
 }
@@ -107,7 +108,8 @@ func (v *Version) validateSize(c *cluster, faults *violationList) {
 func (v *Version) validateSplit(faults *violationList) {
 	for p := range Partition(v.Params.Partitions) {
 		if first := p >> v.Split << v.Split; !slices.Equal(v.Row(p), v.Row(first)) {
-			faults.add("partition %d is on %v, and was one with %d on %v", p, v.Row(p), first, v.Row(first))
+			faults.add("partition %d is on %v, but was split from the same partition as %d on %v", p, v.Row(p),
+				first, v.Row(first))
 		}
 	}
 }

@@ -197,7 +197,7 @@ func (v *Version) Verify(prev *Version) error {
 	case err != nil:
 		return fmt.Errorf("layout: version %d: %w: %w", v.Number, ErrInvalid, err)
 	case recomputed.Hash() != v.Hash():
-		return fmt.Errorf("layout: version %d is %v, and algorithm %d makes %v of its roles: %w", v.Number,
+		return fmt.Errorf("layout: version %d has hash %v, but algorithm %d computes %v from its roles: %w", v.Number,
 			v.Hash(), Algorithm, recomputed.Hash(), ErrInvalid)
 	}
 	return nil

@@ -68,7 +68,7 @@ func (a *Account) OwnsAddress(ctx context.Context, address string) (bool, error)
 }
 
 // errStaleMailboxID means that the cached mailbox tree mapped a name to the wrong mailbox.
-var errStaleMailboxID = errors.New("the name belongs to another mailbox")
+var errStaleMailboxID = errors.New("the name now refers to a different mailbox")
 
 // withMailbox resolves a mailbox name and calls use with the mailbox's ID. To save a round trip, it first
 // takes the ID from the cached tree. use must therefore call confirm before it modifies anything, and return
@@ -225,7 +225,7 @@ func (a *Account) checkMailboxLimit(ctx context.Context, id MailboxID, n int) er
 	}
 	v, err := a.mailboxByID(id).Sync(ctx)
 	if err == nil && v.Messages.Len()+n > a.config.MailboxMax {
-		err = fmt.Errorf("%w: a mailbox has at most %d messages", ErrLimit, a.config.MailboxMax)
+		err = fmt.Errorf("%w: a mailbox can hold at most %d messages", ErrLimit, a.config.MailboxMax)
 	}
 	return err
 }
@@ -296,7 +296,7 @@ func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
 		}
 	}
 	if n > limit {
-		return fmt.Errorf("%w: a user may copy up to %d messages in all, expunged ones included", ErrLimit,
+		return fmt.Errorf("%w: copying is limited to %d messages per account, including expunged messages", ErrLimit,
 			limit)
 	}
 	a.lock.Lock()

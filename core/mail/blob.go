@@ -186,7 +186,7 @@ func (a *Account) Read(ctx context.Context, s *Summary, offset, n int64, w io.Wr
 				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {
-				err = fmt.Errorf("%s is %w: chunk %d is short", name, ErrDamaged, i)
+				err = fmt.Errorf("%s is %w: chunk %d is truncated", name, ErrDamaged, i)
 			}
 			if err == nil {
 				_, err = w.Write(chunk[from:to])

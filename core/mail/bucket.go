@@ -53,7 +53,7 @@ func (b *bucket) readBatch(ctx context.Context, searches ...client.Search) ([][]
 	defer cancel()
 	found, err := b.k2v.ReadBatch(request, searches)
 	if err == nil && len(found) != len(searches) {
-		err = fmt.Errorf("%d answers to %d searches", len(found), len(searches))
+		err = fmt.Errorf("K2V returned %d results for %d searches", len(found), len(searches))
 	}
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (b *bucket) insertItem(ctx context.Context, pk, sk string, token client.Tok
 }
 
 // errConflict means that a concurrent write from another server won, and this write had no effect.
-var errConflict = errors.New("another server was faster")
+var errConflict = errors.New("write conflict with another server")
 
 // compareAndSwap writes a K2V value only if the item is unchanged since token was read. An empty token
 // requires that the item have no value.

@@ -63,7 +63,7 @@ func (u *user) appendMessages(ctx context.Context, id MailboxID, list []NewMessa
 	entries, size := make([]messageEntry, len(list)), int64(0)
 	for i, m := range list {
 		if int64(len(m.Bytes)) > u.config.MessageMax {
-			return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooBig, len(m.Bytes), u.config.MessageMax)
+			return nil, fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooBig, len(m.Bytes), u.config.MessageMax)
 		} else if m.Date.IsZero() {
 			m.Date = u.env.Wall()
 		}
@@ -248,7 +248,7 @@ func (a *appender) claimUIDs(ctx context.Context, n int) (r *logRow, prev uint64
 }
 
 // errStaleHighestUID means that a claim overlapped earlier claims because the cached highest UID was stale.
-var errStaleHighestUID = fmt.Errorf("%w a while ago", errConflict)
+var errStaleHighestUID = fmt.Errorf("%w: the cached highest UID was stale", errConflict)
 
 // tryClaim makes one attempt to claim n UIDs. It writes its claim and then reads the competing claims, so of
 // two conflicting servers at least one sees the other and abandons its claim. If the cached highest UID has
@@ -261,7 +261,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
 	a.lock.Unlock()
 	if first+uint64(n) > math.MaxUint32 {
-		return nil, 0, fmt.Errorf("%w: the mailbox has used all UIDs; move its messages to a new one",
+		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox",
 			ErrLimit)
 	}
 	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}

@@ -51,7 +51,7 @@ func canonicalAddress(text string) (string, error) {
 	if name == "" || domain == "" || strings.Contains(domain, "@") || len(text) > 254 ||
 		!utf8.ValidString(text) || strings.ContainsAny(text, `<>",;`) ||
 		strings.ContainsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }) {
-		return "", fmt.Errorf("%w address %.100q: want name@domain", ErrInvalid, text)
+		return "", fmt.Errorf("%w address %.100q: expected name@domain", ErrInvalid, text)
 	}
 	return strings.ToLower(text), nil
 }

@@ -19,7 +19,7 @@ var (
 	ErrInvalid = errors.New("invalid")
 	// ErrLimit means that a limit on the number of mailboxes, messages, keywords, passwords or UIDs would be
 	// exceeded.
-	ErrLimit = errors.New("over a limit")
+	ErrLimit = errors.New("limit exceeded")
 	// ErrTooBig means that a message is larger than Config.MessageMax.
 	ErrTooBig = errors.New("the message is too big")
 	// ErrQuota means that storing a message would exceed the user's quota.

@@ -67,7 +67,7 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	// Timeouts do not advance while the machine is suspended, so also check the wall clock. Unix times carry
 	// no monotonic reading.
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
-		return fmt.Errorf("the clock has moved by %v during the sweep", elapsed)
+		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
 	}
 	return a.eachObject(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)

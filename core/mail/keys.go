@@ -87,7 +87,7 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 		_, err = u.insertItem(ctx, keysPartition, k.id.String(), "", wrapped)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("store a content key: %w", err)
+		return nil, fmt.Errorf("store content key: %w", err)
 	}
 	u.lock.Lock()
 	if u.ownKey = k; u.account != nil {
@@ -262,7 +262,7 @@ func (s *server) compress(plain []byte) []byte {
 
 func (s *server) decompress(packed []byte) ([]byte, error) {
 	if len(packed) == 0 || packed[0] > compressed {
-		return nil, errors.New("unknown compression")
+		return nil, errors.New("unknown compression format")
 	} else if packed[0] == uncompressed {
 		return packed[1:], nil
 	}

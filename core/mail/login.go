@@ -49,7 +49,7 @@ func (u *user) generateRootKey(ctx context.Context, p *profile, password string,
 // addPassword stores the root keys in the profile, encrypted with a key derived from password.
 func (u *user) addPassword(ctx context.Context, p *profile, name, password string, roots []byte) error {
 	if password == "" || name == "" || len(name) > 64 || !utf8.ValidString(name) {
-		return fmt.Errorf("%w: a password must not be empty, and its name has 1 to 64 bytes", ErrInvalid)
+		return fmt.Errorf("%w: a password must not be empty, and its name must be 1 to 64 bytes long", ErrInvalid)
 	}
 	key, err := u.config.Vault.DeriveKey(ctx, password, p.Salt)
 	if err != nil {
@@ -58,7 +58,7 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 	nonce := u.env.Secret(nonceSize)
 	p.Passwords[name] = u.config.Vault.Cipher(key).Seal(slices.Clone(nonce), nonce, roots, []byte(u.name))
 	if len(p.Passwords) > passwordsMax {
-		return fmt.Errorf("%w: %d passwords; remove one first", ErrLimit, passwordsMax)
+		return fmt.Errorf("%w: a user can have at most %d passwords; remove one first", ErrLimit, passwordsMax)
 	}
 	return nil
 }
@@ -148,7 +148,8 @@ func (u *user) startSession(ctx context.Context, p *profile, password string) (*
 	if public, err := u.config.Vault.PublicKey(roots[:keySize]); err != nil {
 		return nil, err
 	} else if !bytes.Equal(public, p.Public) {
-		return nil, fmt.Errorf("the public key of %s is %w: somebody has replaced it", p.Address, ErrDamaged)
+		return nil, fmt.Errorf("the public key of %s is %w: it does not match the root key and may have been "+
+			"replaced", p.Address, ErrDamaged)
 	}
 	u.lock.Lock()
 	defer u.lock.Unlock()
@@ -214,7 +215,7 @@ func (a *Account) updateSecrets(ctx context.Context, change func(p *profile, roo
 	}
 	return a.updateProfile(ctx, func(p *profile) error {
 		if !bytes.Equal(p.Public, public) {
-			return fmt.Errorf("%w: the user has a new root; log in again", ErrPassword)
+			return fmt.Errorf("%w: the user's root key has been rotated; log in again", ErrPassword)
 		}
 		return change(p, roots)
 	})
@@ -230,9 +231,10 @@ func (a *Account) SetPassword(ctx context.Context, name, password string) error 
 		case password != "":
 			return a.addPassword(ctx, p, name, password, roots)
 		case p.Passwords[name] == nil:
-			return fmt.Errorf("%w: no password has the name %q", ErrInvalid, name)
+			return fmt.Errorf("%w: there is no password named %q", ErrInvalid, name)
 		case len(p.Passwords) == 1:
-			return fmt.Errorf("%w: without the last password nobody could read the mail", ErrInvalid)
+			return fmt.Errorf("%w: the last password cannot be removed, because the mail would become unreadable",
+				ErrInvalid)
 		}
 		delete(p.Passwords, name)
 		return nil

@@ -281,7 +281,7 @@ func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
 func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
 	names := flags.keywordNames()
 	if slices.ContainsFunc(names, func(name string) bool { return len(name) > keywordLenMax }) {
-		return fmt.Errorf("%w: a keyword has at most %d bytes", ErrLimit, keywordLenMax)
+		return fmt.Errorf("%w: a keyword can be at most %d bytes long", ErrLimit, keywordLenMax)
 	} else if len(names) == 0 {
 		return nil
 	}
@@ -290,7 +290,7 @@ func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
 		have = v.Keywords
 	}
 	if n := len(FlagsOf(slices.Concat(have, names)...).List()); n > max(keywordsMax, len(have)) {
-		return fmt.Errorf("%w: a mailbox has at most %d keywords", ErrLimit, keywordsMax)
+		return fmt.Errorf("%w: a mailbox can have at most %d keywords", ErrLimit, keywordsMax)
 	}
 	return nil
 }
@@ -363,7 +363,7 @@ func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op FlagOp, flags Fla
 		var changed UIDSet
 		var err error
 		if changed, modified = m.View().affectedUIDs(uids, op, flags, unchangedSince); len(changed) > rangesMax {
-			return fmt.Errorf("%w: a conditional change has at most %d ranges of UIDs", ErrLimit, rangesMax)
+			return fmt.Errorf("%w: a conditional STORE can affect at most %d UID ranges", ErrLimit, rangesMax)
 		} else if len(changed) > 0 {
 			key := fmt.Sprintf("%s%014x", conditionalPrefix, m.View().lastConditional)
 			err = m.logChangeAt(ctx, key, logRecord{Changed: changed, Op: op, Flags: flags})

@@ -138,7 +138,7 @@ func noop(context.Context) error { return nil }
 // conflicting servers do not conflict again. It returns an error once the attempts are exhausted.
 func (s *server) backOff(ctx context.Context, attempt int, elapsed time.Duration) error {
 	if attempt >= 12 {
-		return fmt.Errorf("other servers were faster %d times; try again later", attempt)
+		return fmt.Errorf("write conflicted with other servers %d times; try again later", attempt)
 	}
 	mean := min(max(elapsed, time.Millisecond)*time.Duration(attempt+1)/2, time.Second)
 	return s.env.Sleep(ctx, rt.Jitter(s.env.Rand("mail"), mean))

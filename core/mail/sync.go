@@ -147,7 +147,7 @@ func (m *Mailbox) readLog(ctx context.Context, wait time.Duration) error {
 		m.env.Sometimes("mail checkpoint replaced while it was read", true)
 		loadErr = nil
 	} else if s3client.IsNotFound(loadErr) {
-		loadErr = fmt.Errorf("read the checkpoint: %w", loadErr)
+		loadErr = fmt.Errorf("read checkpoint: %w", loadErr)
 	}
 	m.consistent = m.consistent && loadErr == nil
 	return errors.Join(err, loadErr)
@@ -174,7 +174,7 @@ func (m *Mailbox) updateView(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New("the mailbox changes too fast at several servers; try again later")
+	return errors.New("too many concurrent changes to the mailbox on other servers; try again later")
 }
 
 // repairOrPublish performs the next repair that the log tail requires, or publishes its view if no repair is

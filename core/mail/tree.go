@@ -78,7 +78,8 @@ func normalizeName(name string) string {
 func checkName(name string) error {
 	if len(name) > nameLenMax || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) ||
 		slices.Contains(strings.Split(name, Separator), "") {
-		return fmt.Errorf("%w name: want up to %d bytes of text, and no empty level", ErrInvalid, nameLenMax)
+		return fmt.Errorf("%w mailbox name: expected at most %d bytes of printable text with no empty hierarchy "+
+			"level", ErrInvalid, nameLenMax)
 	}
 	return nil
 }

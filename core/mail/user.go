@@ -62,7 +62,7 @@ func (s *server) userByBucket(name string) *user {
 
 // errUserRemoved means that the user's bucket has no profile. The address may since have been assigned to a
 // new user.
-var errUserRemoved = errors.New("the user was removed a moment ago; try again in a minute")
+var errUserRemoved = errors.New("the user was recently removed; try again in a minute")
 
 // readProfile reads the user's profile from the store and caches it. Errors: errUserRemoved.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
@@ -194,7 +194,7 @@ func (s *server) findSubaddress(ctx context.Context, address string) (*user, err
 	p, err := u.recentProfile(ctx)
 	if err == nil && !strings.EqualFold(p.Address, address) &&
 		!strings.EqualFold(p.Address, name+"@"+domain) {
-		err = fmt.Errorf("%w: %.100q; this server has only %s", ErrNoUser, address, p.Address)
+		err = fmt.Errorf("%w: %.100q; this server serves only %s", ErrNoUser, address, p.Address)
 	}
 	return u, err
 }

@@ -120,7 +120,7 @@ func (s OfflineChecker) checkRecords(report *Report) {
 				return true
 			}
 		}
-		report.AddFault("record %.160q: no part of this program knows it", key)
+		report.AddFault("record %.160q: not recognized by this version of granary", key)
 		return true
 	})
 	if s.KV.Get(keyStore) == nil && report.Records > 0 {
@@ -139,7 +139,7 @@ func checkRecord(key, value []byte) (known bool, err error) {
 	case bytes.Equal(key, keyStore):
 		id, err := codec.Load[storeIdentity](value, kindStore)
 		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.NeedsBlockCheck) {
-			err = errors.New("without a store id, or of a store that was never started")
+			err = errors.New("the store ID is missing, or the store was never started")
 		}
 		return true, err
 	case bytes.Equal(key, keyCommits):

@@ -344,7 +344,7 @@ func (n *Node) saveStoreIdentity(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("count the start in the store: %w", err)
+		return fmt.Errorf("save the store identity: %w", err)
 	}
 	return nil
 }
@@ -372,7 +372,7 @@ func (n *Node) Start() {
 	n.group.Keep("renew clock", n.renewClock)
 	n.group.Go("announce", func(ctx context.Context) error {
 		if err := n.cluster.AnnounceSelf(ctx); err != nil && !errors.Is(err, context.Canceled) {
-			n.env.Warn("the node's address could not be announced", "err", err)
+			n.env.Warn("failed to announce the node's address", "err", err)
 		}
 		return nil
 	})
@@ -381,7 +381,7 @@ func (n *Node) Start() {
 func (n *Node) renewClock(ctx context.Context) error {
 	for n.env.Sleep(ctx, hlc.RenewInterval) == nil {
 		if err := n.clock.Renew(ctx); err != nil && ctx.Err() == nil {
-			n.env.Error("the clock's ceiling could not be stored", "err", err)
+			n.env.Error("failed to persist the clock ceiling", "err", err)
 		}
 	}
 	return nil
@@ -393,7 +393,7 @@ func (n *Node) Stop(ctx context.Context) {
 	}
 	n.group.Cancel()
 	if err := n.endpoint.Close(); err != nil {
-		n.env.Warn("closing the endpoint", "err", err)
+		n.env.Warn("failed to close the RPC endpoint", "err", err)
 	}
 	n.group.Wait()
 }

@@ -24,7 +24,7 @@ func RenewIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.D
 		err = store.Update(ctx, func(w kv.Writer) error { w.Put(keyStore, sealed); return nil })
 	}
 	if err != nil {
-		return dropped, fmt.Errorf("give the store an identity: %w", err)
+		return dropped, fmt.Errorf("assign a new store identity: %w", err)
 	}
 	return dropped, nil
 }

@@ -25,7 +25,7 @@ type Queue[T any] struct {
 // NewQueue returns a queue that holds at most capacity items.
 func NewQueue[T any](env Env, capacity int) *Queue[T] {
 	if capacity <= 0 {
-		Break("queue bound %d", capacity)
+		Break("queue capacity %d is not positive", capacity)
 	}
 	return &Queue[T]{env: env, lock: env.NewLock(), capacity: capacity}
 }

@@ -27,10 +27,10 @@ func defaultParams() params {
 }
 
 func main() {
-	out := flag.String("out", "experiments/availability", "the `folder` to write to")
+	out := flag.String("out", "experiments/availability", "output `directory`")
 	p := defaultParams()
 	flag.Uint64Var(&p.seed, "seed", p.seed, "first `seed` of the simulator")
-	flag.IntVar(&p.seeds, "seeds", p.seeds, "runs for outages.csv")
+	flag.IntVar(&p.seeds, "seeds", p.seeds, "number of runs summarized in outages.csv")
 	flag.Parse()
 	if err := writeResults(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "availability:", err)

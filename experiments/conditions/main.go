@@ -28,10 +28,10 @@ func defaultParams() params {
 }
 
 func main() {
-	out := flag.String("out", "experiments/conditions", "the `folder` to write to")
+	out := flag.String("out", "experiments/conditions", "output `directory`")
 	p := defaultParams()
 	flag.Uint64Var(&p.seed, "seed", p.seed, "first `seed` of the simulator")
-	flag.IntVar(&p.seeds, "seeds", p.seeds, "runs of each failure")
+	flag.IntVar(&p.seeds, "seeds", p.seeds, "number of runs per failure scenario")
 	flag.Parse()
 	if err := writeResults(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "conditions:", err)
@@ -51,7 +51,7 @@ func writeResults(dir string, p params) error {
 			return err
 		}
 	}
-	fmt.Printf("%s: in %.1f s\n", dir, time.Since(start).Seconds())
+	fmt.Printf("%s: finished in %.1f s\n", dir, time.Since(start).Seconds())
 	return nil
 }
 

@@ -29,7 +29,7 @@ func defaultParams() params {
 }
 
 func main() {
-	out := flag.String("out", "experiments/consistency/data.csv", "the `file` to write")
+	out := flag.String("out", "experiments/consistency/data.csv", "output `file`")
 	p := defaultParams()
 	flag.Uint64Var(&p.seed, "seed", p.seed, "`seed` of the simulator")
 	flag.Parse()

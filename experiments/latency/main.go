@@ -65,7 +65,7 @@ type run struct {
 
 func main() {
 	r := &run{slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
-	flag.StringVar(&r.folder, "out", folder, "the `folder` to write to")
+	flag.StringVar(&r.folder, "out", folder, "output `directory`")
 	flag.Uint64Var(&r.seed, "seed", 1, "`seed` of the simulator")
 	flag.Parse()
 	if err := r.runJobs(); err != nil {
@@ -81,7 +81,7 @@ func (r *run) runJobs() error {
 		{"jitter.csv", (*run).measureJitter},
 		{"large.csv", (*run).measureThroughput}}
 	err := r.runConcurrently(len(jobs), func(i int) error { return jobs[i].make(r) })
-	fmt.Printf("in %.1f s\n", time.Since(start).Seconds())
+	fmt.Printf("finished in %.1f s\n", time.Since(start).Seconds())
 	return err
 }
 

@@ -35,7 +35,7 @@ func allStudies() []study {
 const defaultSeeds = 20
 
 func main() {
-	out := flag.String("out", "experiments/placement", "the `folder` to write to")
+	out := flag.String("out", "experiments/placement", "output `directory`")
 	seeds := flag.Int("seeds", defaultSeeds, "random clusters of each kind, at least 1")
 	flag.Parse()
 	if err := writeResults(*out, *seeds); err != nil {

@@ -39,7 +39,7 @@ func defaultParams() params {
 }
 
 func main() {
-	out := flag.String("out", "experiments/quorum/data.csv", "the `file` to write")
+	out := flag.String("out", "experiments/quorum/data.csv", "output `file`")
 	p := defaultParams()
 	flag.IntVar(&p.reads, "reads", p.reads, "reads for each pair of quorum sizes and jitter")
 	flag.Uint64Var(&p.seed, "seed", p.seed, "`seed` of the simulator")

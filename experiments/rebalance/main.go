@@ -9,9 +9,9 @@ import (
 )
 
 func main() {
-	out := flag.String("out", "experiments/rebalance", "the `folder` to write to")
-	clients := flag.Int("clients", 12, "clients of each gateway")
-	seeds := flag.Uint64("seeds", 3, "changes of each variant")
+	out := flag.String("out", "experiments/rebalance", "output `directory`")
+	clients := flag.Int("clients", 12, "number of clients per gateway")
+	seeds := flag.Uint64("seeds", 3, "number of migrations per variant")
 	flag.Parse()
 	data, totals, err := measureAll(*clients, *seeds)
 	for file, table := range map[string]string{"data.csv": data, "totals.csv": totals} {

@@ -70,11 +70,11 @@ func (c *Client) sendRequest(q request) (a response, ns *os.File, err error) {
 func receivedFile(rights []byte) (*os.File, error) {
 	messages, err := unix.ParseSocketControlMessage(rights)
 	if err != nil || len(messages) == 0 {
-		return nil, errors.Join(errors.New("no file came with the answer"), err)
+		return nil, errors.Join(errors.New("the response carries no file descriptor"), err)
 	}
 	fds, err := unix.ParseUnixRights(&messages[0])
 	if err != nil || len(fds) == 0 {
-		return nil, errors.Join(errors.New("no file came with the answer"), err)
+		return nil, errors.Join(errors.New("the response carries no file descriptor"), err)
 	}
 	unix.CloseOnExec(fds[0])
 	return os.NewFile(uintptr(fds[0]), "namespace"), nil
@@ -191,5 +191,5 @@ func DefaultName() (string, error) {
 	case 1:
 		return names[0], nil
 	}
-	return "", fmt.Errorf("several networks are up: say -name, one of %s", strings.Join(names, " "))
+	return "", fmt.Errorf("several networks are up: use -name to choose one of %s", strings.Join(names, " "))
 }

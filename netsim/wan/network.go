@@ -177,7 +177,7 @@ func (n *Network) findNode(name string) (*node, error) {
 			return &n.nodes[i], nil
 		}
 	}
-	return nil, fmt.Errorf("node %q: %w: there are %s", name, netsim.ErrUnknownName, n.nodeNames())
+	return nil, fmt.Errorf("node %q: %w: the nodes are %s", name, netsim.ErrUnknownName, n.nodeNames())
 }
 
 func (n *Network) nodeNames() string {

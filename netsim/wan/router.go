@@ -177,7 +177,7 @@ func (r *router) schedulePacket(from int, data []byte) {
 	a, b := r.nodes[from].Name, r.nodes[to].Name
 	wait, err := r.model.QueueDelay(now, a, b, size)
 	if err != nil {
-		panic(fmt.Sprintf("wan: nodes of the topology itself: %v", err))
+		panic(fmt.Sprintf("wan: the model rejected nodes of its own topology: %v", err))
 	}
 	if wait > r.queueDelayMax {
 		r.stats.Dropped++
@@ -186,7 +186,7 @@ func (r *router) schedulePacket(from int, data []byte) {
 	due, ok, err := r.model.Send(now, a, b, size, r.draw)
 	switch {
 	case err != nil:
-		panic(fmt.Sprintf("wan: nodes of the topology itself: %v", err))
+		panic(fmt.Sprintf("wan: the model rejected nodes of its own topology: %v", err))
 	case !ok:
 		r.stats.Lost++
 	case r.bufferedBytes+largeBytes > BufferMax:

@@ -44,7 +44,7 @@ type (
 )
 
 // ErrUp means that a network with the same name is already running.
-var ErrUp = errors.New("a network of that name is up already")
+var ErrUp = errors.New("a network with that name is already up")
 
 // Serve lets other processes control the network under the given name. It returns when ctx is done, a client
 // shuts the network down, or the router stops; the caller must then close the network. Only root and this
@@ -52,7 +52,7 @@ var ErrUp = errors.New("a network of that name is up already")
 func Serve(ctx context.Context, name string, n *Network) error {
 	l, err := net.ListenUnix("unix", socketAddr(name))
 	if errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("%s: %w: end it with wan down", name, ErrUp)
+		return fmt.Errorf("%s: %w: stop it with wan down", name, ErrUp)
 	}
 	if err != nil {
 		return err

@@ -204,7 +204,7 @@ func setMaxSegments(index uint32) error {
 		return fmt.Errorf("netlink answered %d bytes of type %d", n, le.Uint16(reply[4:]))
 	}
 	if code := int32(le.Uint32(reply[head:])); code != 0 {
-		return fmt.Errorf("set the greatest train of %s: %w", deviceName, syscall.Errno(-code))
+		return fmt.Errorf("set the segment offload limit of %s: %w", deviceName, syscall.Errno(-code))
 	}
 	return nil
 }

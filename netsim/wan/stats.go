@@ -51,15 +51,15 @@ func (e *DelayHistogram) Quantile(perMille int64) time.Duration {
 // String returns the counters as readable text, over several lines.
 func (s Stats) String() string {
 	text := fmt.Sprintf("delivered   %d packets or trains, %d bytes\n", s.Packets, s.Bytes)
-	text += fmt.Sprintf("lost        %d by chance or by a cut\n", s.Lost)
-	text += fmt.Sprintf("dropped     %d from full queues of links, %d for the router's memory, ", s.Dropped,
+	text += fmt.Sprintf("lost %d to random loss or cuts\n", s.Lost)
+	text += fmt.Sprintf("dropped %d at full link queues, %d at the router's buffer limit, ", s.Dropped,
 		s.Overflown)
 	text += fmt.Sprintf("%d to unknown addresses\n", s.Strange)
 	e := &s.Errors
-	text += fmt.Sprintf("late by     at most %v half of them, %v 99 %%, %v 99.9 %%, %v all",
+	text += fmt.Sprintf("packets were late by at most %v (median), %v (99 %%), %v (99.9 %%), %v (all)",
 		e.Quantile(500), e.Quantile(990), e.Quantile(999), e.Max)
 	if !s.RealTime {
-		text += "\nreal-time priority was refused: on a busy machine packets are late"
+		text += "\nreal-time scheduling was denied: packets will be late on a busy machine"
 	}
 	return text
 }

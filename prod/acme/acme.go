@@ -49,8 +49,8 @@ const (
 
 // Errors that reject a handshake.
 var (
-	errNameTooLong    = errors.New("the client asks for a name that is too long")
-	errTooManyWaiting = errors.New("too many connections of this address wait for a certificate")
+	errNameTooLong    = errors.New("the requested server name is too long")
+	errTooManyWaiting = errors.New("too many connections from this address are waiting for a certificate")
 )
 
 // Options configures the certificate authority and the challenge listeners. All fields except Root are
@@ -95,7 +95,7 @@ func New(o Options) (*Certificates, error) {
 			return nil, fmt.Errorf("acme.root: %w", err)
 		}
 		if roots = x509.NewCertPool(); !roots.AppendCertsFromPEM(raw) {
-			return nil, fmt.Errorf("acme.root: %s holds no certificate in PEM", o.Root)
+			return nil, fmt.Errorf("acme.root: %s contains no PEM certificate", o.Root)
 		}
 	}
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
@@ -133,8 +133,8 @@ func (c *Certificates) limitOrders(ctx context.Context, event string, data map[s
 	}
 	name := fmt.Sprint(data["identifier"])
 	if wait, ok := c.orders.Reserve(name, int(orderInterval.Seconds()), 0); !ok {
-		return fmt.Errorf("%s was ordered too often: see whether the name leads to this cluster; the next "+
-			"order is possible in %v, or after a restart", name, wait.Round(time.Second))
+		return fmt.Errorf("too many certificate orders for %s: check that its DNS record points to this "+
+			"cluster; the next order is possible in %v, or after a restart", name, wait.Round(time.Second))
 	}
 	return c.tenants.admitOrder(ctx, c.config.Storage, name, data["renewal"] == true)
 }

@@ -63,8 +63,8 @@ func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, 
 		wait, ok = l.orders.Reserve("all tenants", cost/2, 0)
 	}
 	if !ok {
-		return fmt.Errorf("%s: too many certificates were ordered for tenants; the next order for key %s is "+
-			"possible in %v", name, tenant, wait.Round(time.Second))
+		return fmt.Errorf("%s: too many certificate orders for tenant host names; the next order for access key "+
+			"%s is possible in %v", name, tenant, wait.Round(time.Second))
 	}
 	return nil
 }
@@ -95,8 +95,8 @@ func (l *tenantLimits) recordName(ctx context.Context, files certmagic.Storage, 
 		}
 	}
 	if len(names) >= l.TenantNamesMax || 2*own >= l.TenantNamesMax {
-		return fmt.Errorf("%s: certificates were ordered for %d new names of tenants in a week, %d of them "+
-			"for key %s: wait, or raise acme.tenant_names_max", name, len(names), own, tenant)
+		return fmt.Errorf("%s: certificates were ordered for %d new tenant host names within a week, %d of them "+
+			"for access key %s: wait, or raise acme.tenant_names_max", name, len(names), own, tenant)
 	}
 	if raw, err = json.Marshal(append(names, orderedName{name, tenant, now})); err != nil {
 		return err

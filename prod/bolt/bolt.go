@@ -82,7 +82,7 @@ func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 		return bucket, nil
 	}
 	if tx.Bucket([]byte("kv")) != nil {
-		return nil, errors.New("the file has an older format, without checksums of its keys")
+		return nil, errors.New("the file has an older format without key checksums")
 	}
 	return nil, damageError("the bucket is missing")
 }
@@ -204,7 +204,7 @@ func openError(err error) error {
 		return fmt.Errorf("the file is in use by another process: %w", err)
 	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum),
 		errors.Is(err, berrors.ErrVersionMismatch):
-		return fmt.Errorf("%w: %w: this is no store, or a damaged one", kv.ErrFailed, err)
+		return fmt.Errorf("%w: %w: the file is not a metadata store, or is damaged", kv.ErrFailed, err)
 	}
 	return err
 }
@@ -216,10 +216,11 @@ var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
 // mapped file, or the result of an integrity check.
 func damageError(v any) error {
 	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
-		return fmt.Errorf("%w: %w: a start corrects single bits; if it fails, the node must sync again",
+		return fmt.Errorf("%w: %w: a restart corrects single-bit errors; if that fails, the node must resync "+
+			"from the other nodes",
 			errDamaged, err)
 	}
-	return fmt.Errorf("%w: %v: keep it, the node must sync again", errDamaged, v)
+	return fmt.Errorf("%w: %v: keep the file; the node must resync from the other nodes", errDamaged, v)
 }
 
 // View implements kv.Store.

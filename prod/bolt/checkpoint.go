@@ -38,7 +38,7 @@ func (e *engine) replayLog(path string) error {
 		return err
 	}
 	if n := writes.Len(); n > 0 {
-		e.env.Info("the log of the metadata store was applied", "writes", n)
+		e.env.Info("replayed the write-ahead log of the metadata store", "writes", n)
 	}
 	e.position = at
 	e.log, err = wal.Create(path, at.log, e.opts.Fsync)

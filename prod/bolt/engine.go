@@ -194,7 +194,7 @@ func (r *reader) enterBolt() {
 		panic("kv reader used after its transaction")
 	}
 	if r.inBolt {
-		panic("the transaction met damaged data before")
+		panic("the transaction already encountered damaged data")
 	}
 	r.inBolt = true
 }

@@ -38,7 +38,7 @@ func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
 	}
 	b := bucket.Get(positionBucket)
 	if len(b) != 16 {
-		return p, damageError("the position in the log is missing")
+		return p, damageError("the log position is missing")
 	}
 	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }
@@ -58,14 +58,14 @@ func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
 		for len(record) > 0 {
 			var w overlay.Write
 			if w, record = readWrite(record); w.Key == nil {
-				return fmt.Errorf("%w: a record has %d odd bytes", wal.ErrDamaged, len(record))
+				return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
 			}
 			writes.Set(w)
 		}
 		return nil
 	})
 	if errors.Is(err, wal.ErrDamaged) {
-		err = fmt.Errorf("%w: %w: keep it, the node must sync again", kv.ErrFailed, err)
+		err = fmt.Errorf("%w: %w: keep the log; the node must resync from the other nodes", kv.ErrFailed, err)
 	}
 	return writes, err
 }

@@ -31,7 +31,7 @@ func (s *Store) markIfDamaged(path string, err error) {
 		return
 	}
 	if err := os.WriteFile(path+markerSuffix, nil, 0o600); err != nil {
-		s.env.Error("the metadata store could not be marked for verification at the next start", "err", err)
+		s.env.Error("cannot mark the metadata store for verification at the next start", "err", err)
 	}
 }
 
@@ -70,7 +70,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if err := s.replaceByCorrectedCopy(tx, path); err != nil {
 		return fmt.Errorf("correct %d damaged keys: %w", corrected, err)
 	}
-	s.env.Error("flipped bits in keys of the metadata store were corrected; check the disk and the memory",
+	s.env.Error("corrected flipped bits in keys of the metadata store; check the disk and the memory",
 		"keys", corrected)
 	return nil
 }

@@ -346,7 +346,7 @@ func TestGolden(t *testing.T) {
 		"layout-plan-refused": {"layout plan", map[string]string{
 			"GET /v1/layout/plan": refusedPlanJSON}, ""},
 		"layout-plan-nothing": {"layout plan", map[string]string{
-			"GET /v1/layout/plan": `{"unchanged":true,"survives":"any site"}`}, ""},
+			"GET /v1/layout/plan": `{"unchanged":true,"survives":"any zone"}`}, ""},
 		"layout-plan-bad": {"layout plan --bandwidth fast", nil, ""},
 		"layout-explain": {"layout explain", map[string]string{
 			"GET /v1/layout/explain": `{"text":"The layout holds 1 TB.\n"}`}, ""},

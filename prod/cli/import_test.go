@@ -132,7 +132,7 @@ func TestImport(t *testing.T) {
 	put(c, "a b+/7", "written here")
 	put(old, "new", "later")
 	code, text := start(from.Endpoint, "photos").awaitExit()
-	if code != 1 || !regexp.MustCompile(`(?m)^photos/a b\+/7: written here since`).MatchString(text) ||
+	if code != 1 || !regexp.MustCompile(`(?m)^photos/a b\+/7: newer in the destination`).MatchString(text) ||
 		!strings.Contains(text, "all but 1 key") {
 		t.Errorf("exit %d: %s", code, text)
 	}

@@ -235,10 +235,10 @@ func TestDevServer(t *testing.T) {
 	}
 
 	for what, args := range map[string][]string{
-		"in use by process":                 {"server", "--dev", "--s3-listen", "127.0.0.1:0"},
-		"this is a --dev store":             {"init", "--zone", "z"},
-		"stop it; then granary init":        {"node", "invite"},
-		"a --dev store: one node with a si": {"layout", "assign", "x"},
+		"in use by process":              {"server", "--dev", "--s3-listen", "127.0.0.1:0"},
+		"this is a --dev store":          {"init", "--zone", "z"},
+		"stop it, then run granary init": {"node", "invite"},
+		"a --dev store: a single node":   {"layout", "assign", "x"},
 	} {
 		if code, text := startGranary(t, dir, args...).awaitExit(); code != ExitFailed ||
 			!strings.Contains(text, what) {
@@ -312,7 +312,7 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		t.Fatalf("init printed tokens %q, want two", tokens)
 	}
 	first.awaitOutput("(?s)Warning: other machines cannot join.*granary join.*2 more nodes needed")
-	first.checkFirstLine("survives the loss of: nothing yet; with 2 more machines")
+	first.checkFirstLine("survives the loss of: nothing yet; with 2 more nodes")
 	if code, text := startGranary(t, dir, "key", "create", "early", "--data", "a").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "2 more nodes needed") {
 		t.Errorf("a key before the cluster is complete: exit %d: %s", code, text)
@@ -321,7 +321,7 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		"--advertise",
 		freePort(t))
 	second.awaitOutput("! nodes \\S+ and \\S+ share the name") // both default to the host name
-	second.checkFirstLine("survives the loss of: nothing yet; with another machine")
+	second.checkFirstLine("survives the loss of: nothing yet; with one more node")
 	far, err := membership.ParseToken(tokens[1])
 	if far.Addr = "192.0.2.1:3901"; err != nil {
 		t.Fatal(err)
@@ -331,7 +331,7 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		code        int
 		want        string
 	}{
-		{tokens[0], "lyon", ExitFailed, "(?s)the token was used.*a join token works once.*is this machine"},
+		{tokens[0], "lyon", ExitFailed, "(?s)the token was used.*a join token is valid for one use.*is this machine"},
 		{far.String(), "lyon", ExitFailed, "other nodes cannot reach this node"},
 		{tokens[1], "ZONE", ExitUsage, "replace ZONE"},
 	} {
@@ -413,7 +413,7 @@ func TestEvictStolenNode(t *testing.T) {
 	}
 	code, text = startGranary(t, dir, "node", "remove", "--now", "c", "--data", "a").awaitExit()
 	if code != 0 || !strings.Contains(text, "evicted node c") || strings.Contains(text, "NOT NOTIFIED") ||
-		!strings.Contains(text, "let another join") {
+		!strings.Contains(text, "add a node") {
 		t.Fatalf("node remove --now: exit %d: %s", code, text)
 	}
 	code, text = startGranary(t, dir, "key", "create", "ci", "--create-buckets", "--data", "b").awaitExit()

@@ -37,7 +37,7 @@ func TestImportReadThrough(t *testing.T) {
 	}
 	put(to, "newer")
 	close(free)
-	if code, text := p.awaitExit(); code != 0 || !strings.Contains(text, "demo/k: written here since") {
+	if code, text := p.awaitExit(); code != 0 || !strings.Contains(text, "demo/k: newer in the destination") {
 		t.Error(text)
 	}
 	sees("newer")

@@ -110,5 +110,5 @@ func TestDevStoreSurvivesFailedInit(t *testing.T) {
 	p = startGranary(t, dir, grow...)
 	p.awaitOutput("This process is the node")
 	stop(p)
-	refuses("belongs to a node of a cluster", dev...)
+	refuses("belongs to a cluster node", dev...)
 }

@@ -94,7 +94,7 @@ func parseNetworks(texts []string, kind string) (list []netip.Prefix, err error)
 			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil || network.Bits() == 0 || network.Addr().Is4In6() {
-			errs = append(errs, fmt.Errorf("%.60q: want an address or a network of %s, like 10.0.0.0/24",
+			errs = append(errs, fmt.Errorf("%.60q: expected an IP address or network of %s, such as 10.0.0.0/24",
 				text, kind))
 			continue
 		}

@@ -37,88 +37,88 @@ func TestValidationErrors(t *testing.T) {
 		{name: "unknown keys", file: "[s3]\nlisten = \"127.0.0.1:1\"\nregoin = \"x\"\n\n[lgo]\nlevel = " +
 			"\"info\"\n",
 			want: []string{
-				"FILE:3: no such key \"s3.regoin\", did you mean s3.region?",
-				"FILE:5: no such key \"lgo\", did you mean log?",
-				"FILE:6: no such key \"lgo.level\", did you mean log.level?",
+				"FILE:3: unknown key \"s3.regoin\", did you mean s3.region?",
+				"FILE:5: unknown key \"lgo\", did you mean log?",
+				"FILE:6: unknown key \"lgo.level\", did you mean log.level?",
 			}},
 		{name: "inline and dotted", file: "s3 = { lisen = \"x\" }\nlog.levle = \"info\"\nnothinglikeit = " +
 			"1\n", want: []string{
-			"FILE:1: no such key \"s3.lisen\", did you mean s3.listen?",
-			"FILE:2: no such key \"log.levle\", did you mean log.level?",
-			"FILE:3: no such key \"nothinglikeit\"",
+			"FILE:1: unknown key \"s3.lisen\", did you mean s3.listen?",
+			"FILE:2: unknown key \"log.levle\", did you mean log.level?",
+			"FILE:3: unknown key \"nothinglikeit\"",
 		}},
 		{name: "types", file: "[s3]\nlisten = 3900\ndomains = \"a\"\nconnections_max = " +
 			"\"many\"\nidle_timeout = \"soon\"\n" +
 			"[metadata]\nfsync = \"yes\"\n[node]\ncapacity = \"1X\"\n",
 			want: []string{
-				"FILE:2: s3.listen: 3900: want a text in quotes",
-				"FILE:3: s3.domains: \"a\": want a list of texts",
-				"FILE:4: s3.connections_max: \"many\": want a whole number",
-				"FILE:5: s3.idle_timeout: \"soon\": want a time like 30s or 2m",
-				"FILE:7: metadata.fsync: \"yes\": want true or false",
-				"FILE:9: node.capacity: size \"1X\": not a number; write a number of bytes, " +
-					"or one like 500G, 1.5T, 64Mi",
+				"FILE:2: s3.listen: 3900: expected a quoted string",
+				"FILE:3: s3.domains: \"a\": expected a list of strings",
+				"FILE:4: s3.connections_max: \"many\": expected an integer",
+				"FILE:5: s3.idle_timeout: \"soon\": expected a duration such as 30s or 2m",
+				"FILE:7: metadata.fsync: \"yes\": expected true or false",
+				"FILE:9: node.capacity: size \"1X\": not a number; expected a number of bytes or a size such as " +
+					"500G, 1.5T, 64Mi",
 			}},
 		{name: "bounds", file: "[s3]\nheader_max = 1\nregion = \"EU\"\nstall_timeout = " +
 			"\"1ns\"\nconnections_max = 1\n" +
 			"listen = \"here\"\ndomains = [\"a:1\"]\ntls_cert = \"x\"\n[log]\nlevel = \"loud\"\nformat = " +
 			"\"xml\"\n",
 			want: []string{
-				"FILE:6: s3.listen: \"here\": want host:port",
-				"FILE:3: s3.region: \"EU\": want lower-case letters, digits and hyphens",
-				"FILE:7: s3.domains: \"a:1\": want a domain, without port",
-				"FILE:8: s3.tls_cert: needs s3.tls_key too",
-				"FILE:2: s3.header_max: 1: want 8Ki to 1Mi",
-				"FILE:4: s3.stall_timeout: 1ns: want 100ms to 1h",
-				"FILE:5: s3.connections_max: 1: want 16 to 1048576",
-				"FILE:10: log.level: \"loud\": want one of debug, info, warn, error",
-				"FILE:11: log.format: \"xml\": want one of text, json",
+				"FILE:6: s3.listen: \"here\": expected host:port",
+				"FILE:3: s3.region: \"EU\": must contain only lowercase letters, digits and hyphens",
+				"FILE:7: s3.domains: \"a:1\": expected a domain name without a port",
+				"FILE:8: s3.tls_cert: requires s3.tls_key",
+				"FILE:2: s3.header_max: 1: must be between 8Ki and 1Mi",
+				"FILE:4: s3.stall_timeout: 1ns: must be between 100ms and 1h",
+				"FILE:5: s3.connections_max: 1: must be between 16 and 1048576",
+				"FILE:10: log.level: \"loud\": must be one of debug, info, warn, error",
+				"FILE:11: log.format: \"xml\": must be one of text, json",
 			}},
 		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
-			"FILE:2: admin.object_lock_delay: 0s: want 1s to 8760h0m0s",
+			"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
 		}},
 		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
-			"FILE:2: reclaim.request_max: 1s: want 1m0s to 720h0m0s",
+			"FILE:2: reclaim.request_max: 1s: must be between 1m0s and 720h0m0s",
 		}},
 		{name: "lifecycle day", file: "[dev]\nlifecycle_day = \"1500ms\"\n", want: []string{
-			"FILE:2: dev.lifecycle_day: 1.5s: want whole seconds from 1s to 24h",
+			"FILE:2: dev.lifecycle_day: 1.5s: must be whole seconds between 1s and 24h",
 		}},
 		{name: "console beside objects", env: []string{"GRANARY_ADMIN_CONSOLE_URL=https://a.example",
 			"GRANARY_ADMIN_S3_URL=https://a.example:443"}, want: []string{
-			"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the " +
-				"console needs a name or a port of its own, at which no objects are served",
+			"GRANARY_ADMIN_CONSOLE_URL: admin.console_url: https://a.example is also admin.s3_url; the console " +
+				"needs its own host name or port, at which no objects are served",
 		}},
 		{name: "admin beyond loopback", env: []string{"GRANARY_ADMIN_LISTEN=0.0.0.0:3902"}, want: []string{
-			"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is beyond loopback and needs " +
+			"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is not a loopback address and requires " +
 				"admin.tls_cert and admin.tls_key",
 		}},
 		{name: "plain HTTP beyond loopback", env: []string{"GRANARY_S3_LISTEN=0.0.0.0:3900",
 			"GRANARY_K2V_LISTEN=127.0.0.1:3904", "GRANARY_WEB_LISTEN=:80"}, want: []string{
-			"GRANARY_S3_LISTEN: s3.listen: 0.0.0.0:3900 is beyond loopback, where everybody on the way can " +
-				"read plain HTTP: set a certificate by s3.tls_cert, name the proxy in front by " +
-				"s3.trusted_proxies, or allow it by s3.plain_http = true (--plain-http)",
-			"GRANARY_WEB_LISTEN: web.listen: :80 is beyond loopback, where everybody on the way can " +
-				"read plain HTTP: set a certificate by web.tls_cert, name the proxy in front by " +
-				"s3.trusted_proxies, or allow it by s3.plain_http = true (--plain-http)",
+			"GRANARY_S3_LISTEN: s3.listen: 0.0.0.0:3900 is not a loopback address, and plain HTTP can be read " +
+				"by anyone on the network path: set s3.tls_cert, list your reverse proxy in " +
+				"s3.trusted_proxies, or set s3.plain_http = true (--plain-http)",
+			"GRANARY_WEB_LISTEN: web.listen: :80 is not a loopback address, and plain HTTP can be read by " +
+				"anyone on the network path: set web.tls_cert, list your reverse proxy in " +
+				"s3.trusted_proxies, or set s3.plain_http = true (--plain-http)",
 		}},
 		{name: "proxies", env: []string{"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,nginx,0.0.0.0/0"},
 			want: []string{
-				"GRANARY_S3_TRUSTED_PROXIES: s3.trusted_proxies: \"nginx\": want an address or a network " +
-					"of proxies, like 10.0.0.0/24",
-				"\"0.0.0.0/0\": want an address or a network of proxies, like 10.0.0.0/24",
+				"GRANARY_S3_TRUSTED_PROXIES: s3.trusted_proxies: \"nginx\": expected an IP address or network " +
+					"of proxies, such as 10.0.0.0/24",
+				"\"0.0.0.0/0\": expected an IP address or network of proxies, such as 10.0.0.0/24",
 			}},
 		{name: "environment", env: []string{"GRANARY_METADATA_FSYNC=maybe"}, want: []string{
-			"GRANARY_METADATA_FSYNC: metadata.fsync: \"maybe\": want true or false",
+			"GRANARY_METADATA_FSYNC: metadata.fsync: \"maybe\": expected true or false",
 		}},
 		{name: "flags", flags: []Setting{{"s3.lissen", "x", ""}, {"node.capacity", "-1", "--capacity"}},
 			want: []string{
-				"--set s3.lissen: no such key \"s3.lissen\", did you mean s3.listen?",
-				"--capacity: node.capacity: size \"-1\": not a number; write a number of bytes, " +
-					"or one like 500G, 1.5T, 64Mi",
+				"--set s3.lissen: unknown key \"s3.lissen\", did you mean s3.listen?",
+				"--capacity: node.capacity: size \"-1\": not a number; expected a number of bytes or a size " +
+					"such as 500G, 1.5T, 64Mi",
 			}},
 		{name: "advertise", flags: []Setting{{"peers.advertise", "0.0.0.0:3901", "--advertise"}},
 			want: []string{
-				"--advertise: peers.advertise: \"0.0.0.0:3901\": want an address that other nodes can dial",
+				"--advertise: peers.advertise: \"0.0.0.0:3901\": must be an address that other nodes can connect to",
 			}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -320,7 +320,7 @@ func TestListSyntaxInFlags(t *testing.T) {
 		}
 	}
 	_, err := Load(Sources{Flags: []Setting{{Key: "s3.domains", Value: "[a, b]"}}})
-	if err == nil || !strings.Contains(err.Error(), `want a list like a,b or ["a", "b"]`) {
+	if err == nil || !strings.Contains(err.Error(), `expected a list such as a,b or ["a", "b"]`) {
 		t.Errorf("without quotes: %v", err)
 	}
 }
@@ -333,7 +333,7 @@ func TestUnknownVariablesAreIgnored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "GRANARY_S3_LISTN: no such variable, did you mean GRANARY_S3_LISTEN?"
+	want := "GRANARY_S3_LISTN: unknown variable, did you mean GRANARY_S3_LISTEN?"
 	if loaded.Ignored.Error() != want {
 		t.Errorf("%v, want %s", loaded.Ignored, want)
 	}

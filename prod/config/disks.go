@@ -24,7 +24,7 @@ func ParseBlockDisk(s string) (BlockDisk, error) {
 	path, size, sized := strings.Cut(s, "=")
 	d := BlockDisk{Path: path, Capacity: -1}
 	if path == "" {
-		return d, fmt.Errorf("%.60q: want a folder, or a folder and its share, such as /mnt/b=4T", s)
+		return d, fmt.Errorf("%.60q: expected a directory, optionally with a capacity, such as /mnt/b=4T", s)
 	}
 	if sized {
 		var err error
@@ -45,7 +45,7 @@ func ParseBlockDisk(s string) (BlockDisk, error) {
 func (d Data) BlockDisks() (list []BlockDisk, err error) {
 	var errs []error
 	if len(d.Disks) > disksMax {
-		errs = append(errs, fmt.Errorf("%d disks, at most %d", len(d.Disks), disksMax))
+		errs = append(errs, fmt.Errorf("%d disks are listed, but the maximum is %d", len(d.Disks), disksMax))
 	}
 	allDraining := len(d.Disks) > 0
 	for _, text := range d.Disks {
@@ -62,7 +62,7 @@ func (d Data) BlockDisks() (list []BlockDisk, err error) {
 		list = append(list, disk)
 	}
 	if allDraining && len(errs) == 0 {
-		errs = append(errs, errors.New("every disk is to be emptied: want one that takes blocks"))
+		errs = append(errs, errors.New("every disk has capacity 0: at least one disk must accept blocks"))
 	}
 	return list, errors.Join(errs...)
 }

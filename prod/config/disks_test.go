@@ -12,11 +12,11 @@ func TestBlockDisks(t *testing.T) {
 		t.Errorf("%v, %v", list, err)
 	}
 	for want, disks := range map[string][]string{
-		"want a folder":       {"=4T", "/a"},
-		"size \"much\"":       {"/a=much"},
-		"is listed twice":     {"/a", "/a/=4T"},
-		"every disk is to be": {"/a=0", "/b=0"},
-		"at most 64":          make([]string, 65),
+		"expected a directory":      {"=4T", "/a"},
+		"size \"much\"":             {"/a=much"},
+		"is listed twice":           {"/a", "/a/=4T"},
+		"every disk has capacity 0": {"/a=0", "/b=0"},
+		"the maximum is 64":         make([]string, 65),
 	} {
 		if _, err := (Data{Disks: disks}).BlockDisks(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", disks, err, want)

@@ -31,20 +31,20 @@ const envPrefix = "GRANARY_"
 
 // sections lists the TOML tables with their comments, in the order of the example file.
 var sections = []struct{ name, doc string }{
-	{"node", "This node, as it presents itself to a cluster."},
-	{"data", "Where data lies."},
+	{"node", "The name, zone and capacity of this node."},
+	{"data", "The data directory and the block disks."},
 	{"encryption", "Encryption at rest; see docs/how-to/encryption-at-rest.md."},
-	{"peers", "How the other nodes reach this one."},
+	{"peers", "Connections between nodes."},
 	{"s3", "The S3 endpoint."},
-	{"k2v", "The K2V endpoint. Region, certificate, timeouts and connections are those of [s3]."},
+	{"k2v", "The K2V endpoint. Region, certificate, timeouts and connection limits come from [s3]."},
 	{"web", "Static website hosting; see docs/how-to/website.md. Timeouts and connection limits come from [s3]."},
 	{"acme", "The ACME authority for automatic certificates; see docs/how-to/website.md."},
-	{"admin", "The admin API. The CLI uses the socket admin.sock in the data folder, which is always there."},
+	{"admin", "The admin API. The CLI uses the socket admin.sock in the data directory, which is always enabled."},
 	{"metadata", "The metadata store."},
-	{"reclaim", "When the space of replaced, deleted and abandoned data is freed."},
-	{"log", "The log, on standard error."},
-	{"audit", "A line of JSON about each request of a client or an operator."},
-	{"dev", "Settings for tests, which only granary server --dev accepts."},
+	{"reclaim", "When the space of overwritten, deleted and abandoned data is freed."},
+	{"log", "The server log, written to standard error."},
+	{"audit", "The audit log: one line of JSON for each client or admin request."},
+	{"dev", "Settings for testing. Only granary server --dev accepts them."},
 	{"mail", "The mail server; see docs/how-to/mail.md. Each listener has the connection limit of [s3]."},
 }
 
@@ -54,141 +54,143 @@ func (c *Config) keys() []key {
 		{"node.name", &c.Node.Name,
 			"Display name. Empty: the host name."},
 		{"node.zone", &c.Node.Zone,
-			"The failure domain of this node: a site, a room, a provider.\n" +
-				"Used by init and join."},
+			"The zone of this node: its failure domain, such as a site, a rack or a provider.\nUsed by init and " +
+				"join."},
 		{"node.capacity", &c.Node.Capacity,
-			"Bytes that this node offers, used by init and join: 500G, 1.5T, 2Ti.\n" +
-				"0: the size of the disk minus the reserve."},
+			"Storage capacity of this node, used by init and join: 500G, 1.5T, 2Ti.\n0: the disk size minus the " +
+				"reserve."},
 
 		{"data.folder", &c.Data.Folder,
-			"Folder of the metadata, the node's key, the admin socket and, by default, the\n" +
-				"blocks. The first start creates it, for its owner only."},
+			"The data directory. It holds the metadata, the node key, the admin socket and, by\ndefault, the " +
+				"blocks. The first start creates it, accessible only to its owner."},
 		{"data.blocks", &c.Data.Blocks,
-			"Folder of the blocks, if they are to lie on another disk."},
+			"Directory for the blocks, to store them on a separate disk."},
 		{"data.disks", &c.Data.Disks,
-			"Folders of the blocks on several disks, in place of data.blocks. Each gets\n" +
-				"a share by its size, or by a given one: \"/mnt/b=4T\". A disk with \"=0\" is\n" +
-				"emptied onto the others; see granary scrub status."},
+			"Block directories on several disks, instead of data.blocks. Blocks are spread in\nproportion to " +
+				"disk size, or to an explicit capacity: \"/mnt/b=4T\". A disk with\n\"=0\" is drained " +
+				"onto the others; see granary scrub status."},
 		{"data.reserve", &c.Data.Reserve,
-			"Free space that blocks leave for metadata and deletions.\n" +
-				"0: 1 % of the disk, at least 256Mi and at most 4Gi."},
+			"Free space reserved for metadata and deletions; blocks do not use it.\n0: 1 % of the disk, at " +
+				"least 256Mi and at most 4Gi."},
 		{"data.fsync", &c.Data.Fsync,
-			"Wait for the disk before a block counts as written. False may lose\n" +
-				"acknowledged data when power fails."},
+			"Sync each block to disk before acknowledging it. If false, a power failure can\nlose acknowledged " +
+				"data."},
 
 		{"encryption.key_file", &c.Encryption.KeyFile,
-			"File with the key, outside the data folder, as granary config key\n" +
-				"prints it. Above older keys, a new one replaces them at the next start.\n" +
-				"Empty: nothing is encrypted. Only an empty data folder can get a key."},
+			"File with the master key, outside the data directory. Generate a key with granary\nconfig key. To " +
+				"rotate, add the new key above the old ones and restart.\nEmpty: no encryption. " +
+				"Encryption can be enabled only on an empty data directory."},
 
 		{"peers.listen", &c.Peers.Listen,
-			"Address for other nodes. Empty: 127.0.0.1:3901, or, if advertise is set,\n" +
-				"its port on every interface."},
+			"Listen address for other nodes. Empty: 127.0.0.1:3901 or, if advertise is set,\nthe advertised " +
+				"port on all interfaces."},
 		{"peers.advertise", &c.Peers.Advertise,
-			"Address that other nodes dial, host:port. Empty: the one listened at."},
+			"Address (host:port) at which other nodes reach this one. Empty: the listen address."},
 
 		{"s3.listen", &c.S3.Listen,
-			"Address for S3 clients."},
+			"Listen address for S3 clients."},
 		{"s3.region", &c.S3.Region,
-			"The region that clients sign for."},
+			"The region name that clients use to sign requests."},
 		{"s3.domains", &c.S3.Domains,
-			"Domains for virtual-host style: with [\"s3.example.org\"], the host\n" +
-				"photos.s3.example.org is the bucket photos. Path style always works."},
+			"Domains for virtual-hosted-style requests: with [\"s3.example.org\"], the " +
+				"host\nphotos.s3.example.org addresses the bucket photos. Path style always works."},
 		{"s3.signature_v2", &c.S3.SignatureV2,
-			"Requests that may use the old Signature Version 2. links: presigned URLs and\n" +
-				"forms, as boto3 makes them by default. all: every request. none: nothing."},
+			"Where the legacy Signature Version 2 is accepted. links: presigned URLs and POST\nforms, which " +
+				"boto3 signs this way by default. all: every request. none: nowhere."},
 		{"s3.tls_cert", &c.S3.TLSCert,
-			"Certificate chain in PEM. Empty: plain HTTP, on loopback. \"acme\": from [acme], for\n" +
-				"s3.domains. A renewed file is used without a restart."},
+			"Certificate chain in PEM. Empty: plain HTTP, on loopback only. \"acme\": obtained from\n[acme] for " +
+				"s3.domains. A renewed file is reloaded without a restart."},
 		{"s3.tls_key", &c.S3.TLSKey,
-			"Private key of the certificate, in PEM. Others must not be able to read it."},
+			"Private key of the certificate, in PEM. It must not be world-readable."},
 		{"s3.plain_http", &c.S3.PlainHTTP,
-			"Serve S3, K2V and web sites without a certificate beyond loopback, too. Everybody\n" +
-				"on the way can then read the data."},
+			"Allow S3, K2V and websites without TLS on non-loopback addresses. Anyone on the\nnetwork path can " +
+				"then read the data."},
 		{"s3.trusted_proxies", &c.S3.TrustedProxies,
-			"Addresses or networks of proxies in front of any endpoint. They may connect by\n" +
-				"plain HTTP, and are believed when they say whom a request is from: by\n" +
-				"X-Forwarded-For and X-Forwarded-Proto, or by the PROXY protocol."},
+			"Addresses or networks of reverse proxies in front of any endpoint. They may use\nplain HTTP, and " +
+				"are trusted to report the client's address through\nX-Forwarded-For and " +
+				"X-Forwarded-Proto, or through the PROXY protocol."},
 		{"s3.header_max", &c.S3.HeaderMax,
 			"Maximum size of a request's headers."},
 		{"s3.header_timeout", &c.S3.HeaderTimeout,
-			"Time for a request's headers to arrive."},
+			"Timeout for receiving a request's headers."},
 		{"s3.stall_timeout", &c.S3.StallTimeout,
-			"Time after which a client that neither sends nor takes data is disconnected."},
+			"A client that neither sends nor receives data for this long is disconnected."},
 		{"s3.idle_timeout", &c.S3.IdleTimeout,
-			"Time that a connection is kept open between requests."},
+			"How long an idle connection stays open between requests."},
 		{"s3.connections_max", &c.S3.ConnectionsMax,
-			"Connections of clients at a time. One address gets at most three quarters. When\n" +
-				"there are more, idle ones are closed."},
+			"Maximum number of concurrent client connections. One address can use at most three\nquarters of " +
+				"them. At the limit, idle connections are closed."},
 		{"s3.request_rate", &c.S3.RequestRate,
-			"Requests a second of one client: of an access key, of a presigned URL and of an\n" +
-				"address each, at all endpoints together. More get SlowDown. 0: no limit."},
+			"Requests per second for each access key, presigned URL and address, summed over\nall endpoints. " +
+				"Excess requests get SlowDown. 0: no limit."},
 		{"s3.byte_rate", &c.S3.ByteRate,
-			"Bytes a second that one client may send and receive. 0: no limit."},
+			"Bytes per second that each client may send and receive. 0: no limit."},
 		{"s3.buckets_max", &c.S3.BucketsMax,
-			"Buckets that a key may create by S3. 0: no limit."},
+			"Maximum number of buckets that an access key may create through S3. 0: no limit."},
 
 		{"k2v.listen", &c.K2V.Listen,
-			"Address for K2V clients. Empty: none; 127.0.0.1:3904 with --dev."},
+			"Listen address for K2V clients. Empty: disabled (127.0.0.1:3904 with --dev)."},
 		{"k2v.value_max", &c.K2V.ValueMax,
-			"Maximum size of a value. The concurrent values that one of n replicas wrote into\n" +
-				"an item may take 3.5Mi / n together, so at most 1.1Mi fit with 3 replicas."},
+			"Maximum size of a value. With n replicas, the concurrent values that one replica\nwrites to an " +
+				"item are limited to 3.5Mi / n in total: 1.1Mi with 3 replicas."},
 
 		{"web.listen", &c.Web.Listen,
-			"Address for browsers. Empty: none; 127.0.0.1:3902 with --dev."},
+			"Listen address for websites. Empty: disabled (127.0.0.1:3902 with --dev)."},
 		{"web.domains", &c.Web.Domains,
-			"Parent domains of the sites: with [\"web.example.org\"], the host\n" +
-				"blog.web.example.org is the bucket blog. Any other host is the bucket of its\n" +
-				"own name."},
+			"Parent domains of the websites: with [\"web.example.org\"], the host\nblog.web.example.org serves " +
+				"the bucket blog. Any other host serves the bucket\nwith the same name as the host."},
 		{"web.reserved_hosts", &c.Web.ReservedHosts,
-			"Your own host names, under which no bucket is served, such as \"www.example.org\"\n" +
-				"or \"*.example.org\". The names in this configuration are always reserved."},
+			"Host names under which no bucket is served, such as \"www.example.org\" or\n\"*.example.org\". " +
+				"Host names used elsewhere in this file are always reserved."},
 		{"web.tls_cert", &c.Web.TLSCert,
-			"Certificate chain in PEM. Empty: plain HTTP, see s3.plain_http. \"acme\": from [acme]."},
+			"Certificate chain in PEM. Empty: plain HTTP, see s3.plain_http. \"acme\": obtained\nfrom [acme]."},
 		{"web.tls_key", &c.Web.TLSKey,
 			"Private key of the certificate, in PEM."},
 		{"web.http_listen", &c.Web.HTTPListen,
-			"Address for plain HTTP, which is redirected to https. Empty: none."},
+			"Listen address for plain HTTP, which is redirected to HTTPS. Empty: disabled."},
 
 		{"acme.email", &c.ACME.Email,
-			"Address to which the authority reports problems. Setting it accepts its terms."},
+			"Contact address for the certificate authority. Setting it accepts the authority's\nterms of service."},
 		{"acme.directory", &c.ACME.Directory,
-			"The authority's directory: Let's Encrypt's, or that of your own authority."},
+			"ACME directory URL of Let's Encrypt or of your own certificate authority."},
 		{"acme.root", &c.ACME.Root,
-			"Root certificates of your own authority, in PEM. Empty: the system's."},
+			"Root certificates of your own certificate authority, in PEM. Empty: the system roots."},
 		{"acme.tenant_names_max", &c.ACME.TenantNamesMax,
-			"New host names of buckets that get certificates in a week, half of them for one\n" +
-				"access key. Keep it below the authority's limit, so that your own names have room."},
+			"Maximum number of new bucket host names that get certificates per week. One access\nkey can use " +
+				"half. Keep it below the authority's rate limit, so that certificates\nfor your own host " +
+				"names can still be issued."},
 
 		{"admin.listen", &c.Admin.Listen,
-			"Address of the console and the admin API, also for /livez, /readyz and /metrics.\n" +
-				"Empty: only the socket. Beyond loopback it needs a certificate. Programs need\n" +
-				"a token: granary token create."},
+			"Listen address for the console, the admin API, /livez, /readyz and /metrics.\nEmpty: Unix socket " +
+				"only. A non-loopback address requires a certificate. API\nclients need a token: see " +
+				"granary token create."},
 		{"admin.console_url", &c.Admin.URL,
-			"Where browsers reach the console: \"https://paris.example.org:3903\". Empty: at\nadmin.listen."},
+			"Public URL of the console, such as \"https://paris.example.org:3903\". Empty: derived\nfrom " +
+				"admin.listen."},
 		{"admin.s3_url", &c.Admin.S3URL,
-			"Where these browsers reach S3 of this node. Empty: at s3.listen."},
+			"URL at which the console reaches this node's S3 endpoint from the browser.\nEmpty: derived from " +
+				"s3.listen."},
 		{"admin.tls_cert", &c.Admin.TLSCert,
 			"Certificate chain in PEM."},
 		{"admin.tls_key", &c.Admin.TLSKey,
 			"Private key of the certificate, in PEM."},
 		{"admin.object_lock_delay", &c.Admin.ObjectLockDelay,
-			"While a bucket has object lock, how long a token waits before it can admit a\n" +
-				"machine or reduce copies. The socket never waits. Use one value on all nodes."},
+			"While any bucket has object lock, a token must wait this long before it can add a\nnode or reduce " +
+				"the replica count. Requests through the Unix socket are not\ndelayed. Use the same value " +
+				"on all nodes."},
 
 		{"metadata.fsync", &c.Metadata.Fsync,
-			"Wait for the disk before a commit counts. False may lose acknowledged\n" +
-				"writes, or all metadata of the node, when power fails."},
+			"Sync each commit to disk before acknowledging it. If false, a power failure can\nlose acknowledged " +
+				"writes, or all of the node's metadata."},
 		{"metadata.snapshot_every", &c.Metadata.SnapshotEvery,
-			"How often a copy of the metadata store is put into the data folder, for\n" +
-				"granary restore. 0s: never."},
+			"Interval between snapshots of the metadata store. They are kept in the data\ndirectory for granary " +
+				"restore. 0s: no snapshots."},
 		{"metadata.snapshots", &c.Metadata.Snapshots,
-			"How many copies are kept. Each takes as much space as the store.\n" +
-				"0: none are taken."},
+			"Number of snapshots to keep. Each is as large as the metadata store.\n0: no snapshots."},
 
 		{"reclaim.request_max", &c.Reclaim.RequestMax,
-			"Longest time that one upload or download may take. What was replaced or\n" +
-				"deleted stays for two to three times as long, since somebody may read it."},
+			"Maximum duration of an upload or download. Overwritten and deleted data is kept\nfor two to three " +
+				"times as long, because a request may still be reading it."},
 
 		{"log.level", &c.Log.Level,
 			"debug, info, warn or error."},
@@ -196,15 +198,15 @@ func (c *Config) keys() []key {
 			"text or json."},
 
 		{"audit.file", &c.Audit.File,
-			"Where the lines go: a file, or syslog. Empty: nowhere."},
+			"Destination of the audit log: a file path, or syslog. Empty: disabled."},
 		{"audit.size_max", &c.Audit.SizeMax,
-			"Size at which the file gets the time into its name, and a new one begins."},
+			"Size at which the file is rotated. Rotated files have a timestamp in their name."},
 		{"audit.keep", &c.Audit.Keep,
-			"How many of the older files are kept. 0: all."},
+			"Number of rotated files to keep. 0: all."},
 
 		{"dev.lifecycle_day", &c.Dev.LifecycleDay,
-			"Length of a day in lifecycle rules, in whole seconds. Shorten it to watch\n" +
-				"objects expire. Uploads are aborted 7 such days after their last part."},
+			"Length of a day in lifecycle rules, in whole seconds. Shorten it to watch objects\nexpire. " +
+				"Multipart uploads are aborted 7 such days after their last part."},
 	}, c.Mail.keys()...)
 }
 
@@ -216,13 +218,13 @@ func (k key) setText(text string) error {
 	case *bool:
 		b, err := strconv.ParseBool(text)
 		if err != nil {
-			return fmt.Errorf("%.40q: want true or false", text)
+			return fmt.Errorf("%.40q: expected true or false", text)
 		}
 		*t = b
 	case *int:
 		n, err := strconv.Atoi(text)
 		if err != nil {
-			return fmt.Errorf("%.40q: want a whole number", text)
+			return fmt.Errorf("%.40q: expected an integer", text)
 		}
 		*t = n
 	case *Size:
@@ -234,14 +236,14 @@ func (k key) setText(text string) error {
 	case *time.Duration:
 		d, err := time.ParseDuration(text)
 		if err != nil {
-			return fmt.Errorf("%.40q: want a time like 30s or 2m", text)
+			return fmt.Errorf("%.40q: expected a duration such as 30s or 2m", text)
 		}
 		*t = d
 	case *[]string:
 		if strings.HasPrefix(text, "[") { // TOML array syntax
 			var list map[string]any
 			if err := toml.Unmarshal([]byte("list = "+text), &list); err != nil {
-				return fmt.Errorf("%.40q: want a list like a,b or [\"a\", \"b\"]", text)
+				return fmt.Errorf("%.40q: expected a list such as a,b or [\"a\", \"b\"]", text)
 			}
 			return k.setTOML(list["list"])
 		}
@@ -261,25 +263,25 @@ func (k key) setTOML(value any) error {
 	case *bool:
 		b, ok := value.(bool)
 		if !ok {
-			return fmt.Errorf("%s: want true or false", describeValue(value))
+			return fmt.Errorf("%s: expected true or false", describeValue(value))
 		}
 		*t = b
 	case *int:
 		n, ok := value.(int64)
 		if !ok {
-			return fmt.Errorf("%s: want a whole number", describeValue(value))
+			return fmt.Errorf("%s: expected an integer", describeValue(value))
 		}
 		*t = int(n)
 	case *[]string:
 		list, ok := value.([]any)
 		if !ok {
-			return fmt.Errorf("%s: want a list of texts", describeValue(value))
+			return fmt.Errorf("%s: expected a list of strings", describeValue(value))
 		}
 		*t = nil
 		for _, item := range list {
 			s, ok := item.(string)
 			if !ok {
-				return fmt.Errorf("%s in a list of texts", describeValue(item))
+				return fmt.Errorf("%s in a list of strings", describeValue(item))
 			}
 			*t = append(*t, s)
 		}
@@ -287,9 +289,9 @@ func (k key) setTOML(value any) error {
 		if n, ok := value.(int64); ok {
 			value = strconv.FormatInt(n, 10)
 		}
-		return k.setQuoted(value, `a size in quotes, like "500G"`)
+		return k.setQuoted(value, `a quoted size such as "500G"`)
 	default:
-		return k.setQuoted(value, "a text in quotes")
+		return k.setQuoted(value, "a quoted string")
 	}
 	return nil
 }
@@ -297,7 +299,7 @@ func (k key) setTOML(value any) error {
 func (k key) setQuoted(value any, want string) error {
 	s, ok := value.(string)
 	if !ok {
-		return fmt.Errorf("%s: want %s", describeValue(value), want)
+		return fmt.Errorf("%s: expected %s", describeValue(value), want)
 	}
 	return k.setText(s)
 }

@@ -153,7 +153,7 @@ func readFile(path string) ([]byte, error) {
 	defer f.Close()
 	raw, err := io.ReadAll(io.LimitReader(f, fileSizeMax+1))
 	if err == nil && len(raw) > fileSizeMax {
-		err = fmt.Errorf("%s is longer than %d bytes", path, fileSizeMax)
+		err = fmt.Errorf("%s is larger than %d bytes", path, fileSizeMax)
 	}
 	return raw, err
 }
@@ -175,7 +175,7 @@ func (l *loader) findKey(name string) (key, bool) {
 func (l *loader) setFromText(where, name, value string) {
 	k, ok := l.findKey(name)
 	if !ok {
-		l.addError(where, "no such key %.60q%s", name, l.suggestKey(name))
+		l.addError(where, "unknown key %.60q%s", name, l.suggestKey(name))
 		return
 	}
 	if err := k.setText(value); err != nil {
@@ -201,7 +201,7 @@ func (l *loader) loadFile(path string, raw []byte) {
 		where := fmt.Sprintf("%s:%d", path, entry.line)
 		k, ok := l.findKey(entry.name)
 		if !ok {
-			l.addError(where, "no such key %.60q%s", entry.name, l.suggestKey(entry.name))
+			l.addError(where, "unknown key %.60q%s", entry.name, l.suggestKey(entry.name))
 			continue
 		}
 		section, _ := values[k.section()].(map[string]any)
@@ -290,7 +290,7 @@ func (l *loader) loadEnv(env []string) {
 		}
 		i := slices.IndexFunc(l.keys, func(k key) bool { return k.envName() == name })
 		if i < 0 {
-			l.out.Ignored = append(l.out.Ignored, ValidationError{name, "no such variable" + l.suggestEnv(name)})
+			l.out.Ignored = append(l.out.Ignored, ValidationError{name, "unknown variable" + l.suggestEnv(name)})
 			continue
 		}
 		l.setFromText(name, l.keys[i].name, value)

@@ -78,13 +78,14 @@ func (m *Mail) RelayURL() (*url.URL, error) {
 	u, err := url.Parse(m.Relay)
 	if err != nil || u.Scheme != "smtp" && u.Scheme != "smtps" || u.Port() == "" || u.Hostname() == "" ||
 		u.Path+u.RawQuery+u.Fragment != "" {
-		return nil, errors.New("want smtp://host:port or smtps://host:port, with USER@ for a login")
+		return nil, errors.New("expected smtp://host:port or smtps://host:port, with an optional USER@ before " +
+			"the host")
 	}
 	if _, has := u.User.Password(); has {
-		return nil, errors.New("the password belongs in mail.relay_password_file")
+		return nil, errors.New("the URL must not contain a password: put it in mail.relay_password_file")
 	}
 	if (u.User != nil) != (m.RelayPasswordFile != "") {
-		return nil, errors.New("a user in the URL and mail.relay_password_file need each other")
+		return nil, errors.New("a user in the URL and mail.relay_password_file must be set together")
 	}
 	return u, nil
 }
@@ -92,38 +93,39 @@ func (m *Mail) RelayURL() (*url.URL, error) {
 func (m *Mail) keys() []key {
 	return []key{
 		{"mail.host", &m.Host,
-			"Name by which mail clients reach this node. Empty: the host name."},
+			"Host name at which mail clients reach this node. Empty: the machine's host name."},
 		{"mail.imaps_listen", &m.IMAPSListen,
-			"Address for IMAP with TLS, usually \":993\". Empty: none."},
+			"Listen address for IMAP with implicit TLS, usually \":993\". Empty: disabled."},
 		{"mail.imap_listen", &m.IMAPListen,
-			"Address for IMAP with STARTTLS, usually \":143\". Only loopback may do without\n" +
-				"TLS. Empty: none; 127.0.0.1:1143 with --dev."},
+			"Listen address for IMAP with STARTTLS, usually \":143\". TLS is optional only on\nloopback. Empty: " +
+				"disabled (127.0.0.1:1143 with --dev)."},
 		{"mail.submissions_listen", &m.SubmissionsListen,
-			"Address at which users send mail with TLS, usually \":465\". Empty: none."},
+			"Listen address for mail submission with implicit TLS, usually \":465\".\nEmpty: disabled."},
 		{"mail.submission_listen", &m.SubmissionListen,
-			"The same with STARTTLS, usually \":587\". Empty: none; 127.0.0.1:1587 with --dev."},
+			"Listen address for mail submission with STARTTLS, usually \":587\".\nEmpty: disabled " +
+				"(127.0.0.1:1587 with --dev)."},
 		{"mail.lmtp_listen", &m.LMTPListen,
-			"Address at which an MTA such as Postfix delivers, or the absolute path of a\n" +
-				"socket. Empty: none; 127.0.0.1:1024 with --dev."},
+			"Listen address, or absolute socket path, for LMTP delivery from an MTA such as\nPostfix. Empty: " +
+				"disabled (127.0.0.1:1024 with --dev)."},
 		{"mail.lmtp_from", &m.LMTPFrom,
-			"Addresses or networks of MTAs on other machines. LMTP has neither login nor TLS:\n" +
-				"they can deliver anything, and everybody on the way can read it."},
+			"Addresses or networks of remote MTAs that may deliver. LMTP has no authentication or\nTLS: these " +
+				"hosts can deliver any message, and anyone on the network path can read it."},
 		{"mail.relay", &m.Relay,
-			"The MTA that takes what users send: smtp://host:port, which needs STARTTLS\n" +
-				"beyond loopback, or smtps://host:port; with a login, smtps://user@host:port.\n" +
-				"Empty: users can write only to each other."},
+			"The MTA that relays outgoing mail: smtp://host:port (STARTTLS is required except on\nloopback) or " +
+				"smtps://host:port. To authenticate, use smtps://user@host:port.\nEmpty: users can send " +
+				"mail only to each other."},
 		{"mail.relay_password_file", &m.RelayPasswordFile,
-			"File with the password of that login."},
+			"File with the password of the relay user."},
 		{"mail.tls_cert", &m.TLSCert,
-			"Certificate chain in PEM. A renewed file is used without a restart. \"acme\":\n" +
-				"from [acme], for mail.host; web.tls_cert or s3.tls_cert must be \"acme\" too."},
+			"Certificate chain in PEM. A renewed file is reloaded without a restart. \"acme\":\nobtained from " +
+				"[acme] for mail.host; web.tls_cert or s3.tls_cert must also be \"acme\"."},
 		{"mail.tls_key", &m.TLSKey,
 			"Private key of the certificate, in PEM."},
 		{"mail.message_max", &m.MessageMax,
 			"Maximum size of a message."},
 		{"mail.keep_deleted", &m.KeepDeleted,
-			"How long granary mail restore can bring deleted messages back. Give all nodes\n" +
-				"the same time."},
+			"How long deleted messages can be recovered with granary mail restore. Use the same\nvalue on all " +
+				"nodes."},
 	}
 }
 
@@ -139,8 +141,8 @@ func (l *loader) validateMail(m Mail) {
 	l.checkTLSPair("mail", m.TLSCert, m.TLSKey)
 	if m.TLSCert == ACME && (m.Host == "" || l.out.S3.TLSCert != ACME &&
 		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == "")) {
-		l.recordError("mail.tls_cert", errors.New("acme needs mail.host, and a listener that answers the "+
-			"authority: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
+		l.recordError("mail.tls_cert", errors.New("acme requires mail.host and a listener that answers ACME "+
+			"challenges: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
 	}
 	_, err := m.LMTPClients()
 	l.recordError("mail.lmtp_from", err)
@@ -148,7 +150,7 @@ func (l *loader) validateMail(m Mail) {
 	l.recordError("mail.relay", err)
 	l.recordError("mail.message_max", checkRange(m.MessageMax, messageSizeMin, messageSizeMax))
 	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
-		l.recordError("mail.keep_deleted", fmt.Errorf("%s: want %s to %s", shortDuration(d),
+		l.recordError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
 			shortDuration(keepDeletedMin),
 			shortDuration(keepDeletedMax)))
 	}
@@ -161,14 +163,14 @@ func (m *Mail) checkListener(l MailListener) error {
 	}
 	switch remote := !IsLoopback(*l.Addr); {
 	case l.Protocol == LMTP && remote && len(m.LMTPFrom) == 0:
-		return fmt.Errorf("%s is beyond loopback, and LMTP has no login: name the mail servers that may "+
-			"deliver by mail.lmtp_from", *l.Addr)
+		return fmt.Errorf("%s is not a loopback address, and LMTP has no authentication: list the mail servers "+
+			"that may deliver in mail.lmtp_from", *l.Addr)
 	case l.Protocol == LMTP || m.TLSCert != "":
 		return nil
 	case l.Protocol == IMAPS || l.Protocol == Submissions:
-		return errors.New("needs mail.tls_cert")
+		return errors.New("requires mail.tls_cert")
 	case remote:
-		return fmt.Errorf("%s is beyond loopback, where passwords need TLS: set mail.tls_cert", *l.Addr)
+		return fmt.Errorf("%s is not a loopback address, so passwords require TLS: set mail.tls_cert", *l.Addr)
 	}
 	return nil
 }

@@ -8,11 +8,9 @@ import (
 // Example returns a configuration file with every key, its comment and its default, commented out.
 func Example() string {
 	var b strings.Builder
-	b.WriteString("# Configuration of a granary node. Every key is optional; the values here are the " +
-		"defaults.\n" +
-		"# Each can also be set by the environment, as GRANARY_SECTION_KEY, or by --set " +
-		"section.key=value.\n" +
-		"# Paths are relative to this file.\n")
+	b.WriteString("# Configuration of a granary node. Every key is optional; the values shown are the " +
+		"defaults.\n# A key can also be set with the variable GRANARY_SECTION_KEY or with --set " +
+		"section.key=value.\n# Paths are relative to this file.\n")
 	c := Default()
 	keys := c.keys()
 	for _, s := range sections {

@@ -21,7 +21,7 @@ var units = []struct {
 // ParseSize parses a size. A decimal fraction is allowed before a unit, as in "1.5T".
 func ParseSize(s string) (Size, error) {
 	bad := func(why string) (Size, error) {
-		return 0, fmt.Errorf("size %.40q: %s; write a number of bytes, or one like 500G, 1.5T, 64Mi", s, why)
+		return 0, fmt.Errorf("size %.40q: %s; expected a number of bytes or a size such as 500G, 1.5T, 64Mi", s, why)
 	}
 	text, factor := strings.TrimSpace(s), int64(1)
 	if len(text) > 1 {

@@ -63,12 +63,13 @@ func (l *loader) validateAll() {
 	l.recordError("node.zone", checkText(c.Node.Zone))
 	l.recordError("node.capacity", checkRange(c.Node.Capacity, 0, 1<<60))
 	if c.Data.Folder == "" {
-		l.addError(l.originOf("data.folder"), "data.folder: want a folder")
+		l.addError(l.originOf("data.folder"), "data.folder: must not be empty")
 	}
 	if _, err := c.Data.BlockDisks(); err != nil {
 		l.addError(l.originOf("data.disks"), "data.disks: %v", err)
 	} else if len(c.Data.Disks) > 0 && c.Data.Blocks != "" {
-		l.addError(l.originOf("data.disks"), "data.disks: data.blocks is set too: make it one of the disks")
+		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.blocks: move that "+
+			"directory into data.disks")
 	}
 	l.recordError("data.reserve", checkRange(c.Data.Reserve, 0, 1<<60))
 	if c.Peers.Advertise != "" && !hasPort(c.Peers.Advertise) {
@@ -85,10 +86,10 @@ func (l *loader) validateAll() {
 	l.checkPlainHTTP("k2v.listen", c.K2V.Listen, c.S3.TLS())
 	l.checkPlainHTTP("web.listen", c.Web.Listen, c.Web.TLS())
 	if !strings.HasPrefix(c.ACME.Directory, "https://") {
-		l.addError(l.originOf("acme.directory"), "acme.directory: %.80q: want an https:// URL", c.ACME.Directory)
+		l.addError(l.originOf("acme.directory"), "acme.directory: %.80q: expected an https:// URL", c.ACME.Directory)
 	}
 	if n := c.ACME.TenantNamesMax; n < 0 || n > tenantNamesMax {
-		l.addError(l.originOf("acme.tenant_names_max"), "acme.tenant_names_max: %d: want 0 to %d", n,
+		l.addError(l.originOf("acme.tenant_names_max"), "acme.tenant_names_max: %d: must be between 0 and %d", n,
 			tenantNamesMax)
 	}
 	l.validateAdmin(c.Admin)
@@ -102,11 +103,13 @@ func (l *loader) validateAll() {
 
 func (l *loader) validateMetadata(m Metadata) {
 	if d := m.SnapshotEvery; d != 0 && (d < snapshotIntervalMin || d > snapshotIntervalMax) {
-		l.addError(l.originOf("metadata.snapshot_every"), "metadata.snapshot_every: %v: want 0s, or %v to %v", d,
+		l.addError(l.originOf("metadata.snapshot_every"), "metadata.snapshot_every: %v: must be 0s or between "+
+			"%v and %v", d,
 			snapshotIntervalMin, snapshotIntervalMax)
 	}
 	if n := m.Snapshots; n < 0 || n > snapshotsMax {
-		l.addError(l.originOf("metadata.snapshots"), "metadata.snapshots: %d: want 0 to %d", n, snapshotsMax)
+		l.addError(l.originOf("metadata.snapshots"), "metadata.snapshots: %d: must be between 0 and %d", n,
+			snapshotsMax)
 	}
 }
 
@@ -114,9 +117,10 @@ func (l *loader) validateS3(s S3) {
 	l.recordError("s3.listen", checkAddr(s.Listen, false))
 	switch {
 	case s.Region == "" || len(s.Region) > nameMax:
-		l.addError(l.originOf("s3.region"), "s3.region: %.40q: want 1 to %d characters", s.Region, nameMax)
+		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have 1 to %d characters", s.Region, nameMax)
 	case strings.Trim(s.Region, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
-		l.addError(l.originOf("s3.region"), "s3.region: %.40q: want lower-case letters, digits and hyphens",
+		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must contain only lowercase letters, digits and "+
+			"hyphens",
 			s.Region)
 	}
 	_, err := auth.ParseSigV2(s.SignatureV2)
@@ -130,24 +134,25 @@ func (l *loader) validateS3(s S3) {
 	l.recordError("s3.stall_timeout", checkTimeout(s.StallTimeout))
 	l.recordError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
 	if n := s.ConnectionsMax; n < connectionsMin || n > connectionsMax {
-		l.addError(l.originOf("s3.connections_max"), "s3.connections_max: %d: want %d to %d", n, connectionsMin,
+		l.addError(l.originOf("s3.connections_max"), "s3.connections_max: %d: must be between %d and %d", n,
+			connectionsMin,
 			connectionsMax)
 	}
 	if n := s.RequestRate; n < 0 || n > requestRateMax {
-		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: want 0 to %d", n, requestRateMax)
+		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: must be between 0 and %d", n, requestRateMax)
 	}
 	if s.ByteRate != 0 {
 		l.recordError("s3.byte_rate", checkRange(s.ByteRate, byteRateMin, byteRateMax))
 	}
 	if n := s.BucketsMax; n < 0 || n > bucketsMax {
-		l.addError(l.originOf("s3.buckets_max"), "s3.buckets_max: %d: want 0 to %d", n, bucketsMax)
+		l.addError(l.originOf("s3.buckets_max"), "s3.buckets_max: %d: must be between 0 and %d", n, bucketsMax)
 	}
 }
 
 func (l *loader) checkDomains(name string, domains []string) {
 	for _, d := range domains {
 		if d == "" || len(d) > domainMax || strings.ContainsAny(d, ":/ *") || strings.HasPrefix(d, ".") {
-			l.addError(l.originOf(name), "%s: %.60q: want a domain, without port", name, d)
+			l.addError(l.originOf(name), "%s: %.60q: expected a domain name without a port", name, d)
 		}
 	}
 }
@@ -164,28 +169,30 @@ func (l *loader) validateWeb(w Web) {
 	}
 	l.checkTLSPair("web", w.TLSCert, w.TLSKey)
 	if w.HTTPListen != "" && (w.Listen == "" || !w.TLS()) {
-		l.addError(l.originOf("web.http_listen"), "web.http_listen: needs web.listen and web.tls_cert: "+
-			"without TLS, web.listen alone serves browsers")
+		l.addError(l.originOf("web.http_listen"), "web.http_listen: requires web.listen and web.tls_cert; to "+
+			"serve websites without TLS, set only web.listen")
 	}
 }
 
 func (l *loader) validateReclaim(r Reclaim) {
 	if d := r.RequestMax; d < requestTimeMin || d > requestTimeMax {
-		l.addError(l.originOf("reclaim.request_max"), "reclaim.request_max: %v: want %v to %v", d, requestTimeMin,
+		l.addError(l.originOf("reclaim.request_max"), "reclaim.request_max: %v: must be between %v and %v", d,
+			requestTimeMin,
 			requestTimeMax)
 	}
 }
 
 func (l *loader) validateDev(d Dev) {
 	if day := d.LifecycleDay; day < time.Second || day > 24*time.Hour || day%time.Second != 0 {
-		l.addError(l.originOf("dev.lifecycle_day"), "dev.lifecycle_day: %v: want whole seconds from 1s to 24h", day)
+		l.addError(l.originOf("dev.lifecycle_day"), "dev.lifecycle_day: %v: must be whole seconds between 1s "+
+			"and 24h", day)
 	}
 }
 
 func (l *loader) validateAudit(a Audit) {
 	l.recordError("audit.size_max", checkRange(a.SizeMax, auditSizeMin, auditSizeMax))
 	if a.Keep < 0 || a.Keep > auditKeepMax {
-		l.addError(l.originOf("audit.keep"), "audit.keep: %d: want 0 to %d", a.Keep, auditKeepMax)
+		l.addError(l.originOf("audit.keep"), "audit.keep: %d: must be between 0 and %d", a.Keep, auditKeepMax)
 	}
 }
 
@@ -194,7 +201,7 @@ var originPattern = regexp.MustCompile(`^(https?://[a-z0-9.-]+(:[0-9]{1,5})?)?$`
 
 func checkOrigin(url string) error {
 	if !originPattern.MatchString(url) {
-		return fmt.Errorf("%.80q: want https://host or https://host:port, in lower case, without a path", url)
+		return fmt.Errorf("%.80q: expected https://host or https://host:port, in lowercase and without a path", url)
 	}
 	return nil
 }
@@ -204,16 +211,17 @@ func (l *loader) validateAdmin(a Admin) {
 	l.recordError("admin.s3_url", checkOrigin(a.S3URL))
 	if a.URL != "" && strings.TrimSuffix(a.URL, ":443") == strings.TrimSuffix(a.S3URL, ":443") {
 		l.addError(l.originOf("admin.console_url"), "admin.console_url: %s is also admin.s3_url; the console "+
-			"needs a name or a port of its own, at which no objects are served", a.URL)
+			"needs its own host name or port, at which no objects are served", a.URL)
 	}
 	if d, longest := a.ObjectLockDelay, 365*24*time.Hour; d < time.Second || d > longest {
-		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: want 1s to %v", d, longest)
+		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
+			d, longest)
 	}
 	l.recordError("admin.listen", checkAddr(a.Listen, true))
 	l.checkTLSPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {
-		l.addError(l.originOf("admin.listen"), "admin.listen: %s is beyond loopback and needs admin.tls_cert and"+
-			" admin.tls_key", a.Listen)
+		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+
+			"admin.tls_cert and admin.tls_key", a.Listen)
 	}
 }
 
@@ -222,12 +230,12 @@ func (l *loader) checkTLSPair(section, cert, key string) {
 	switch {
 	case cert == ACME && section != "admin":
 		if l.out.ACME.Email == "" {
-			l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: %s needs acme.email", section, ACME)
+			l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: %s requires acme.email", section, ACME)
 		}
 	case cert != "" && key == "":
-		l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: needs %s.tls_key too", section, section)
+		l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: requires %s.tls_key", section, section)
 	case cert == "" && key != "":
-		l.addError(l.originOf(section+".tls_key"), "%s.tls_key: needs %s.tls_cert too", section, section)
+		l.addError(l.originOf(section+".tls_key"), "%s.tls_key: requires %s.tls_cert", section, section)
 	}
 }
 
@@ -242,29 +250,29 @@ func (l *loader) checkPlainHTTP(name, addr string, tls bool) {
 	if name == "web.listen" {
 		cert = "web.tls_cert"
 	}
-	l.addError(l.originOf(name), "%s: %s is beyond loopback, where everybody on the way can read plain HTTP: "+
-		"set a certificate by %s, name the proxy in front by s3.trusted_proxies, or allow it by "+
-		"s3.plain_http = true (--plain-http)", name, addr, cert)
+	l.addError(l.originOf(name), "%s: %s is not a loopback address, and plain HTTP can be read by anyone on the "+
+		"network path: set %s, list your reverse proxy in s3.trusted_proxies, or set s3.plain_http = true "+
+		"(--plain-http)", name, addr, cert)
 }
 
 func checkText(s string) error {
 	if len(s) > nameMax || !utf8.ValidString(s) ||
 		strings.ContainsFunc(s, func(r rune) bool { return r < ' ' }) {
-		return fmt.Errorf("%.40q: want at most %d bytes of text, without control characters", s, nameMax)
+		return fmt.Errorf("%.40q: must be at most %d bytes of UTF-8 without control characters", s, nameMax)
 	}
 	return nil
 }
 
 func checkRange(s, low, high Size) error {
 	if s < low || s > high {
-		return fmt.Errorf("%s: want %s to %s", s, low, high)
+		return fmt.Errorf("%s: must be between %s and %s", s, low, high)
 	}
 	return nil
 }
 
 func checkTimeout(d time.Duration) error {
 	if d < timeoutMin || d > timeoutMax {
-		return fmt.Errorf("%s: want %s to %s", d, shortDuration(timeoutMin), shortDuration(timeoutMax))
+		return fmt.Errorf("%s: must be between %s and %s", d, shortDuration(timeoutMin), shortDuration(timeoutMax))
 	}
 	return nil
 }
@@ -273,7 +281,7 @@ func checkOneOf(s string, allowed ...string) error {
 	if slices.Contains(allowed, s) {
 		return nil
 	}
-	return fmt.Errorf("%.40q: want one of %s", s, strings.Join(allowed, ", "))
+	return fmt.Errorf("%.40q: must be one of %s", s, strings.Join(allowed, ", "))
 }
 
 func hasPort(addr string) bool {
@@ -288,7 +296,7 @@ func checkAddr(addr string, mayBeEmpty bool) error {
 	}
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return fmt.Errorf("%.60q: want host:port", addr)
+		return fmt.Errorf("%.60q: expected host:port", addr)
 	}
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return fmt.Errorf("%.60q: the port must be a number up to 65535", addr)
@@ -305,7 +313,7 @@ func checkAdvertise(addr string) error {
 	}
 	host, port, _ := net.SplitHostPort(addr)
 	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || port == "0" {
-		return fmt.Errorf("%.60q: want an address that other nodes can dial", addr)
+		return fmt.Errorf("%.60q: must be an address that other nodes can connect to", addr)
 	}
 	return nil
 }

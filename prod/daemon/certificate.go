@@ -36,9 +36,9 @@ func (c *certificateLoader) get(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 	defer c.mu.Unlock()
 	before := c.modTimes
 	if err := c.reload(); err != nil {
-		c.log.Warn("certificate not renewed: the old one stays in use", "err", err)
+		c.log.Warn("cannot reload the certificate; keeping the previous one", "err", err)
 	} else if c.modTimes != before {
-		c.log.Info("certificate read again", "file", c.chain)
+		c.log.Info("certificate reloaded", "file", c.chain)
 	}
 	return c.pair, nil
 }
@@ -52,8 +52,8 @@ func (c *certificateLoader) reload() error {
 			return err
 		}
 		if path == c.key && info.Mode().Perm()&0o004 != 0 {
-			return fmt.Errorf("every user of this machine can read the private key %s: chmod o-r it, and "+
-				"replace it if somebody may have", path)
+			return fmt.Errorf("the private key %s is world-readable: run chmod o-r on it, and replace the key "+
+				"if it may have been exposed", path)
 		}
 		modTimes[i] = info.ModTime()
 	}

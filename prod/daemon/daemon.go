@@ -137,7 +137,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if rotated, err := d.dir.openKey(c.Encryption); err != nil {
 		return err
 	} else if rotated {
-		d.log.Info("the newest encryption key is in use: the older ones may be removed", "file",
+		d.log.Info("encryption key rotated; the older keys can be removed from the key file", "file",
 			c.Encryption.KeyFile)
 	}
 	if err := d.openAudit(); err != nil {
@@ -157,7 +157,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		peers.Listen, peers.Advertise = c.PeerListen(), c.Peers.Advertise
 	}
 	if d.transport, err = tcp.Listen(peers); err != nil {
-		return fmt.Errorf("%w; choose the address by peers.listen", err)
+		return fmt.Errorf("%w; set peers.listen to choose another address", err)
 	}
 	if err := d.openStores(); err != nil {
 		return err
@@ -330,55 +330,57 @@ func (d *Daemon) checkReady() error {
 	case !errors.Is(err, quorum.ErrUnavailable): // that error contains node names, and /readyz is unauthenticated
 		return err
 	case time.Since(d.startTime) < admin.ConnectGracePeriod:
-		return errors.New("still connecting with the other nodes")
+		return errors.New("still connecting to the other nodes")
 	}
-	return errors.New("too few of the other storage nodes answer: see granary status")
+	return errors.New("too few storage nodes are reachable: see granary status")
 }
 
 // registerGauges registers the metrics that are computed on each scrape.
 func (d *Daemon) registerGauges() {
 	g := d.meter.Func
-	g("ready", "1 when S3 requests are served.", func() float64 {
+	g("ready", "1 if the node is ready to serve S3 requests, otherwise 0.", func() float64 {
 		if d.checkReady() != nil {
 			return 0
 		}
 		return 1
 	})
-	g("encrypted", "1 when the node encrypts what it stores.", func() float64 {
+	g("encrypted", "1 if encryption at rest is enabled, otherwise 0.", func() float64 {
 		if d.dir.key == nil {
 			return 0
 		}
 		return 1
 	})
-	g("k2v_polls", "K2V polls that wait.", func() float64 { return float64(d.node.Items().WaitingPolls()) })
-	g("block_buffers", "Buffers of blocks in use.",
+	g("k2v_polls", "Number of K2V poll requests that are waiting.",
+		func() float64 { return float64(d.node.Items().WaitingPolls()) })
+	g("block_buffers", "Number of block buffers in use.",
 		func() float64 { return float64(d.node.Blocks().BuffersUsed()) })
-	g("metadata_bytes", "Size of the metadata store.",
+	g("metadata_bytes", "Size of the metadata store, in bytes.",
 		func() float64 { return float64(d.kv.Stats().SizeBytes) })
-	g("metadata_snapshot_bytes", "Size of all snapshots of the metadata store.",
+	g("metadata_snapshot_bytes", "Total size of the metadata snapshots, in bytes.",
 		func() float64 { return float64(snapshotBytes(d.dir.path)) })
-	g("metadata_free_bytes", "Reusable space in the metadata store.",
+	g("metadata_free_bytes", "Reusable space inside the metadata store, in bytes.",
 		func() float64 { return float64(d.kv.Stats().FreeBytes) })
-	g("metadata_queued", "Metadata updates that wait for the next commit.",
+	g("metadata_queued", "Number of metadata updates waiting for the next commit.",
 		func() float64 { return float64(d.kv.Stats().Queued) })
-	g("metadata_commits", "Metadata commits since the start.",
+	g("metadata_commits", "Number of metadata commits since the node started.",
 		func() float64 { return float64(d.kv.Stats().Commits) })
-	g("metadata_updates", "Metadata updates since the start.",
+	g("metadata_updates", "Number of metadata updates since the node started.",
 		func() float64 { return float64(d.kv.Stats().Updates) })
-	g("disk_total_bytes", "Size of the block disk.",
+	g("disk_total_bytes", "Total size of the block disks, in bytes.",
 		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskTotal) })
-	g("disk_free_bytes", "Space of the block disk that blocks may still take.",
+	g("disk_free_bytes", "Free space available for blocks, in bytes.",
 		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskFree) })
 	d.meter.Table("bucket", bucketColumns, d.bucketUsage)
 }
 
 // bucketColumns lists the per-bucket metrics, in the order in which bucketUsage yields their values.
 var bucketColumns = []telemetry.Column{
-	{Name: "bucket_objects", Help: "Objects in a bucket that this node has."},
-	{Name: "bucket_versions", Help: "Versions and delete markers in a bucket that this node has."},
-	{Name: "bucket_bytes", Help: "Size of the objects in a bucket that this node has, with their versions."},
-	{Name: "bucket_uploads", Help: "Multipart uploads in progress in a bucket that this node has."},
-	{Name: "bucket_upload_bytes", Help: "Size of the parts of these uploads."},
+	{Name: "bucket_objects", Help: "Number of objects in a bucket stored on this node."},
+	{Name: "bucket_versions", Help: "Number of object versions and delete markers in a bucket stored on this node."},
+	{Name: "bucket_bytes", Help: "Size of the objects and their versions in a bucket stored on this node, in bytes."},
+	{Name: "bucket_uploads", Help: "Number of multipart uploads in progress in a bucket stored on this node."},
+	{Name: "bucket_upload_bytes", Help: "Size of the parts of multipart uploads in progress in a bucket stored " +
+		"on this node, in bytes."},
 }
 
 // bucketUsage yields the name and usage of each bucket stored on this node.
@@ -397,7 +399,7 @@ func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
 		}
 	}
 	if err != nil {
-		d.log.Warn("the usage of buckets is missing in the metrics", "err", err)
+		d.log.Warn("cannot collect bucket usage metrics", "err", err)
 	}
 }
 
@@ -459,24 +461,23 @@ func (d *Daemon) allowsPlainHTTP(l net.Listener) bool {
 
 // onBrokenInvariant logs an invariant violation and terminates the process.
 func (d *Daemon) onBrokenInvariant(b rt.Broken) {
-	d.log.Error("an invariant is broken; the node stops at once so that it does no harm", "what", b.What)
-	d.exitFatal("granary stopped at once: " + b.Error() +
-		"\nThis is a defect of granary; please report it with the log." +
-		" All acknowledged data is on the disk.")
+	d.log.Error("invariant violated; stopping immediately to protect the data", "what", b.What)
+	d.exitFatal("granary stopped immediately: " + b.Error() +
+		"\nThis is a bug in granary; please report it with the log. All acknowledged data is on disk.")
 }
 
 // onStoreFailure terminates the process after a failed sync or a corrupt metadata key.
 func (d *Daemon) onStoreFailure(err error) {
-	d.log.Error("a store failed; the node stops at once so that nothing unsafe is acknowledged", "err", err)
+	d.log.Error("storage failure; stopping immediately to avoid acknowledging writes that are not durable", "err", err)
 	// not ExitFatal, so that the supervisor restarts the node, which repairs the key
 	if errors.Is(err, keysum.ErrDamaged) {
 		d.log.Flush()
 		d.opts.Exit(1)
 		return
 	}
-	d.exitFatal("granary stopped at once: " + err.Error() +
-		"\nThe disk did not store the data that it was given, and what it returns" +
-		" later cannot be trusted. Check the disk before the next start.")
+	d.exitFatal("granary stopped immediately: " + err.Error() +
+		"\nThe disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
+		"restarting the node.")
 }
 
 func (d *Daemon) exitFatal(text string) {
@@ -529,18 +530,18 @@ func (d *Daemon) DevCredentials() Credentials { return d.dev }
 func (d *Daemon) Stop(ctx context.Context) (err error) {
 	d.stopOnce.Do(func() {
 		d.stopping.Store(true)
-		d.log.Info("stopping: finishing requests and background writes")
+		d.log.Info("stopping: waiting for requests and background writes to finish")
 		err = d.mail.stop(ctx)
 		for _, s := range d.servers { // S3 stops first, so that the admin API can still report the status
 			if e := s.Shutdown(ctx); e != nil {
-				err = fmt.Errorf("some requests took too long and were cut: %w", e)
+				err = fmt.Errorf("aborted requests that did not finish in time: %w", e)
 				s.Close()
 			}
 		}
 		d.node.Stop(ctx)
 		err = errors.Join(err, d.close())
 		if err != nil {
-			d.log.Warn("stopped, not cleanly", "err", err)
+			d.log.Warn("stopped with errors", "err", err)
 		} else {
 			d.log.Info("stopped")
 		}
@@ -565,7 +566,7 @@ func (d *Daemon) close() error {
 		errs = append(errs, d.transport.Close())
 	}
 	if d.env != nil && !d.env.Stop(taskTimeout) {
-		errs = append(errs, errors.New("some tasks did not end"))
+		errs = append(errs, errors.New("some background tasks did not stop in time"))
 	}
 	if d.kv != nil {
 		errs = append(errs, d.kv.Close())

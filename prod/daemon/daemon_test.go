@@ -430,9 +430,9 @@ func TestStartFails(t *testing.T) {
 	defer taken.Close()
 	folder := t.TempDir()
 	for want, change := range map[string]func(*Options){
-		"another program listens": func(o *Options) { o.Config.S3.Listen = taken.Addr().String() },
-		"admin.listen":            func(o *Options) { o.Config.Admin.Listen = taken.Addr().String() },
-		"certificate of S3": func(o *Options) {
+		"address already in use": func(o *Options) { o.Config.S3.Listen = taken.Addr().String() },
+		"admin.listen":           func(o *Options) { o.Config.Admin.Listen = taken.Addr().String() },
+		"certificate for S3": func(o *Options) {
 			o.Config.S3.TLSCert, o.Config.S3.TLSKey = "none", "none"
 		},
 		"peers.listen": func(o *Options) {
@@ -465,7 +465,7 @@ func TestLostDisk(t *testing.T) {
 	if d, err := Start(context.Background(), options(folder)); err == nil {
 		d.StopNow()
 		t.Error("a node without its blocks was started")
-	} else if !strings.Contains(err.Error(), "is it mounted?") {
+	} else if !strings.Contains(err.Error(), "check that it is mounted") {
 		t.Errorf("Start: %v", err)
 	}
 }

@@ -55,7 +55,7 @@ func LoadDev(data string) (Credentials, error) {
 		return c, err
 	}
 	if err := json.Unmarshal(raw, &c); err != nil || c.KeyID == "" || c.Secret == "" {
-		return c, fmt.Errorf("the credentials in %s are damaged: remove the file to get new ones",
+		return c, fmt.Errorf("the credentials in %s are corrupt: delete the file to generate new ones",
 			filepath.Join(data, devName))
 	}
 	return c, nil
@@ -85,11 +85,11 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 			params := layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}
 			if err := n.Cluster().Bootstrap(ctx, params,
 				layout.Role{Zone: "dev", Capacity: max(capacity, 1<<30)}); err != nil {
-				return fmt.Errorf("make a cluster of one node: %w", err)
+				return fmt.Errorf("create a single-node cluster: %w", err)
 			}
 		}
 		if _, err := n.Cluster().Apply(ctx); err != nil {
-			return fmt.Errorf("make a cluster of one node: %w", err)
+			return fmt.Errorf("create a single-node cluster: %w", err)
 		}
 	}
 	if _, err := n.Cluster().FinishUpgrade(ctx); err != nil {
@@ -115,7 +115,7 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("make the key and bucket of a --dev store: %w", err)
+		return fmt.Errorf("create the access key and bucket of the --dev store: %w", err)
 	}
 	return nil
 }

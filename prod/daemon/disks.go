@@ -58,8 +58,8 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		return f.openDiskArray(env, c, known, failed, readOnly)
 	}
 	if len(known) > 0 {
-		return nil, fmt.Errorf("data.disks is empty, but the blocks of this node lie on %d disks: list "+
-			"them, the ones to be emptied as PATH=0 (file %s)", len(known), f.filePath(disksName))
+		return nil, fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in "+
+			"data.disks, using PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
 	}
 	opts, err := f.diskOptions(c)
 	if err != nil {
@@ -101,7 +101,7 @@ func (f *dataDir) knownDisks() (known []knownDisk, err error) {
 		text, path, ok := strings.Cut(line, " ")
 		id, err := diskfs.ParseID(text)
 		if err != nil || !ok {
-			return nil, fmt.Errorf("file %s: line %.80q: want a disk's id and its folder", f.filePath(disksName),
+			return nil, fmt.Errorf("file %s: line %.80q: expected a disk ID and a directory", f.filePath(disksName),
 				line)
 		}
 		known = append(known, knownDisk{id, path})
@@ -181,8 +181,8 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 		used = used || k.path == d.Path || k.id == found && err == nil
 	}
 	if !used && err == nil && found != (diskfs.ID{}) {
-		return fmt.Errorf("data.disks: %s: %w: disk %s was never one of this node: if nothing on it is "+
-			"needed, empty the folder", d.Path, diskfs.ErrWrongDisk, found)
+		return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node: if its data is not needed, "+
+			"empty the directory", d.Path, diskfs.ErrWrongDisk, found)
 	}
 	var disk *diskfs.Disk
 	opts.Failed = func(err error) { s.failDisk(disk.ID().String(), err) }
@@ -201,7 +201,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 		return fmt.Errorf("data.disks: %w", err)
 	}
 	if err != nil {
-		s.env.Error("a disk cannot be used; the node starts without it", "at", d.Path, "cause", err)
+		s.env.Error("disk is unusable; starting without it", "at", d.Path, "cause", err)
 		s.parts[i] = block.Part{ID: opts.ID.String(), Name: d.Path, Failed: err}
 	}
 	return nil

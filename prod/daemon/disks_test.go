@@ -129,7 +129,7 @@ func TestSeveralDisks(t *testing.T) {
 		if err := json.Unmarshal([]byte(text), &st); err != nil {
 			t.Fatal(err)
 		}
-		if len(st.Storage.Disks) != 3 || !strings.Contains(st.Storage.Disks[2].Error, "is it mounted?") ||
+		if len(st.Storage.Disks) != 3 || !strings.Contains(st.Storage.Disks[2].Error, "check that it is mounted") ||
 			!strings.Contains(strings.Join(st.Warnings, "\n"), "the disk at "+c) {
 			t.Errorf("status %+v", st)
 		}
@@ -157,9 +157,9 @@ func TestSeveralDisks(t *testing.T) {
 	other := &stock{t: t, opts: options(filepath.Join(base, "other"))}
 	other.run(func(context.Context, *Daemon, *minio.Client) {})
 	for want, disks := range map[string][]string{
-		"was never one of this node": {b, c, filepath.Join(base, "other", "blocks")},
-		"holds other files":          {b, c, base},
-		"list them":                  nil,
+		"does not belong to this node": {b, c, filepath.Join(base, "other", "blocks")},
+		"contains unrelated files":     {b, c, base},
+		"list them":                    nil,
 	} {
 		s.opts.Config.Data.Disks = disks
 		if d, err := Start(context.Background(), s.opts); err == nil {

@@ -51,7 +51,7 @@ func (e *edgeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (e *edgeHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.TLS == nil && !e.allowPlainHTTP && !e.proxies.IsLocalOrTrusted(r):
-		http.Error(w, "This port takes plain HTTP only from trusted proxies: connect by one of them. "+
+		http.Error(w, "This port accepts plain HTTP only from trusted proxies. Connect through a proxy. "+
 			"Operators: see s3.trusted_proxies and s3.plain_http.", http.StatusForbidden)
 	case len(r.Header) > inbound.FieldsMax:
 		w.Header().Set("Connection", "close")

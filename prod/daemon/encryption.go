@@ -68,8 +68,8 @@ func (f *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error)
 		return nil, fmt.Errorf("encryption.key_file: %w", err)
 	}
 	if strings.HasPrefix(file, folder+string(filepath.Separator)) {
-		return nil, fmt.Errorf("%w: encryption.key_file %s is in the data folder that it encrypts: keep it "+
-			"elsewhere", ErrKey, c.KeyFile)
+		return nil, fmt.Errorf("%w: encryption.key_file %s is inside the data directory that it encrypts: move "+
+			"it elsewhere", ErrKey, c.KeyFile)
 	}
 	masters, err := encryption.ReadKeys(c.KeyFile)
 	if err != nil {
@@ -97,13 +97,13 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used in
 	case err != nil:
 		return nil, 0, err
 	case len(masters) == 0:
-		return nil, 0, fmt.Errorf("%w: the data folder %s is encrypted: name the file of its key in "+
-			"encryption.key_file", ErrKey, f.path)
+		return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
+			ErrKey, f.path)
 	}
 	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
 	encrypted, err := hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {
-		return nil, 0, fmt.Errorf("%w: the file %s is damaged: put back a copy of it", ErrKey,
+		return nil, 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrKey,
 			f.filePath(dataKeyName))
 	}
 	for used, master := range masters {
@@ -112,16 +112,16 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used in
 			return secret, used, nil
 		}
 	}
-	return nil, 0, fmt.Errorf("%w: the data folder %s is encrypted with another key than those in "+
-		"encryption.key_file: name the file of its own key", ErrKey, f.path)
+	return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted with a key that is not in "+
+		"encryption.key_file: set it to the correct key file", ErrKey, f.path)
 }
 
 // createDataKey generates and stores the data key of a new data directory.
 func (f *dataDir) createDataKey(master *encryption.Key) error {
 	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: the data folder %s has data and no file %s, so it is not encrypted: start "+
-			"without encryption.key_file, or with an empty folder that the other nodes fill: see "+
-			"docs/how-to/encryption-at-rest.md", ErrKey, f.path, dataKeyName)
+		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
+			"encryption.key_file, or start with an empty directory and let the node resync from the "+
+			"others: see docs/how-to/encryption-at-rest.md", ErrKey, f.path, dataKeyName)
 	}
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)

@@ -173,14 +173,14 @@ func TestEncryptionKeys(t *testing.T) {
 	}{
 		{"a new folder", &opts, []string{old}, ""},
 		{"again", &opts, []string{old}, ""},
-		{"no key", &opts, nil, "name the file of its key in encryption.key_file"},
-		{"another key", &opts, []string{next}, "encrypted with another key than those in"},
-		{"no key in the file", &opts, []string{"x"}, "want 1 to 16 lines"},
+		{"no key", &opts, nil, "set encryption.key_file to its key file"},
+		{"another key", &opts, []string{next}, "encrypted with a key that is not in"},
+		{"no key in the file", &opts, []string{"x"}, "expected 1 to 16 lines"},
 		{"rotation", &opts, []string{next, old}, ""},
-		{"the old key alone", &opts, []string{old}, "encrypted with another key than those in"},
+		{"the old key alone", &opts, []string{old}, "encrypted with a key that is not in"},
 		{"the new key alone", &opts, []string{next}, ""},
 		{"a folder without encryption", &plain, nil, ""},
-		{"a key for a folder with data", &plain, []string{old}, "has data and no file ENCRYPTION"},
+		{"a key for a folder with data", &plain, []string{old}, "has data but no ENCRYPTION file"},
 		{"still without", &plain, nil, ""},
 	} {
 		step.opts.Config.Encryption.KeyFile = ""
@@ -211,7 +211,7 @@ func TestEncryptionKeys(t *testing.T) {
 	for _, file := range []string{inside, link} {
 		opts.Config.Encryption.KeyFile = file
 		_, err := Start(t.Context(), opts)
-		if err == nil || !strings.Contains(err.Error(), "keep it elsewhere") {
+		if err == nil || !strings.Contains(err.Error(), "move it elsewhere") {
 			t.Errorf("a key in the data folder, named as %s: %v", file, err)
 		}
 	}
@@ -221,9 +221,9 @@ func TestEncryptionKeys(t *testing.T) {
 func TestEncryptedDisk(t *testing.T) {
 	key := keyFile(t, encryption.NewSecret())
 	for _, c := range []struct{ filled, opened, want string }{
-		{"", key, "its blocks are not encrypted"},
-		{key, "", "it is encrypted, and this node is not"},
-		{key, key, "encrypted with the key of another data folder"},
+		{"", key, "the disk is not encrypted"},
+		{key, "", "the disk is encrypted, but this node is not"},
+		{key, key, "encrypted with the key of another data directory"},
 	} {
 		blocks := filepath.Join(t.TempDir(), "blocks")
 		at := func(file string) Options {

@@ -19,11 +19,11 @@ import (
 
 // Errors from opening a data directory, for use with errors.Is.
 var (
-	ErrInUse      = errors.New("data folder in use")
-	ErrFormat     = errors.New("data folder of another format")
-	ErrNotDataDir = errors.New("not a data folder")
-	ErrKind       = errors.New("data folder of another kind")
-	ErrOwner      = errors.New("data folder of another user")
+	ErrInUse      = errors.New("data directory is in use")
+	ErrFormat     = errors.New("unsupported data directory format")
+	ErrNotDataDir = errors.New("not a data directory")
+	ErrKind       = errors.New("wrong kind of data directory")
+	ErrOwner      = errors.New("data directory is owned by another user")
 )
 
 // Kinds of data directories.
@@ -81,7 +81,7 @@ type dataDir struct {
 func openDataDir(path, kind string) (*dataDir, error) {
 	f, err := acquireDataDir(path, kind)
 	if err != nil {
-		return nil, fmt.Errorf("open data folder %s: %w", path, err)
+		return nil, fmt.Errorf("open data directory %s: %w", path, err)
 	}
 	return f, nil
 }
@@ -127,7 +127,7 @@ func lockDataDir(c config.Config) (*dataDir, error) {
 	path := c.Data.Folder
 	kind, err := readFormat(path)
 	if err == nil && kind == "" {
-		err = fmt.Errorf("%w: it has no file %s", ErrNotDataDir, formatName)
+		err = fmt.Errorf("%w: it has no %s file", ErrNotDataDir, formatName)
 	}
 	f := &dataDir{path: path}
 	if err == nil {
@@ -137,7 +137,7 @@ func lockDataDir(c config.Config) (*dataDir, error) {
 		err = f.takeLock()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open data folder %s: %w", path, err)
+		return nil, fmt.Errorf("open data directory %s: %w", path, err)
 	}
 	if err := f.readKey(c.Encryption); err != nil {
 		return nil, errors.Join(err, f.close())
@@ -150,11 +150,11 @@ func checkKind(have, want string) error {
 	case have == want:
 		return nil
 	case have == kindDev:
-		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the "+
-			"first node of a cluster with granary init, or choose another folder with --data", ErrKind)
+		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the first "+
+			"node of a cluster with granary init, or choose another directory with --data", ErrKind)
 	}
-	return fmt.Errorf("%w: it belongs to a node of a cluster; start it without --dev, or choose another "+
-		"folder with --data",
+	return fmt.Errorf("%w: it belongs to a cluster node; start it without --dev, or choose another directory "+
+		"with --data",
 		ErrKind)
 }
 
@@ -169,15 +169,15 @@ func readFormat(path string) (kind string, err error) {
 	}
 	rest, ok := strings.CutPrefix(string(raw), formatHeader)
 	if !ok {
-		return "", fmt.Errorf("%w: the file %s is not of granary: %.60q", ErrFormat, formatName, raw)
+		return "", fmt.Errorf("%w: the %s file was not written by granary: %.60q", ErrFormat, formatName, raw)
 	}
 	if rest, ok = strings.CutPrefix(rest, formatVersion); !ok {
 		line, _, _ := strings.Cut(rest, "\n")
 		reader := "the version of granary that wrote it"
 		if commit := lastCompatibleCommit[line]; commit != "" {
-			reader = "granary of commit " + commit + ", the last one that reads it"
+			reader = "granary at commit " + commit + ", the last one that can read it"
 		}
-		return "", fmt.Errorf("%w: %.40q, this program knows %q: use %s", ErrFormat, line,
+		return "", fmt.Errorf("%w: found %.40q, but this version supports %q: use %s", ErrFormat, line,
 			strings.TrimSpace(formatVersion), reader)
 	}
 	switch rest {
@@ -186,7 +186,7 @@ func readFormat(path string) (kind string, err error) {
 	case "kind " + kindDev + "\n":
 		return kindDev, nil
 	}
-	return "", fmt.Errorf("%w: damaged: %.60q", ErrFormat, raw)
+	return "", fmt.Errorf("%w: corrupt FORMAT file: %.60q", ErrFormat, raw)
 }
 
 // checkUnused rejects a directory without a FORMAT file if it contains files other than those that may exist
@@ -204,7 +204,7 @@ func checkUnused(path string) error {
 		case lockName, configName, formatName + ".tmp", "lost+found":
 		case keyName, dataKeyName: // a node that lost its disk may keep its identity
 		default:
-			return fmt.Errorf("%w: it holds %q and no file %s: choose an empty folder", ErrNotDataDir, e.Name(),
+			return fmt.Errorf("%w: it contains %q but no %s file: choose an empty directory", ErrNotDataDir, e.Name(),
 				formatName)
 		}
 	}
@@ -228,7 +228,7 @@ func createDataDir(path string) error {
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		if err := os.Chmod(path, 0o700); err != nil {
-			return fmt.Errorf("others may read it, and that cannot be changed: %w", err)
+			return fmt.Errorf("other users can read it, and its permissions cannot be changed: %w", err)
 		}
 	}
 	err = durable.SyncDir(filepath.Dir(filepath.Clean(path)))
@@ -254,7 +254,7 @@ func (f *dataDir) takeLock() error {
 	holder, _ := io.ReadAll(io.LimitReader(file, 20))
 	file.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return fmt.Errorf("%w by process %s: stop it first, or talk to it with granary status", ErrInUse,
+		return fmt.Errorf("%w by process %s: stop that process first, or query it with granary status", ErrInUse,
 			strings.TrimSpace(string(holder)))
 	}
 	return fmt.Errorf("lock %s: %w", file.Name(), err)
@@ -275,8 +275,8 @@ func checkOwner(path string) error {
 	if u, err := user.LookupId(name); err == nil {
 		name = u.Username
 	}
-	return fmt.Errorf("%w: it belongs to %s, and this is root: start the node as a service (systemctl start "+
-		"granary), or run this command as that user (sudo -u %s)", ErrOwner, name, name)
+	return fmt.Errorf("%w: its owner is %s, but this process runs as root: start the node as a service "+
+		"(systemctl start granary), or run this command as that user (sudo -u %s)", ErrOwner, name, name)
 }
 
 func (f *dataDir) filePath(name string) string { return filepath.Join(f.path, name) }

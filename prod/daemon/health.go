@@ -20,9 +20,10 @@ func (d *Daemon) registerHealthGauges() {
 			return math.NaN()
 		})
 	}
-	ofCluster("partitions_degraded", "Partitions with fewer whole copies in reach than the layout wants.",
+	ofCluster("partitions_degraded", "Number of partitions with fewer reachable in-sync replicas than the "+
+		"layout requires.",
 		func(s health.Survey) float64 { return float64(s.DegradedPartitions()) })
-	ofCluster("room_bytes", "What clients can still store before the first node is full.",
+	ofCluster("room_bytes", "Bytes that clients can still store before the first node is full.",
 		func(s health.Survey) float64 { return float64(s.Space().Free) })
 	ofNode := func(name, help string, f func(health.SpaceUsage) int64) {
 		d.meter.Func(name, help, func() float64 {
@@ -32,13 +33,14 @@ func (d *Daemon) registerHealthGauges() {
 			return math.NaN()
 		})
 	}
-	ofNode("node_used_bytes", "Blocks and metadata of this node.",
+	ofNode("node_used_bytes", "Bytes used by blocks and metadata on this node.",
 		func(f health.SpaceUsage) int64 { return f.Used })
-	ofNode("node_free_bytes", "What is left of its capacity, or of its disks.",
+	ofNode("node_free_bytes", "Free bytes on this node, limited by its capacity and its disks.",
 		func(f health.SpaceUsage) int64 { return f.Free })
-	ofNode("node_days_left", "Days until it is full; 0: no forecast.",
+	ofNode("node_days_left", "Estimated days until this node is full; 0 if there is no forecast.",
 		func(f health.SpaceUsage) int64 { return int64(f.DaysLeft) })
-	d.meter.Func("admin_requests_delayed", "Admin requests that put locked data at risk, waiting or ready.",
+	d.meter.Func("admin_requests_delayed", "Number of admin requests held by the object lock delay, either "+
+		"waiting or ready to run.",
 		func() float64 {
 			if all, err := d.node.Buckets().DelayedRequests(); err == nil {
 				return float64(len(all))
@@ -50,16 +52,17 @@ func (d *Daemon) registerHealthGauges() {
 
 // verifyColumns lists the verification metrics, in the order in which verifyMetrics yields their values.
 var verifyColumns = []telemetry.Column{
-	{Name: "verify_ended_timestamp_seconds", Help: "When the verification ended."},
-	{Name: "verify_degraded_objects", Help: "Objects that it found with fewer copies than wanted."},
-	{Name: "verify_unreadable_objects", Help: "Objects that it found without a whole copy."},
+	{Name: "verify_ended_timestamp_seconds", Help: "Unix time at which the verification ended."},
+	{Name: "verify_degraded_objects", Help: "Number of objects that the verification found with too few replicas."},
+	{Name: "verify_unreadable_objects", Help: "Number of objects that the verification found without an intact " +
+		"replica."},
 }
 
 // verifyMetrics yields the results of the latest verification and of the latest complete verification.
 func (d *Daemon) verifyMetrics(yield func(string, []float64) bool) {
 	last, complete, err := d.node.Verifier().Latest()
 	if err != nil {
-		d.log.Warn("a verification is missing in the metrics", "err", err)
+		d.log.Warn("cannot collect verification metrics", "err", err)
 	}
 	row := func(name string, r *verify.Report) bool {
 		return r == nil ||

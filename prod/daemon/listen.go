@@ -144,7 +144,7 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 	default:
 		files, err := newCertificateLoader(cert, keyFile, l.log)
 		if err != nil {
-			return nil, fmt.Errorf("certificate of %s: %w", service, err)
+			return nil, fmt.Errorf("load the certificate for %s: %w", service, err)
 		}
 		conf.GetCertificate = files.get
 	}
@@ -163,8 +163,8 @@ func bindTCP(service, key, addr string) (net.Listener, error) {
 		if key == "s3.listen" || key == "admin.listen" {
 			flag = "--" + strings.ReplaceAll(key, ".", "-")
 		}
-		return nil, fmt.Errorf("listen for %s at %s: another program listens there already: "+
-			"stop it, or choose another address by %s (%s)", service, addr, key, flag)
+		return nil, fmt.Errorf("listen for %s at %s: address already in use: stop the program that uses it, or "+
+			"choose another address with %s (%s)", service, addr, key, flag)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s at %s: %w", service, addr, err)

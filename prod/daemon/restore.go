@@ -71,8 +71,8 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	}
 	defer disk.Close()
 	if absent := block.OfflineDisks(disk.Parts()); len(absent) > 0 {
-		return result, fmt.Errorf("%w: %w: the restored store would count the blocks on them as lost; mount "+
-			"them, or take them out of data.disks", ErrDisksMissing, errors.Join(absent...))
+		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
+			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
 	if err := f.verifySnapshot(ctx, env, fresh); err != nil {
 		return result, err
@@ -103,7 +103,7 @@ func (f *dataDir) findSnapshot(name string) (Snapshot, error) {
 		}
 		names = append(names, s.Name)
 	}
-	return Snapshot{}, fmt.Errorf("%w: %.80q; the folder has %s", ErrNoSnapshot, name,
+	return Snapshot{}, fmt.Errorf("%w: %.80q; available snapshots: %s", ErrNoSnapshot, name,
 		cmp.Or(strings.Join(names, ", "), "none"))
 }
 

@@ -42,11 +42,11 @@ func (r *spaceChecker) check() error {
 func (r *spaceChecker) measure() error {
 	_, free, err := diskfs.UsableSpace(r.path, r.reserve)
 	if err != nil {
-		return fmt.Errorf("the free space of %s is not known: %w", r.path, err)
+		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)
 	}
 	inside := r.stats().FreeBytes - deletionReserve
 	if free > 0 || inside > 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: nothing is free beside the reserve: free space on %s", replica.ErrFull, r.path)
+	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, r.path)
 }

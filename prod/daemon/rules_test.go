@@ -41,7 +41,7 @@ func readOnly(t *testing.T, d *Daemon, keys []string) error {
 	}
 	code, text := get(t, overSocket(d), "http://x/v1/status")
 	if code != 200 || !strings.Contains(text, "the disk is full") ||
-		!strings.Contains(text, "small objects and items are refused") {
+		!strings.Contains(text, "small objects and K2V items are rejected") {
 		return fmt.Errorf("status does not tell the cause: %s", text)
 	}
 	for _, key := range keys {

@@ -52,8 +52,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 		select {
 		case s := <-signals:
 			number, _ := s.(syscall.Signal)
-			fmt.Fprintln(d.opts.Log, "stopped at once by a second signal; all acknowledged data is on "+
-				"the disk")
+			fmt.Fprintln(d.opts.Log, "second signal received, stopping immediately; all acknowledged data is on "+
+				"disk")
 			d.opts.Exit(128 + int(number))
 		case <-stopped:
 		}
@@ -74,7 +74,7 @@ func (d *Daemon) waitForStop(ctx context.Context, signals, hangups <-chan os.Sig
 			if d.audit != nil {
 				d.audit.Reopen()
 			}
-			d.log.Info("files opened again", "signal", "SIGHUP")
+			d.log.Info("log files reopened", "signal", "SIGHUP")
 		case <-signals:
 			return nil
 		case <-ctx.Done():

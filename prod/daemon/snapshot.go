@@ -117,7 +117,7 @@ func (s *snapshotter) listSnapshots() ([]Snapshot, error) {
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() == nil {
-			s.env.Warn("no snapshot of the metadata was taken", "err", err)
+			s.env.Warn("metadata snapshot failed", "err", err)
 		}
 	}()
 	dir := filepath.Join(s.dataDir, snapshotsName)
@@ -176,7 +176,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 func (s *snapshotter) beginPass(bytes int64) error {
 	_, free, err := diskfs.UsableSpace(s.dataDir, s.reserve)
 	if err == nil && free < bytes {
-		err = fmt.Errorf("%w: a snapshot takes %d bytes, %d are free beside the reserve", block.ErrDiskFull,
+		err = fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
 			bytes, free)
 	}
 	if err == nil {

@@ -36,7 +36,7 @@ func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 		return err
 	}
 	if used && d.opts.Config.Metadata.Snapshots > 0 {
-		d.log.Info("another version ran here last: taking a snapshot of the metadata")
+		d.log.Info("version changed since the last start; taking a metadata snapshot")
 		s := d.newSnapshotter(job.NewRegistry(d.env))
 		s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
 		if err := s.takeSnapshot(ctx); err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // webListener names the website listeners in error messages and certificate lookups.
-const webListener = "web sites"
+const webListener = "websites"
 
 // reservedHosts returns the operator's host names, under which tenants must not serve websites.
 func reservedHosts(c config.Config) []string {

@@ -68,7 +68,7 @@ func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
 		size -= (stored + whole - 1) / whole * encryption.Overhead
 	}
 	if size > FileMax {
-		return dst, fmt.Errorf("file of %d bytes, at most %d are ever written", stored, FileMax)
+		return dst, fmt.Errorf("the file has %d bytes, more than the maximum of %d", stored, FileMax)
 	}
 	at := len(dst)
 	if int64(cap(dst)-at) < size {

@@ -143,7 +143,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return err
 	}
 	if len(data) > FileMax {
-		return fmt.Errorf("%w: %d bytes in one file, at most %d", block.ErrDisk, len(data), FileMax)
+		return fmt.Errorf("%w: a block of %d bytes exceeds the maximum of %d", block.ErrDisk, len(data), FileMax)
 	}
 	if err := d.checkFreeSpace(int64(len(data))); err != nil {
 		return err
@@ -218,7 +218,7 @@ func (d *Disk) timeSync(sync func() error) error {
 
 // markFailed makes the disk reject all further writes, and returns the resulting error.
 func (d *Disk) markFailed(cause error) error {
-	err := fmt.Errorf("%w: sync failed: %w; no more writes to %s until a restart: check the disk",
+	err := fmt.Errorf("%w: sync failed: %w; writes to %s are disabled until a restart: check the disk",
 		block.ErrDisk, cause, d.opts.Root)
 	d.failure.CompareAndSwap(nil, &err)
 	d.failOnce.Do(func() {
@@ -248,7 +248,8 @@ func (d *Disk) checkFreeSpace(n int64) error {
 		return wrapDiskError(err)
 	}
 	if free < n || free == 0 {
-		return fmt.Errorf("%w: %d bytes free beside the reserve, %d asked: free space on %s or add a disk",
+		return fmt.Errorf("%w: %d bytes are free outside the reserve, but %d are needed: free up space on %s or "+
+			"add a disk",
 			block.ErrDiskFull, free, n, d.opts.Root)
 	}
 	return nil
@@ -293,7 +294,7 @@ func (d *Disk) readError(err error) error {
 		return wrapDiskError(err)
 	}
 	if _, statErr := os.Lstat(filepath.Join(d.opts.Root, markerName)); statErr != nil {
-		return fmt.Errorf("%w: the disk is gone from %s: %w", block.ErrDisk, d.opts.Root, statErr)
+		return fmt.Errorf("%w: the disk is no longer present at %s: %w", block.ErrDisk, d.opts.Root, statErr)
 	}
 	return block.ErrNotFound
 }

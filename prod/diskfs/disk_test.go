@@ -214,10 +214,10 @@ func TestWrongDirectoriesAreRejected(t *testing.T) {
 	}{
 		{"empty mount point", func(string) error { return nil }, one, ErrWrongDisk, "mounted"},
 		{"absent folder", os.Remove, one, ErrWrongDisk, "mounted"},
-		{"another disk", marker(ID{15: 2}.String()), one, ErrWrongDisk, "mixed up"},
+		{"another disk", marker(ID{15: 2}.String()), one, ErrWrongDisk, "were swapped"},
 		{"damaged marker", marker("xyz"), ID{}, ErrWrongDisk, "damaged"},
 		{"zero marker", marker(ID{}.String()), ID{}, ErrWrongDisk, "damaged"},
-		{"somebody's files", file("letters/one.txt"), ID{}, ErrNotEmpty, "empty folder"},
+		{"somebody's files", file("letters/one.txt"), ID{}, ErrNotEmpty, "empty directory"},
 		{"blocks without marker", file("blocks/ab/some"), ID{}, ErrNotEmpty, "restore"},
 	}
 	for _, tt := range tests {

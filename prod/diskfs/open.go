@@ -17,7 +17,7 @@ import (
 // Errors that Open returns in addition to those of block.Disk, for use with errors.Is.
 var (
 	ErrWrongDisk = errors.New("not the expected disk")
-	ErrNotEmpty  = errors.New("folder holds other files")
+	ErrNotEmpty  = errors.New("directory contains unrelated files")
 	ErrInUse     = errors.New("disk in use by another process")
 )
 
@@ -32,7 +32,7 @@ func ParseID(s string) (id ID, err error) {
 	if raw, err := hex.DecodeString(s); err == nil && len(raw) == len(id) {
 		return ID(raw), nil
 	}
-	return id, fmt.Errorf("disk id %q: want %d hexadecimal characters", s, 2*len(id))
+	return id, fmt.Errorf("disk ID %q: expected %d hexadecimal digits", s, 2*len(id))
 }
 
 const (
@@ -52,7 +52,7 @@ const (
 // Cost: 256 syncs of mostly clean directories, which take tens of milliseconds.
 func Open(env rt.Env, opts Options) (*Disk, error) {
 	if opts.Root == "" {
-		return nil, errors.New("open disk: no folder given")
+		return nil, errors.New("open disk: no directory given")
 	}
 	d := &Disk{env: env, opts: opts}
 	d.writes, d.reads = make(chan struct{}, WritesMax), make(chan struct{}, ReadsMax)
@@ -80,9 +80,10 @@ func (d *Disk) open() error {
 			return err
 		}
 	case d.opts.ID != ID{}:
-		return fmt.Errorf("%w: no file %s, want disk %s: is it mounted?", ErrWrongDisk, markerName, d.opts.ID)
+		return fmt.Errorf("%w: no %s file, expected disk %s: check that it is mounted", ErrWrongDisk, markerName,
+			d.opts.ID)
 	case d.opts.ReadOnly:
-		return fmt.Errorf("%w: no file %s in it", ErrWrongDisk, markerName)
+		return fmt.Errorf("%w: the directory has no %s file", ErrWrongDisk, markerName)
 	default:
 		if err := d.checkUnused(); err != nil {
 			return err
@@ -109,22 +110,24 @@ func (d *Disk) open() error {
 
 func (d *Disk) verifyMarker(m marker) error {
 	if d.opts.ID != (ID{}) && d.opts.ID != m.id {
-		return fmt.Errorf("%w: found disk %s, want %s: are two disks mixed up?", ErrWrongDisk, m.id,
+		return fmt.Errorf("%w: found disk %s, expected %s: check whether two mount points were swapped",
+			ErrWrongDisk, m.id,
 			d.opts.ID)
 	}
 	if d.key == nil && m.keyCheck == nil {
 		return nil
 	}
 	if m.keyCheck == nil {
-		return fmt.Errorf("%w: its blocks are not encrypted, those of this node are: empty it", ErrWrongDisk)
+		return fmt.Errorf("%w: the disk is not encrypted, but this node is: empty the disk", ErrWrongDisk)
 	}
 	if d.key == nil {
-		return fmt.Errorf("%w: it is encrypted, and this node is not: empty it, or put back its data folder",
+		return fmt.Errorf("%w: the disk is encrypted, but this node is not: empty the disk, or restore its data "+
+			"directory",
 			ErrWrongDisk)
 	}
 	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
-		return fmt.Errorf("%w: it is encrypted with the key of another data folder: put that back, or empty "+
-			"the disk", ErrWrongDisk)
+		return fmt.Errorf("%w: the disk is encrypted with the key of another data directory: restore that "+
+			"directory, or empty the disk", ErrWrongDisk)
 	}
 	return nil
 }
@@ -170,7 +173,8 @@ func parseMarker(text string) (m marker, err error) {
 		m.keyCheck, err = hex.DecodeString(strings.TrimSuffix(strings.TrimPrefix(rest, keyCheckPrefix), "\n"))
 	}
 	if err != nil || m.id == (ID{}) || m.encode() != text {
-		return marker{}, fmt.Errorf("%w: %s damaged or of another version: %.60q", ErrWrongDisk, markerName,
+		return marker{}, fmt.Errorf("%w: the %s file is damaged or from another version: %.60q", ErrWrongDisk,
+			markerName,
 			text)
 	}
 	return m, nil
@@ -189,12 +193,13 @@ func (d *Disk) checkUnused() error {
 	}
 	for _, e := range entries {
 		if !ours[e.Name()] {
-			return fmt.Errorf("%w: %q, no file %s: choose an empty folder", ErrNotEmpty, e.Name(), markerName)
+			return fmt.Errorf("%w: found %q but no %s file: choose an empty directory", ErrNotEmpty, e.Name(),
+				markerName)
 		}
 	}
 	inside, err := filepath.Glob(filepath.Join(d.opts.Root, "blocks", "*", "*"))
 	if err == nil && len(inside) > 0 {
-		err = fmt.Errorf("%w: blocks, %s among them, without a file %s: restore that file", ErrNotEmpty,
+		err = fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
 			filepath.Base(inside[0]), markerName)
 	}
 	return err
@@ -311,6 +316,6 @@ func (d *Disk) writeMarker() error {
 		return wrapDiskError(err)
 	}
 	d.id = m.id
-	d.env.Info("new disk", "root", d.opts.Root, "disk", m.id.String())
+	d.env.Info("initialized a new disk", "root", d.opts.Root, "disk", m.id.String())
 	return nil
 }

@@ -20,7 +20,7 @@ type syncRound struct {
 }
 
 // errAbandoned is the result of a round whose goroutine exited inside the action.
-var errAbandoned = errors.New("the task that synced for others has ended")
+var errAbandoned = errors.New("the task running a shared sync exited")
 
 // runShared returns the result of a run of act that started after the call. Runs do not overlap. The first
 // waiting caller runs act on behalf of all callers that join before it starts.

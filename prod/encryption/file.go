@@ -31,8 +31,8 @@ func ReadKeys(path string) (keys []*Key, err error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o004 != 0 {
-		return nil, fmt.Errorf("%w: every user of this machine can read %s: chmod o-r it, and replace the "+
-			"key if somebody may have", ErrKeyFile, path)
+		return nil, fmt.Errorf("%w: %s is world-readable: run chmod o-r on it, and replace the key if it may "+
+			"have been exposed", ErrKeyFile, path)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -41,13 +41,13 @@ func ReadKeys(path string) (keys []*Key, err error) {
 	for _, line := range strings.Fields(string(raw)) {
 		secret, err := hex.DecodeString(line)
 		if err != nil || len(secret) != SecretSize || len(keys) == keysMax {
-			return nil, fmt.Errorf("%w: %s: want 1 to %d lines with %d hexadecimal digits, as granary "+
-				"config key prints them", ErrKeyFile, path, keysMax, 2*SecretSize)
+			return nil, fmt.Errorf("%w: %s: expected 1 to %d lines of %d hexadecimal digits, as printed by "+
+				"granary config key", ErrKeyFile, path, keysMax, 2*SecretSize)
 		}
 		keys = append(keys, New(secret))
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: see granary config key", ErrKeyFile, path)
+		return nil, fmt.Errorf("%w: %s is empty: generate a key with granary config key", ErrKeyFile, path)
 	}
 	return keys, nil
 }

@@ -30,7 +30,7 @@ func passphraseKey(passphrase string, salt []byte) *Key {
 // Seal encrypts text with a passphrase. Unseal decrypts the result.
 func Seal(text []byte, passphrase string) ([]byte, error) {
 	if len(passphrase) < PassphraseMin {
-		return nil, fmt.Errorf("a passphrase of %d bytes: want at least %d", len(passphrase), PassphraseMin)
+		return nil, fmt.Errorf("the passphrase has %d bytes, but needs at least %d", len(passphrase), PassphraseMin)
 	}
 	salt := make([]byte, passSaltSize)
 	rand.Read(salt)

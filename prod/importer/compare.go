@@ -109,12 +109,12 @@ func (i *Importer) compareKey(ctx context.Context, m *Task, p keyVersions, r *Re
 	case n == len(p.from):
 		return nil
 	case len(p.to) == 0:
-		reason = "not here"
+		reason = "missing in the destination"
 	case m.mayBeClientWrite(p) || p.destinationIsNewer():
-		reason = "written here since"
+		reason = "newer in the destination"
 		r.Newer++
 	default:
-		reason = "changed in the source since"
+		reason = "changed in the source"
 	}
 	r.Different++
 	if len(r.Listed) < listedMax {

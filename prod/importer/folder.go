@@ -66,8 +66,8 @@ func (f *Directory) listDir(dir string, yield func(s3client.Version, error) bool
 			return err
 		}
 		if !info.Mode().IsRegular() {
-			return fmt.Errorf("%s is neither a file nor a folder: move it elsewhere, or copy what it leads "+
-				"to to its place", f.filePath(key))
+			return fmt.Errorf("%s is neither a regular file nor a directory: move it elsewhere, or replace it "+
+				"with a copy of its target", f.filePath(key))
 		}
 		if !yield(s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil) {
 			return errStopListing

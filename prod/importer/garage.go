@@ -65,14 +65,14 @@ func (g Garage) Keys(ctx context.Context) ([]GarageKey, error) {
 	var list []struct{ ID string }
 	err := g.get(ctx, "ListKeys", &list)
 	if len(list) >= garageKeysMax {
-		err = fmt.Errorf("it lists only %d keys: copy them with granary key import", garageKeysMax)
+		err = fmt.Errorf("the key list is truncated at %d keys: copy the keys with granary key import", garageKeysMax)
 	}
 	keys := make([]GarageKey, len(list))
 	for n := 0; n < len(list) && err == nil; n++ {
 		err = g.get(ctx, "GetKeyInfo?showSecretKey=true&id="+url.QueryEscape(list[n].ID), &keys[n])
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the admin API of Garage 2 at %s: %w", g.URL, err)
+		return nil, fmt.Errorf("query the Garage 2 admin API at %s: %w", g.URL, err)
 	}
 	return keys, nil
 }

@@ -147,7 +147,7 @@ func (i *Importer) Run(ctx context.Context, tasks []Task) ([]Report, error) {
 		}
 	}
 	var objects, cost atomic.Int64
-	i.beginPhase("looking for what is missing", 0)
+	i.beginPhase("scanning for missing objects", 0)
 	err := forEachKey(ctx, tasks, func(ctx context.Context, m *Task, p keyVersions) error {
 		missing, _ := i.missingVersions(ctx, m, p) // an error recurs when the key is copied or compared
 		for _, v := range missing {
@@ -204,7 +204,7 @@ func (i *Importer) Progress() string {
 }
 
 // errTooManyFailures stops an import after more than failuresMax objects have failed.
-var errTooManyFailures = errors.New("too many objects fail")
+var errTooManyFailures = errors.New("too many objects failed to copy")
 
 // recordFailure records why a key could not be copied. It returns an error only if too many keys have failed.
 func (i *Importer) recordFailure(m *Task, key string, cause error) error {
@@ -217,7 +217,7 @@ func (i *Importer) recordFailure(m *Task, key string, cause error) error {
 		return nil
 	}
 	if i.failures++; i.failures > failuresMax {
-		return fmt.Errorf("%w, the last one: %w", errTooManyFailures, cause)
+		return fmt.Errorf("%w; last error: %w", errTooManyFailures, cause)
 	}
 	return nil
 }

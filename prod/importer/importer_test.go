@@ -78,7 +78,7 @@ func TestMerge(t *testing.T) {
 		{"", "", ""},
 		{"a", "", "a1-0"},
 		{"", "a", "a0-1"},
-		{"b a", "c", `"a" is listed behind "b": the store does not list keys in their order`},
+		{"b a", "c", `"a" is listed after "b": the store does not list keys in order`},
 	} {
 		var got []string
 		for p, err := range mergeListings(groupByKey(listing(tt[0])), groupByKey(listing(tt[1]))) {

@@ -18,7 +18,7 @@ type Listener struct {
 }
 
 // errTooManyConns closes a proxied connection whose client is over its connection limit.
-var errTooManyConns = errors.New("too many connections of this address")
+var errTooManyConns = errors.New("too many connections from this address")
 
 // Accept implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {

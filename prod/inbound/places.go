@@ -213,7 +213,7 @@ func (p *ConnLimiter) reportClosed(metric string) {
 				busiest = h
 			}
 		}
-		p.opts.Log.Warn("too many connections: idle ones are closed, others refused", "listener",
+		p.opts.Log.Warn("too many connections: closing idle connections and refusing new ones", "listener",
 			p.opts.Listener, "open", p.open, "max", p.opts.Max, "address", busiest.network, "held", busiest.open)
 	}
 }

@@ -51,7 +51,7 @@ type localDelivery struct {
 // checkAddress rejects an address that cannot be written safely into a header field.
 func checkAddress(address string) error {
 	if len(address) > pathMax || strings.ContainsFunc(address, unicode.IsControl) {
-		return smtpError(553, 1, 3, "the address is too long, or has control characters")
+		return smtpError(553, 1, 3, "the address is too long or contains control characters")
 	}
 	return nil
 }

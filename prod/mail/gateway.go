@@ -64,7 +64,7 @@ func (g *Gateway) accessKey(ctx context.Context) (bucket.Key, error) {
 	}
 	k, err := g.Keys.Key(ctx, admin.MailKey)
 	if errors.Is(err, bucket.ErrNoSuchKey) {
-		err = fmt.Errorf("mail has no users yet, see granary mail user add: %w", err)
+		err = fmt.Errorf("mail has no users yet (create one with granary mail user add): %w", err)
 	}
 	return k, err
 }

@@ -44,7 +44,7 @@ type ImportResult struct {
 func (im *Importer) Run(ctx context.Context) (all []ImportResult, err error) {
 	boxes, err := im.From.listMailboxes()
 	if err != nil {
-		return nil, fmt.Errorf("list the mailboxes of the source: %w", err)
+		return nil, fmt.Errorf("list source mailboxes: %w", err)
 	}
 	for _, box := range boxes {
 		r := ImportResult{Source: box.sourceName, Mailbox: box.localName}
@@ -96,7 +96,7 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		return err
 	}
 	if r.Messages = max(count, len(list)); len(list) < count {
-		r.Errors = append(r.Errors, fmt.Sprintf("the source has listed only %d of its %d messages", len(list),
+		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list),
 			count))
 	}
 	info, err := im.ensureMailbox(ctx, box)
@@ -147,9 +147,9 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 		case err != nil:
 			return err
 		case body == nil:
-			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not send it", m.uid))
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message", m.uid))
 		case int64(len(body)) > im.MessageMax:
-			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: longer than mail.message_max", m.uid))
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: larger than mail.message_max", m.uid))
 		case present:
 			r.Present++
 		default:
@@ -226,7 +226,7 @@ func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body
 		}
 		for _, s := range summaries {
 			if s == nil {
-				return false, errors.New("a message here is damaged: see granary mail check")
+				return false, errors.New("a message in the destination mailbox is damaged; run granary mail check")
 			}
 			sum := sha256.New()
 			if err := h.account.Read(ctx, s, 0, s.Size, sum); err != nil {

@@ -108,7 +108,7 @@ func TestImport(t *testing.T) {
 	add("Big", strings.Repeat("x", messageMax))
 	add("Big", "small")
 	old.Subscribe("Reisen/Köln & Bonn").Wait()
-	const tooBig = " [UID 1: longer than mail.message_max]"
+	const tooBig = " [UID 1: larger than mail.message_max]"
 	run("Big 2 0 1"+tooBig, "INBOX 3 0 3 []", "Reisen/Köln & Bonn 1 0 1 []")
 	add("INBOX", "six")
 	add("INBOX", "two")
@@ -158,7 +158,7 @@ func TestImportMissesNothing(t *testing.T) {
 	for _, one := range must(im.Run(t.Context())) {
 		got = append(got, fmt.Sprint(one.Mailbox, " ", one.Messages, one.Present, one.Copied, one.Errors))
 	}
-	want := []string{"Hiding 2 1 0 [the source has listed only 1 of its 2 messages]", "INBOX 1 0 1 []",
+	want := []string{"Hiding 2 1 0 [the source listed only 1 of its 2 messages]", "INBOX 1 0 1 []",
 		"Junk 1 0 1 []", "Sent 1 1 0 []"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("receipts (-want +got):\n%s", diff)

@@ -43,8 +43,8 @@ func (l lmtpListener) Accept() (net.Conn, error) {
 		if slices.ContainsFunc(l.server.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {
 			return c, nil
 		}
-		l.server.Env.Warn("an LMTP client is refused: see mail.lmtp_from", "from", from)
-		fmt.Fprintf(c, "421 4.7.1 %v may not deliver here: see mail.lmtp_from\r\n", from)
+		l.server.Env.Warn("LMTP client rejected; add its network to mail.lmtp_from to allow it", "from", from)
+		fmt.Fprintf(c, "421 4.7.1 %v is not allowed to deliver mail: see mail.lmtp_from\r\n", from)
 		c.Close()
 	}
 }

@@ -33,7 +33,7 @@ const (
 )
 
 // errTooManyFailures means that a login was rate limited without checking its password.
-var errTooManyFailures = errors.New("too many wrong passwords: wait a minute")
+var errTooManyFailures = errors.New("too many failed logins: try again in a minute")
 
 // logIn authenticates a user on a connection and records the attempt in the audit log. After a successful
 // login, the connection cannot be evicted to make room for new connections.
@@ -54,7 +54,7 @@ func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address
 		e.Status, e.Error = http.StatusTooManyRequests, "TooManyFailures"
 	default:
 		e.Status, e.Error = http.StatusServiceUnavailable, "Unavailable"
-		s.Env.Warn("a mail login could not be checked", "err", err)
+		s.Env.Warn("mail login could not be verified", "err", err)
 	}
 	s.Audit(e)
 	s.Env.Count("mail_logins_total", 1, "protocol", protocol, "status", strconv.Itoa(e.Status))

@@ -82,13 +82,13 @@ type relayClient struct {
 	release func()
 }
 
-var errNoTransaction = errors.New("the transaction at the relay has ended")
+var errNoTransaction = errors.New("the relay transaction has ended")
 
 func (r *relayTransaction) begin(ctx context.Context, user, from string, o *smtp.MailOptions) error {
 	r.abort()
 	client := limit.Client{Credential: user}
 	if !r.slots.TryAcquireShare(client, 1) {
-		return smtpError(452, 4, 5, "too many messages are being sent: try again")
+		return smtpError(452, 4, 5, "too many outgoing messages in progress: try again later")
 	}
 	release := func() { r.slots.Release(client, 1) }
 	c, err := r.dial(ctx, r.host)

@@ -114,7 +114,7 @@ func (l retryListener) Accept() (net.Conn, error) {
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return c, err
 		}
-		l.server.Env.Warn("a mail connection was not accepted", "err", err)
+		l.server.Env.Warn("failed to accept mail connection", "err", err)
 		if err := l.server.Env.Sleep(l.server.stopping, acceptRetryDelay); err != nil {
 			return nil, err
 		}
@@ -132,7 +132,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	s.background.Cancel()
 	s.background.Wait()
 	if err != nil {
-		return fmt.Errorf("some deliveries of mail took too long and were cut: %w", err)
+		return fmt.Errorf("shutdown timed out and interrupted mail deliveries: %w", err)
 	}
 	return nil
 }

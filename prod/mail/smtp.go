@@ -116,8 +116,8 @@ func (s *Server) toSMTPError(err error) error {
 			return smtpError(code, status[1], status[2], "%v", kind)
 		}
 	}
-	s.Env.Warn("a message was not accepted; its sender will try again", "err", err)
-	return smtpError(code, status[1], status[2], "the message cannot be accepted now: try again later")
+	s.Env.Warn("message deferred; the sender will retry", "err", err)
+	return smtpError(code, status[1], status[2], "temporarily unable to accept the message: try again later")
 }
 
 // runCommand runs a command's work as a task of the node, so that a broken invariant is detected, and limits
@@ -138,7 +138,7 @@ func (s *Server) receiveMessage(client limit.Client, r io.Reader, handle func(co
 	var err error
 	for err == nil {
 		if !s.memory.TryAcquireShare(client, memoryStep) {
-			return smtpError(452, 3, 1, "too many messages are arriving: try again later")
+			return smtpError(452, 3, 1, "too many incoming messages in progress: try again later")
 		}
 		piece := make([]byte, 0, memoryStep)
 		for len(piece) < memoryStep && err == nil {
@@ -150,7 +150,7 @@ func (s *Server) receiveMessage(client limit.Client, r io.Reader, handle func(co
 	}
 	switch {
 	case errors.Is(err, smtp.ErrTooLongLine):
-		return smtpError(554, 6, 0, "a line of the message is too long")
+		return smtpError(554, 6, 0, "the message contains a line that is too long")
 	case err != io.EOF:
 		return err
 	}

@@ -34,10 +34,10 @@ func ParseSource(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != config.IMAP && u.Scheme != config.IMAPS || u.Hostname() == "" ||
 		len(u.Path+u.RawQuery) > 1 {
-		return nil, errors.New("want imaps://host or imap://host, with USER@ and :PORT if needed")
+		return nil, errors.New("expected imaps://[USER@]host[:PORT] or imap://[USER@]host[:PORT]")
 	}
 	if _, has := u.User.Password(); has {
-		return nil, errors.New("leave the password out, since others can see a command line")
+		return nil, errors.New("the URL must not contain a password, because other users can see the command line")
 	}
 	defaultPorts := map[string]string{config.IMAP: "143", config.IMAPS: "993"}
 	u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
@@ -60,7 +60,7 @@ func OpenSource(ctx context.Context, u *url.URL, user, password string) (*Import
 	s := &ImportSource{c, context.AfterFunc(ctx, func() { c.Close() })}
 	if err := c.Login(user, password).Wait(); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("log in at %s as %s: %w", u.Host, user, err)
+		return nil, fmt.Errorf("log in to %s as %s: %w", u.Host, user, err)
 	}
 	// If the server advertises IMAP4rev2, the client library encodes mailbox names for it even though it was
 	// never enabled. Hide the capability.

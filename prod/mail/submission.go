@@ -62,7 +62,7 @@ func (u *submissionSession) AuthMechanisms() []string {
 func (u *submissionSession) Auth(mechanism string) (sasl.Server, error) {
 	switch {
 	case !isSecureConn(u.conn):
-		return nil, smtpError(538, 7, 11, "a password needs TLS")
+		return nil, smtpError(538, 7, 11, "authentication requires TLS")
 	case mechanism == sasl.Login:
 		return &saslLogin{login: u.logIn}, nil
 	case mechanism != sasl.Plain:
@@ -85,7 +85,7 @@ func (u *submissionSession) logIn(address, password string) error {
 	case errors.Is(err, mail.ErrPassword):
 		return smtp.ErrAuthFailed
 	case err != nil:
-		return smtpError(454, 7, 0, "the password cannot be checked now: try again later")
+		return smtpError(454, 7, 0, "temporary authentication failure: try again later")
 	}
 	u.password = password
 	return nil
@@ -112,7 +112,7 @@ func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err erro
 // checkLogin rejects a client that has not authenticated or whose password has since been revoked.
 func (u *submissionSession) checkLogin() error {
 	if u.account == nil || !u.account.PasswordValid(u.password) {
-		return smtpError(530, 7, 0, "log in first")
+		return smtpError(530, 7, 0, "authentication required")
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (u *submissionSession) checkOwner(ctx context.Context, address string) erro
 	}
 	owns, err := u.account.OwnsAddress(ctx, address)
 	if err == nil && !owns {
-		return smtpError(550, 7, 1, "%+q is not an address of yours", address)
+		return smtpError(550, 7, 1, "%+q is not one of your addresses", address)
 	}
 	return err
 }
@@ -195,14 +195,14 @@ func dropAuthenticationResults(message []byte) []byte {
 // Otherwise a relay would sign a forged message.
 func (u *submissionSession) checkOriginators(ctx context.Context, message []byte) error {
 	if hasLoneCR(message) {
-		return smtpError(550, 6, 0, "the message has a CR without an LF")
+		return smtpError(550, 6, 0, "the message contains a bare CR")
 	}
 	if coremime.HeaderSize(message) > headerMax {
-		return smtpError(552, 3, 4, "the header of the message has more than %d bytes", headerMax)
+		return smtpError(552, 3, 4, "the message header exceeds %d bytes", headerMax)
 	}
 	list := originatorAddresses(message)
 	if len(list) == 0 || len(list) > recipientsMax {
-		return smtpError(550, 6, 0, "the message needs one field From, and a valid address in each of %s",
+		return smtpError(550, 6, 0, "the message must have exactly one From field and only valid addresses in %s",
 			strings.Join(originatorFields, ", "))
 	}
 	for _, author := range list {

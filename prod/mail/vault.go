@@ -32,7 +32,7 @@ const (
 )
 
 // errLoginQueueFull means that a login was rejected because the password hashing queue is full.
-var errLoginQueueFull = errors.New("too many logins wait")
+var errLoginQueueFull = errors.New("too many logins are queued")
 
 // Vault implements mail.Vault with HPKE (RFC 9180) over MLKEM768-X25519, Argon2id and AES-256-GCM.
 type Vault struct {

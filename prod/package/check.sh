@@ -15,7 +15,7 @@ if [ "${1:-}" != inside ]; then
 	[ "$(id -u)" = 0 ] || { echo "not checked: this needs root"; exit 0; }
 	mkdir $cgroup
 	trap 'find $cgroup -depth -type d -exec rmdir {} +' EXIT
-	unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside # all that it makes ends with it
+	unshare --mount --net --pid --fork --kill-child --mount-proc "$0" inside # the namespaces clean up on exit
 	exit
 fi
 
@@ -78,8 +78,8 @@ block() {
 		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/how-to/${3:-install}.md" | grep .
 }
 
-# browse NAME SECTION COMMANDS SECONDS opens the last link that was printed in Chromium, in a machine's network, and
-# stores a file in a new bucket. The section may have so many commands, and all of it may take so long.
+# browse NAME SECTION COMMANDS SECONDS opens the printed sign-in link in Chromium, in the machine's network, and
+# uploads a file to a new bucket. It fails if the section has more than COMMANDS commands or took SECONDS or longer.
 browse() {
 	local typed=$SECONDS commands
 	nsenter -t "${pid[$1]}" --net node bench/console/first-bucket.js "$(grep -o 'http.*#sign-in.*' "$work/told")"
@@ -170,4 +170,4 @@ on lyon "$(block 'Three machines' 2 | sed "s/TOKEN1/${tokens[0]}/")"
 on lille "$(block 'Three machines' 3 | sed "s/TOKEN2/${tokens[1]}/")" | tee "$work/told"
 browse lille 'Three machines' 10 600
 for machine in paris lyon lille; do on $machine 'granary status --ready'; done
-echo "== the page does what it says"
+echo "== all documented commands work"

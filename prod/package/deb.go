@@ -33,8 +33,8 @@ Installed-Size: %d
 Depends: systemd
 Section: net
 Priority: optional
-Description: geo-distributed object store with the API of S3
- One program turns a handful of machines at several sites into one S3 endpoint
+Description: geo-distributed S3-compatible object store
+ A single binary turns a few machines at several sites into one S3 endpoint
  that survives the loss of a site.
 `
 

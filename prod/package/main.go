@@ -81,8 +81,8 @@ func readBuild(program string) (b buildInfo, err error) {
 		}
 	}
 	if !ok || b.time.IsZero() || err != nil {
-		return b, errors.Join(err, fmt.Errorf("%s does not know its version: run make package in a clone "+
-			"of the repository, not in a worktree", program))
+		return b, errors.Join(err, fmt.Errorf("%s has no version information: run make package in a clone of "+
+			"the repository, not in a worktree", program))
 	}
 	return b, nil
 }

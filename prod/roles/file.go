@@ -62,7 +62,7 @@ func (f *File) Names() map[rt.NodeID]string {
 // Errors: all errors in the file, joined, up to a limit.
 func Parse(path string, raw []byte) (*File, error) {
 	if len(raw) > FileMax {
-		return nil, fmt.Errorf("%s: %d bytes: want at most %d", path, len(raw), FileMax)
+		return nil, fmt.Errorf("%s: the file has %d bytes, but the maximum is %d", path, len(raw), FileMax)
 	}
 	p := &parser{path: path, errs: map[position]string{}}
 	values := map[string]any{}
@@ -72,7 +72,7 @@ func Parse(path string, raw []byte) (*File, error) {
 		if errors.As(err, &where) {
 			at.line, at.column = where.Position()
 		}
-		p.addError(at, "not TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
+		p.addError(at, "invalid TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
 		return nil, p.joinErrors()
 	}
 	p.keys = keyPositions(raw)
@@ -158,7 +158,7 @@ func (p *parser) checkUnknownKeys() {
 			}
 		}
 		if !known {
-			p.addError(p.keys[name], "%s: no such key; the keys are %s", parts[len(parts)-1],
+			p.addError(p.keys[name], "%s: unknown key; valid keys are %s", parts[len(parts)-1],
 				strings.Join(list, ", "))
 		}
 	}
@@ -171,9 +171,11 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 		min, max int
 		what     string
 	}{
-		{"replicas", &out.Replicas, 1, layout.ReplicasMax, "copies of each partition"},
-		{"min_zones", &out.MinZones, 0, layout.ReplicasMax, "zones among them, or 0: as many as there are"},
-		{"min_regions", &out.MinRegions, 0, layout.ReplicasMax, "regions among them, or 0: no matter which"},
+		{"replicas", &out.Replicas, 1, layout.ReplicasMax, "replicas of each partition"},
+		{"min_zones", &out.MinZones, 0, layout.ReplicasMax, "minimum zones per partition, or 0 for as many as " +
+			"possible"},
+		{"min_regions", &out.MinRegions, 0, layout.ReplicasMax, "minimum regions per partition, or 0 for no " +
+			"constraint"},
 		{"partitions", &out.Partitions, 1, layout.PartitionsMax, "a power of two, at least 12 per node"},
 	} {
 		v, ok := values[k.name]
@@ -182,7 +184,7 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 		}
 		n, isInt := v.(int64)
 		if !isInt || n < int64(k.min) || n > int64(k.max) {
-			p.addError(p.positionOf(k.name), "%s = %.40s: want a whole number from %d to %d: %s", k.name,
+			p.addError(p.positionOf(k.name), "%s = %.40s: expected an integer from %d to %d: %s", k.name,
 				fmt.Sprint(v), k.min, k.max, k.what)
 			continue
 		}
@@ -196,16 +198,17 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 		out.Tolerance = int(t)
 	}
 	if n := out.Partitions; n&(n-1) != 0 {
-		p.addError(p.positionOf("partitions"), "partitions = %d: want a power of two: %d or %d", n, floorPowerOfTwo(n),
+		p.addError(p.positionOf("partitions"), "partitions = %d: must be a power of two, such as %d or %d", n,
+			floorPowerOfTwo(n),
 			2*floorPowerOfTwo(n))
 	}
 	if out.MinRegions > out.Replicas {
-		p.addError(p.positionOf("min_regions"), "min_regions = %d: want at most the replicas, %d", out.MinRegions,
+		p.addError(p.positionOf("min_regions"), "min_regions = %d: must not exceed replicas (%d)", out.MinRegions,
 			out.Replicas)
 	}
 	if out.MinZones > out.Replicas {
-		p.addError(p.positionOf("min_zones"), "min_zones = %d: want at most the replicas, %d, or 0 for as many zones "+
-			"as there are", out.MinZones, out.Replicas)
+		p.addError(p.positionOf("min_zones"), "min_zones = %d: must not exceed replicas (%d); use 0 for as many "+
+			"zones as possible", out.MinZones, out.Replicas)
 	}
 }
 
@@ -239,23 +242,24 @@ func decodeTolerance(v any) (Tolerance, error) {
 func (p *parser) parseNodes(values map[string]any, f *File) {
 	list, ok := values["node"].([]any)
 	if _, any := values["node"]; !ok && any {
-		p.addError(p.positionOf("node"), "node: want one table for each node, headed [[node]]")
+		p.addError(p.positionOf("node"), "node: expected one [[node]] table per node")
 		return
 	}
 	if len(list) == 0 {
-		p.addError(position{1, 1}, "no nodes: add a table [[node]] with name, zone and capacity for each")
+		p.addError(position{1, 1}, "no nodes: add a [[node]] table with name, zone and capacity for each node")
 	}
 	first := map[string]int{}
 	for i, v := range list {
 		where := fmt.Sprintf("node.%d", i)
 		table, ok := v.(map[string]any)
 		if !ok {
-			p.addError(p.positionOf(where), "node %d: want a table with name, zone and capacity", i+1)
+			p.addError(p.positionOf(where), "node %d: expected a table with name, zone and capacity", i+1)
 			continue
 		}
 		n := p.parseNode(where, i, table)
 		if before, twice := first[n.Name]; twice && n.Name != "" {
-			p.addError(p.positionOf(where+".name"), "name = %q: the node at line %d has that name: give each its own",
+			p.addError(p.positionOf(where+".name"), "name = %q: already used by the node at line %d: names must "+
+				"be unique",
 				n.Name, p.positionOf(fmt.Sprintf("node.%d", before)).line)
 		}
 		first[n.Name] = i
@@ -276,8 +280,8 @@ func (p *parser) parseNode(where string, i int, table map[string]any) (n Node) {
 			p.addError(p.positionOf(where), "%s has no %s: %s", what, key, remedy)
 		case !isText || s == "" || len(s) > layout.NameMax || strings.TrimSpace(s) != s ||
 			strings.ContainsFunc(s, unicode.IsControl):
-			p.addError(p.positionOf(where+"."+key), "%s: %s = %.80q: want a text of 1 to %d bytes without space "+
-				"around it or control characters", what, key, fmt.Sprint(v), layout.NameMax)
+			p.addError(p.positionOf(where+"."+key), "%s: %s = %.80q: expected a string of 1 to %d bytes without "+
+				"surrounding spaces or control characters", what, key, fmt.Sprint(v), layout.NameMax)
 		}
 		return s
 	}
@@ -304,7 +308,7 @@ func decodeCapacity(v any) (uint64, error) {
 		size = config.Size(c)
 	case float64:
 		if c != math.Trunc(c) || math.Abs(c) > layout.CapacityMax {
-			return 0, fmt.Errorf("%v: want a whole number of bytes, at most %v", c,
+			return 0, fmt.Errorf("%v: expected a whole number of bytes, at most %v", c,
 				config.Size(layout.CapacityMax))
 		}
 		size = config.Size(c)
@@ -314,11 +318,11 @@ func decodeCapacity(v any) (uint64, error) {
 			return 0, err
 		}
 	default:
-		return 0, fmt.Errorf("%.40s: want a whole number of bytes, or a text like \"500G\", \"1.5T\"",
+		return 0, fmt.Errorf("%.40s: expected a whole number of bytes, or a string such as \"500G\" or \"1.5T\"",
 			fmt.Sprint(v))
 	}
 	if size < 0 || size > layout.CapacityMax {
-		return 0, fmt.Errorf("%d: want 0 to %v bytes", int64(size), config.Size(layout.CapacityMax))
+		return 0, fmt.Errorf("%d: must be between 0 and %v bytes", int64(size), config.Size(layout.CapacityMax))
 	}
 	return uint64(size), nil
 }

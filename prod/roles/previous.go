@@ -43,12 +43,12 @@ func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.No
 		}
 		before := raw[:min(max(offset-1, 0), int64(len(raw)))]
 		line := 1 + bytes.Count(before, []byte("\n"))
-		return nil, nil, fmt.Errorf("%s:%d:%d: %w; want what granary layout simulate --json printed", path,
+		return nil, nil, fmt.Errorf("%s:%d:%d: %w; expected the output of granary layout simulate --json", path,
 			line, len(before)-bytes.LastIndexByte(before, '\n'), err)
 	}
 	v, err := t.toVersion(f)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w; want what granary layout simulate --json printed", path, err)
+		return nil, nil, fmt.Errorf("%s: %w; expected the output of granary layout simulate --json", path, err)
 	}
 	names := map[rt.NodeID]string{}
 	for _, n := range t.Nodes {
@@ -65,13 +65,13 @@ func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.No
 // toVersion converts the partition table to a layout version.
 func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 	if len(t.Table) == 0 {
-		return nil, errors.New("table: it is absent or empty")
+		return nil, errors.New("table: missing or empty")
 	}
 	if t.Version > versionMax {
-		return nil, fmt.Errorf("version: %d: want at most %d", t.Version, uint64(versionMax))
+		return nil, fmt.Errorf("version: %d: must be at most %d", t.Version, uint64(versionMax))
 	}
 	if t.isOtherCluster(f) {
-		return nil, errors.New("table: none of its nodes is in the description: it is another cluster's")
+		return nil, errors.New("table: none of its nodes is in the description, so it belongs to another cluster")
 	}
 	v := &layout.Version{Number: max(t.Version, 1), Algorithm: layout.Algorithm, Split: t.Split}
 	v.Params = layout.Params{
@@ -86,7 +86,7 @@ func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 	}
 	v.Roles = t.collectRoles(f)
 	if len(v.Roles) > layout.NodesMax {
-		return nil, fmt.Errorf("%d nodes: at most %d", len(v.Roles), layout.NodesMax)
+		return nil, fmt.Errorf("%d nodes exceed the maximum of %d", len(v.Roles), layout.NodesMax)
 	}
 	index := map[rt.NodeID]uint16{}
 	for i, r := range v.Roles {
@@ -102,7 +102,7 @@ func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 		}
 		slices.Sort(entries)
 		if len(entries) != v.Params.Replicas || len(slices.Compact(slices.Clone(entries))) != len(entries) {
-			return nil, fmt.Errorf("table: partition %d is on %.200q: want %d nodes, each once", p, row,
+			return nil, fmt.Errorf("table: partition %d is on %.200q: expected %d distinct nodes", p, row,
 				v.Params.Replicas)
 		}
 		v.Table = append(v.Table, entries...)

@@ -51,40 +51,41 @@ node = [{name = "a", zone = "x", capacity = 5}, {name = "b", zone = "y", capacit
 func TestParseErrors(t *testing.T) {
 	const node = "[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1\n"
 	for text, want := range map[string][]string{
-		"":                                       {"f:1:1: no nodes: add a table [[node]]"},
-		"replicas = \n" + node:                   {"f:1:12: not TOML: "},
-		"replicas = 17\n" + node:                 {"f:1:1: replicas = 17: want a whole number from 1 to 16"},
-		"replicas = \"3\"\n" + node:              {"f:1:1: replicas = 3: want a whole number from 1 to 16"},
-		"\n partitions = 100\n" + node:           {"f:2:2: partitions = 100: want a power of two: 64 or 128"},
-		"replicas = 2\nmin_zones = 3\n" + node:   {"f:2:1: min_zones = 3: want at most the replicas, 2"},
-		"replicas = 2\nmin_regions = 3\n" + node: {"f:2:1: min_regions = 3: want at most the replicas, 2"},
-		"tolerance = 1\n" + node:                 {`f:1:1: tolerance "1": too large; write a percent`},
-		"tolerance = 0.00001\n" + node:           {`f:1:1: tolerance "0.00001": finer than 0.01%; write`},
-		"tolerance = -0.1\n" + node:              {`f:1:1: tolerance "-0.1": not a share; write`},
-		"tolerance = \"1 %%\"\n" + node:          {`f:1:1: tolerance "1 %%": not a share`},
-		"tolerance = true\n" + node:              {`f:1:1: tolerance "true": not a share`},
-		"replica = 3\n" + node: {"f:1:1: replica: no such key; the keys are replicas, min_zones, " +
-			"min_regions, partitions, tolerance, node"},
-		node + "colour = \"red\"\n":      {"f:5:1: colour: no such key; the keys are name, zone, capacity"},
-		node + "[node.disk]\nsize = 1\n": {"f:5:2: disk: no such key", "f:6:1: size: no such key"},
-		node + "\"node.0\" = 1\n":        {"f:5:1: node?0: no such key"},
-		"[node]\nname = \"a\"\n":         {"f:1:2: node: want one table for each node, headed [[node]]"},
-		"node = [1]\n":                   {"f:1:1: node 1: want a table"},
+		"":                          {"f:1:1: no nodes: add a [[node]] table"},
+		"replicas = \n" + node:      {"f:1:12: invalid TOML: "},
+		"replicas = 17\n" + node:    {"f:1:1: replicas = 17: expected an integer from 1 to 16"},
+		"replicas = \"3\"\n" + node: {"f:1:1: replicas = 3: expected an integer from 1 to 16"},
+		"\n partitions = 100\n" + node: {"f:2:2: partitions = 100: must be a power of two, such as 64 " +
+			"or 128"},
+		"replicas = 2\nmin_zones = 3\n" + node:   {"f:2:1: min_zones = 3: must not exceed replicas (2)"},
+		"replicas = 2\nmin_regions = 3\n" + node: {"f:2:1: min_regions = 3: must not exceed replicas (2)"},
+		"tolerance = 1\n" + node:                 {`f:1:1: tolerance "1": too large; expected a percent`},
+		"tolerance = 0.00001\n" + node:           {`f:1:1: tolerance "0.00001": finer than 0.01%; expected`},
+		"tolerance = -0.1\n" + node:              {`f:1:1: tolerance "-0.1": not a percentage or fraction; expected`},
+		"tolerance = \"1 %%\"\n" + node:          {`f:1:1: tolerance "1 %%": not a percentage or fraction`},
+		"tolerance = true\n" + node:              {`f:1:1: tolerance "true": not a percentage or fraction`},
+		"replica = 3\n" + node: {"f:1:1: replica: unknown key; valid keys are replicas, min_zones, min_regions, " +
+			"partitions, tolerance, node"},
+		node + "colour = \"red\"\n":      {"f:5:1: colour: unknown key; valid keys are name, zone, capacity"},
+		node + "[node.disk]\nsize = 1\n": {"f:5:2: disk: unknown key", "f:6:1: size: unknown key"},
+		node + "\"node.0\" = 1\n":        {"f:5:1: node?0: unknown key"},
+		"[node]\nname = \"a\"\n":         {"f:1:2: node: expected one [[node]] table per node"},
+		"node = [1]\n":                   {"f:1:1: node 1: expected a table"},
 		"[[node]]\n": {`f:1:3: node 1 has no name: add one, as in name = "celeri"`,
 			"node 1 has no zone: add its failure domain", "node 1 has no capacity: add one"},
-		"[[node]]\nname = \"\"\nzone = 5\ncapacity = \"lots\"\n": {`f:2:1: node 1: name = "": want a text`,
-			`f:3:1: node 1: zone = "5": want a text`,
-			`f:4:1: node 1: capacity: size "lots": not a number; write a number of bytes, or one like 500G`},
+		"[[node]]\nname = \"\"\nzone = 5\ncapacity = \"lots\"\n": {`f:2:1: node 1: name = "": expected a string`,
+			`f:3:1: node 1: zone = "5": expected a string`,
+			`f:4:1: node 1: capacity: size "lots": not a number; expected a number of bytes or a size such as 500G`},
 		"[[node]]\nname = \"a\"\nzone = \" x\"\ncapacity = -1\n": {`f:3:1: node "a": zone = " x"`,
-			`f:4:1: node "a": capacity: -1: want 0 to 1024Pi bytes`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1.5\n": {`f:4:1: node "a": capacity: 1.5: want a ` +
+			`f:4:1: node "a": capacity: -1: must be between 0 and 1024Pi bytes`},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1.5\n": {`f:4:1: node "a": capacity: 1.5: expected a ` +
 			`whole number of bytes, at most`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1e99\n": {`f:4:1: node "a": capacity: 1e+99: want`},
-		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = [1]\n": {`f:4:1: node "a": capacity: [1]: want a ` +
-			`whole number of bytes, or a text`},
-		node + node: {`f:6:1: name = "a": the node at line 1 has that name: give each its own`},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = 1e99\n": {`f:4:1: node "a": capacity: 1e+99: expected`},
+		"[[node]]\nname = \"a\"\nzone = \"x\"\ncapacity = [1]\n": {`f:4:1: node "a": capacity: [1]: expected a ` +
+			`whole number of bytes, or a string`},
+		node + node: {`f:6:1: name = "a": already used by the node at line 1: names must be unique`},
 		"node = [{name = \"a\", zone = \"x\", size = 1}]\n": {`f:1:1: node "a" has no capacity`,
-			"f:1:34: size: no such key; the keys are name, zone, capacity"},
+			"f:1:34: size: unknown key; valid keys are name, zone, capacity"},
 	} {
 		f, err := Parse("f", []byte(text))
 		if err == nil {
@@ -224,10 +225,10 @@ func TestPreviousErrors(t *testing.T) {
 		"":                                "p:1:1: ",
 		"{\n\"table\":5}":                 "p:2:9: ",
 		"{\n\"table\":[],":                "p:2:11: ",
-		`{}`:                              "p: table: it is absent or empty; want what",
+		`{}`:                              "p: table: missing or empty; expected the output",
 		`{"table":[["a"],["b"],["c"]]}`:   "a power of two",
-		`{"table":[["a","b"],["a"]]}`:     `p: table: partition 1 is on ["a"]: want 2 nodes, each once`,
-		`{"table":[["a","a"]]}`:           `p: table: partition 0 is on ["a" "a"]: want 2 nodes, each once`,
+		`{"table":[["a","b"],["a"]]}`:     `p: table: partition 1 is on ["a"]: expected 2 distinct nodes`,
+		`{"table":[["a","a"]]}`:           `p: table: partition 0 is on ["a" "a"]: expected 2 distinct nodes`,
 		`{"table":[[]]}`:                  "replicas 0",
 		`{"table":[["a"]],"min_zones":2}`: "zones 2",
 		`{"table":[["a"]],"version":-1}`:  "p:1:",
@@ -239,11 +240,11 @@ func TestPreviousErrors(t *testing.T) {
 		}
 	}
 	_, _, err := ParsePrevious("p", []byte(`{"table":[["a"]]}`), talk(t))
-	if err == nil || !strings.Contains(err.Error(), "another cluster's") {
+	if err == nil || !strings.Contains(err.Error(), "belongs to another cluster") {
 		t.Errorf("a table of other nodes: %v", err)
 	}
 	_, _, err = ParsePrevious("p", []byte(`{"table":[["a"]],"version":18446744073709551615}`), &File{})
-	if err == nil || !strings.Contains(err.Error(), "version: 18446744073709551615: want at most") {
+	if err == nil || !strings.Contains(err.Error(), "version: 18446744073709551615: must be at most") {
 		t.Errorf("a version out of range: %v", err)
 	}
 }

@@ -15,8 +15,8 @@ type Tolerance int
 // more precise than one ten-thousandth.
 func ParseTolerance(s string) (Tolerance, error) {
 	bad := func(why string) (Tolerance, error) {
-		return 0, fmt.Errorf("tolerance %.40q: %s; write a percentage like 1%% or 0.25%%, or a fraction "+
-			"like 0.01, up to %v", s, why, Tolerance(layout.ToleranceMax))
+		return 0, fmt.Errorf("tolerance %.40q: %s; expected a percentage such as 1%% or 0.25%%, or a fraction "+
+			"such as 0.01, up to %v", s, why, Tolerance(layout.ToleranceMax))
 	}
 	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
 	digits := 4
@@ -31,7 +31,7 @@ func ParseTolerance(s string) (Tolerance, error) {
 	n, err := strconv.ParseUint(whole+fraction+strings.Repeat("0", digits-len(fraction)), 10, 63)
 	switch {
 	case err != nil || whole == "":
-		return bad("not a share")
+		return bad("not a percentage or fraction")
 	case n > layout.ToleranceMax:
 		return bad("too large")
 	}

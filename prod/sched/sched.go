@@ -181,7 +181,7 @@ func (e *Env) Sometimes(string, bool) {}
 func (e *Env) Always(cond bool, what string) {
 	if !cond {
 		e.Count("always_violated_total", 1, "what", what)
-		e.Error("a property that must always hold was violated; please report it", "what", what)
+		e.Error("invariant violated; please report this bug", "what", what)
 	}
 }
 

@@ -35,7 +35,7 @@ func newCertificate(id rpc.Identity) (tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("tcp: make certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("tcp: create certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }

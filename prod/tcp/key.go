@@ -57,7 +57,8 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 		return id, false, fmt.Errorf("tcp: node key: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return id, false, fmt.Errorf("tcp: node key %s: others may read it (mode %04o); chmod 600 it", path,
+		return id, false, fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 "+
+			"on it", path,
 			mode)
 	}
 	raw, err := os.ReadFile(path)
@@ -71,8 +72,8 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	der := block.Bytes
 	if plain = block.Type == keyType; !plain {
 		if dataKey == nil {
-			return id, false, fmt.Errorf("tcp: node key %s: it is encrypted, and the folder has no file "+
-				"ENCRYPTION: put that back", path)
+			return id, false, fmt.Errorf("tcp: node key %s is encrypted, but the data directory has no "+
+				"ENCRYPTION file: restore that file", path)
 		}
 		if der, err = dataKey.Derive(keyPurpose).Decrypt(nil, der, nil); err != nil {
 			return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)
@@ -84,7 +85,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
-		return id, false, fmt.Errorf("tcp: node key %s: a %T, want Ed25519", path, parsed)
+		return id, false, fmt.Errorf("tcp: node key %s: found a %T, expected Ed25519", path, parsed)
 	}
 	copy(id.Seed[:], key.Seed())
 	return id, plain, nil

@@ -195,7 +195,7 @@ func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	case errors.Is(err, rpc.ErrIdentity):
 		return nil, err
 	case refusedByPeer(err):
-		return nil, fmt.Errorf("%w: the other end does not admit this node: %w", rpc.ErrIdentity, err)
+		return nil, fmt.Errorf("%w: the peer does not admit this node: %w", rpc.ErrIdentity, err)
 	}
 	return nil, fmt.Errorf("%w: %w", rpc.ErrUnreachable, err)
 }
@@ -222,7 +222,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 	cfg := baseConfig(cert, func(s tls.ConnectionState) error {
 		peer, class, err := peerIdentity(s)
 		if err == nil && (peer != to.Peer || class != to.Class) {
-			err = fmt.Errorf("%w: %s proved to be %s", rpc.ErrIdentity, to.Addr, peer.Short())
+			err = fmt.Errorf("%w: %s identified itself as %s", rpc.ErrIdentity, to.Addr, peer.Short())
 		}
 		return err
 	})
@@ -248,7 +248,7 @@ func (c *conn) awaitAdmission(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err == nil && verdict[0] != admissionByte {
-		err = fmt.Errorf("%w: verdict %q", rpc.ErrIdentity, verdict)
+		err = fmt.Errorf("%w: unexpected admission byte %q", rpc.ErrIdentity, verdict)
 	}
 	c.tls.SetReadDeadline(time.Time{})
 	return err

@@ -61,7 +61,7 @@ func (a *AuditLog) Write(e audit.Entry) {
 		audit.Entry
 	}{time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), e})
 	if err != nil {
-		a.log.Warn("request missing in the audit log", "err", err)
+		a.log.Warn("cannot write to the audit log; entry lost", "err", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (a *AuditLog) Write(e audit.Entry) {
 func (a *AuditLog) Reopen() {
 	if f, ok := a.out.(*lumberjack.Logger); ok {
 		if err := f.Close(); err != nil {
-			a.log.Warn("close the audit file", "err", err)
+			a.log.Warn("cannot close the audit log", "err", err)
 		}
 	}
 }

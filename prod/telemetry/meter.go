@@ -115,7 +115,7 @@ func (t tableCollector) Collect(to chan<- prometheus.Metric) {
 	n := 0
 	for value, numbers := range t.rows {
 		if n++; n > seriesMax {
-			t.m.reportMisuse(t.name, fmt.Sprintf("has %d rows already, more are dropped", seriesMax))
+			t.m.reportMisuse(t.name, fmt.Sprintf("exceeds the limit of %d rows; further rows are dropped", seriesMax))
 			break
 		}
 		for i, number := range numbers {
@@ -127,7 +127,7 @@ func (t tableCollector) Collect(to chan<- prometheus.Metric) {
 // Count implements rt.Meter. A negative delta is logged as misuse and dropped.
 func (m *Meter) Count(name string, delta float64, labels ...string) {
 	if !(delta >= 0) {
-		m.reportMisuse(name, fmt.Sprintf("a counter was given %v", delta))
+		m.reportMisuse(name, fmt.Sprintf("invalid counter increment %v", delta))
 		return
 	}
 	if s, ok := m.findSeries(name, counter, labels).(prometheus.Counter); ok {
@@ -205,7 +205,7 @@ func (x *metric) addSeries(key string, values []string) (s any, err error) {
 		return s, nil
 	}
 	if len(x.series) >= seriesMax {
-		return nil, fmt.Errorf("has %d series already, more are dropped", seriesMax)
+		return nil, fmt.Errorf("exceeds the limit of %d series; further series are dropped", seriesMax)
 	}
 	for i, v := range values {
 		values[i] = strings.ToValidUTF8(v, "\uFFFD")
@@ -237,7 +237,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 		return x
 	}
 	if len(m.metrics) >= metricsMax {
-		m.reportMisuseLocked(name, fmt.Sprintf("there are %d metrics already", metricsMax))
+		m.reportMisuseLocked(name, fmt.Sprintf("exceeds the limit of %d metrics", metricsMax))
 		return nil
 	}
 	x := &metric{kind: kind, labels: alternateElements(labels, 0), series: map[string]any{}}
@@ -292,6 +292,6 @@ func (m *Meter) reportMisuseLocked(name, problem string) {
 	}
 	m.reported[name] = true
 	if m.log != nil {
-		m.log.Error("a metric was used wrongly", "metric", name, "fault", problem)
+		m.log.Error("invalid use of a metric", "metric", name, "fault", problem)
 	}
 }

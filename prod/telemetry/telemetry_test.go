@@ -141,7 +141,7 @@ func TestMeterMisuse(t *testing.T) {
 			for range 3 {
 				use(m)
 			}
-			if got := strings.Count(out.String(), "used wrongly"); got != 1 {
+			if got := strings.Count(out.String(), "invalid use of a metric"); got != 1 {
 				t.Errorf("%d complaints, want 1:\n%s", got, out)
 			}
 			if text := scrape(m); !strings.Contains(text, `granary_x{a="1"} 1`+"\n") {
@@ -160,7 +160,7 @@ func TestMeterSeriesAreBounded(t *testing.T) {
 	if got := strings.Count(scrape(m), "granary_x{"); got != seriesMax {
 		t.Errorf("%d series, want %d", got, seriesMax)
 	}
-	if got := strings.Count(out.String(), "series already"); got != 1 {
+	if got := strings.Count(out.String(), "further series are dropped"); got != 1 {
 		t.Errorf("%d complaints, want 1", got)
 	}
 }
@@ -185,7 +185,7 @@ func TestTablesAreBounded(t *testing.T) {
 			t.Errorf("%d rows, want %d", got, seriesMax)
 		}
 	}
-	if got := strings.Count(out.String(), "rows already"); got != 1 {
+	if got := strings.Count(out.String(), "further rows are dropped"); got != 1 {
 		t.Errorf("%d complaints, want 1", got)
 	}
 }

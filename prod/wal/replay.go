@@ -31,9 +31,11 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 		case first == nil:
 			next = 0 // replayRecords then checks that no valid record follows
 		case len(first) < 8:
-			return fmt.Errorf("%w: %s: segment %d begins with %d bytes", ErrDamaged, path, n, len(first))
+			return fmt.Errorf("%w: %s: the first record of segment %d has only %d bytes", ErrDamaged, path, n,
+				len(first))
 		case n == applied+2 && int64(binary.LittleEndian.Uint64(first)) != end:
-			return fmt.Errorf("%w: %s: segment %d ends at %d, but had %d bytes", ErrDamaged, path, n-1, end,
+			return fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes", ErrDamaged,
+				path, n-1, end,
 				binary.LittleEndian.Uint64(first))
 		}
 		if end, err = s.replayRecords(b, next, f); err != nil {
@@ -58,7 +60,8 @@ func (s segment) replayRecords(b []byte, offset int64, f func(record []byte) err
 	}
 	for later := offset + align; later < int64(len(b)); later += align {
 		if payload, _ := s.readRecord(b, later); payload != nil {
-			return offset, fmt.Errorf("%w: the record at %d is broken, but one at %d is whole", ErrDamaged, offset,
+			return offset, fmt.Errorf("%w: the record at offset %d is corrupt, but a later one at %d is intact",
+				ErrDamaged, offset,
 				later)
 		}
 	}

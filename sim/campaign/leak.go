@@ -65,7 +65,7 @@ func awaitNoLeaks(w *world.World) ([]check.Violation, error) {
 		}
 		all, err := w.Inventories()
 		if err != nil {
-			return nil, fmt.Errorf("what is kept after everything was healed: %w", err)
+			return nil, fmt.Errorf("take the inventory after healing: %w", err)
 		}
 		left := check.Leaks(all)
 		if len(left) == 0 || attempt == leakChecksMax {

@@ -93,7 +93,7 @@ func (c *Config) buildTopology() (netsim.Topology, error) {
 	t := netsim.Regular("drawn", c.Zones, 0, between, netsim.Path{Delay: c.IntraZoneDelay})
 	for _, name := range c.Nodes {
 		if len(name) < 2 {
-			return t, fmt.Errorf("node %q, want one as a1", name)
+			return t, fmt.Errorf("node %q, want a name such as a1", name)
 		}
 		t.Nodes = append(t.Nodes, netsim.Node{Name: name, Zone: name[:1]})
 	}

@@ -51,7 +51,7 @@ func Conditions(h *History, budget int) (all []Violation, unknown int) {
 			unknown++
 		default:
 			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
-				Text: fmt.Sprintf("no order of its %d operations explains what they were answered",
+				Text: fmt.Sprintf("no linearization of its %d operations explains their results",
 					len(ops))})
 		}
 	}

@@ -30,7 +30,7 @@ func Locked(h *VersionHistory, slack time.Duration) (all []Violation) {
 			}
 			all = append(all, Violation{Kind: LockViolated, Key: l.key, Op: -1, By: -1,
 				Text: "version " + l.version + " was locked until " + l.until.String() + ", and is gone at " +
-					op.ReturnedAt.String() + ", says a " + op.Kind.String()})
+					op.ReturnedAt.String() + ", according to a " + op.Kind.String()})
 		}
 	}
 	return all

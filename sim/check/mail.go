@@ -158,20 +158,20 @@ func (j *mailChecker) checkConverged(i int) {
 	if op.Kind == MailView {
 		if !slices.Equal(op.Messages, want.Messages) || op.UIDNext != want.UIDNext ||
 			op.ModSeq != want.ModSeq {
-			j.addViolation(MailDiffers, i, "%s does not show what %s does in #%d", op.Who, want.Who, at)
+			j.addViolation(MailDiffers, i, "the view of %s differs from the view of %s in #%d", op.Who, want.Who, at)
 		}
 		return
 	}
 	for _, m := range want.Messages {
 		if got, ok := op.findMessage(m.UID); !ok {
-			j.addViolation(MailBelowUIDNext, i, "%s never hears of UID %d", op.Who, m.UID)
+			j.addViolation(MailBelowUIDNext, i, "%s never learns of UID %d", op.Who, m.UID)
 		} else if got.Flags != m.Flags {
 			j.addViolation(MailStale, i, "%s has flags %q for UID %d, want %q", op.Who, got.Flags, m.UID, m.Flags)
 		}
 	}
 	for _, m := range op.Messages {
 		if _, ok := want.findMessage(m.UID); !ok {
-			j.addViolation(MailStale, i, "%s never hears that UID %d is gone", op.Who, m.UID)
+			j.addViolation(MailStale, i, "%s never learns that UID %d is gone", op.Who, m.UID)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func Registers(h *History, budget int) (all []Violation, unknown int, err error)
 			err = fmt.Errorf("check: porcupine finds an order for %q, but: %v", key, direct[0])
 		case verdict == porcupine.Illegal && len(direct) == 0:
 			all = append(all, Violation{Kind: NonMonotonic, Key: key, Op: -1, By: -1,
-				Text: "no order of its writes explains what was seen"})
+				Text: "no order of its writes explains the reads"})
 		}
 	}
 	sortViolations(all)

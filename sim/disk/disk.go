@@ -223,7 +223,7 @@ func (d *Disk) sync() error {
 		return d.writeErr // a sync of another Write has failed meanwhile
 	}
 	if err != nil {
-		d.writeErr = fmt.Errorf("%w; the disk takes no more writes until the node is restarted", err)
+		d.writeErr = fmt.Errorf("%w; the disk rejects all writes until the node is restarted", err)
 		d.env.Sometimes("disk: failed sync", true)
 	}
 	return d.writeErr
@@ -256,7 +256,7 @@ func (d *Disk) sleepIO(t time.Duration) error {
 func (d *Disk) checkAlive() error {
 	switch {
 	case d.image.boots != d.boot:
-		return fmt.Errorf("%w: opened again by a later life of the node", block.ErrDisk)
+		return fmt.Errorf("%w: reopened by a later incarnation of the node", block.ErrDisk)
 	case d.image.Dead:
 		d.env.Sometimes("disk: dead", true)
 		return fmt.Errorf("%w: disk does not answer", block.ErrDisk)

@@ -46,7 +46,7 @@ func Parse(line string) (e Event, err error) {
 		return parseError("want AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG")
 	}
 	if e.At, err = time.ParseDuration(words[0]); err != nil || e.At < 0 {
-		return parseError("%q is no time from 0 on", words[0])
+		return parseError("%q is not a non-negative duration", words[0])
 	}
 	e.Kind = Kind(words[1])
 	f, ok := e.Kind.lookupInfo()
@@ -59,7 +59,7 @@ func Parse(line string) (e Event, err error) {
 	}
 	if last := words[len(words)-1]; last != "good" {
 		if e.For, err = time.ParseDuration(last); err != nil || e.For <= 0 {
-			return parseError("%q is no time above 0", last)
+			return parseError("%q is not a positive duration", last)
 		}
 	}
 	amounts := words[3 : len(words)-2]

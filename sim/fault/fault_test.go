@@ -168,11 +168,11 @@ func TestFormatAndParse(t *testing.T) {
 	for line, want := range map[string]string{
 		"":                           "want AFTER KIND ON",
 		"0s crash a1":                "want AFTER KIND ON",
-		"soon crash a1 for 1s":       "no time from 0 on",
+		"soon crash a1 for 1s":       "not a non-negative duration",
 		"0s smash a1 for 1s":         `there is no kind "smash"`,
 		"0s crash a>b for 1s":        "not what a crash hits",
 		"0s one-way a for 1s":        "not what a one-way hits",
-		"0s crash a1 for ever":       "no time above 0",
+		"0s crash a1 for ever":       "not a positive duration",
 		"0s crash a1 3 for 1s":       "1 amounts",
 		"0s slow-disk a1 for 1s":     "0 amounts",
 		"0s slow-disk a1 x for 1s":   `"x" is no amount`,

@@ -41,7 +41,7 @@ func (n *Net) NewTransport(env *sched.Env, node string, id rpc.Identity) (*Trans
 		return nil, fmt.Errorf("transport of %q: no such node in topology %q", node, n.model.Topology().Name)
 	}
 	if old := n.transports[node]; old != nil && old.alive() && !old.closed {
-		return nil, fmt.Errorf("transport of %q: the node lives and has one", node)
+		return nil, fmt.Errorf("transport of %q: the node is running and already has a transport", node)
 	}
 	t := &Transport{net: n, env: env, node: node, addr: addr, self: PeerOf(id)}
 	n.transports[node] = t

@@ -80,7 +80,7 @@ func (w *World) MigrationProgress() (s string) {
 		}
 		st := m.Node.Cluster().Status()
 		if st.Layout == nil {
-			s += fmt.Sprintf("\n%s knows no layout", m.Name)
+			s += fmt.Sprintf("\n%s has no layout", m.Name)
 			continue
 		}
 		s += fmt.Sprintf("\n%s layout %d before %v:", m.Name, st.Layout.Number, st.Before != nil)

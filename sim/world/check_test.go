@@ -92,7 +92,7 @@ var damages = []struct {
 		_, v := rowOf(t, w, replica.Content, 0)
 		w.Put(k, v)
 	}},
-	{"a row under another prefix", "its partition key's is", func(t *testing.T, w kv.Writer) {
+	{"a row under another prefix", "its partition key hashes to", func(t *testing.T, w kv.Writer) {
 		k, v := rowOf(t, w, replica.Object, 0)
 		k[1] ^= 1
 		w.Put(k, v)
@@ -103,20 +103,20 @@ var damages = []struct {
 	{"a key that is too short", "a key of 5 bytes", func(t *testing.T, w kv.Writer) {
 		w.Put([]byte{rowkey.First, 0, 0, byte(replica.Object), 1}, []byte("x"))
 	}},
-	{"a missing payload", "parts of it are missing", func(t *testing.T, w kv.Writer) {
+	{"a missing payload", "parts are missing", func(t *testing.T, w kv.Writer) {
 		k, _ := rowOf(t, w, replica.Content, 0)
 		w.Delete(k)
 	}},
-	{"another payload", "its payload of", func(t *testing.T, w kv.Writer) {
+	{"another payload", "its inline payload has", func(t *testing.T, w kv.Writer) {
 		k, _ := rowOf(t, w, replica.Content, 0)
 		_, v := rowOf(t, w, replica.Content, 1)
 		w.Put(k, v)
 	}},
-	{"a lost row", "digests are not those of the rows", func(t *testing.T, w kv.Writer) {
+	{"a lost row", "digests do not match the rows", func(t *testing.T, w kv.Writer) {
 		k, _ := rowOf(t, w, replica.Object, 0)
 		w.Delete(k)
 	}},
-	{"a digest that cannot be read", "a digest that cannot be read", func(t *testing.T, w kv.Writer) {
+	{"malformed digest", "malformed digest", func(t *testing.T, w kv.Writer) {
 		k, _ := find(t, w, "\x7f\x03")
 		w.Put(k, []byte("?"))
 	}},
@@ -146,7 +146,7 @@ var damages = []struct {
 	{"no store identity", "no identity", func(t *testing.T, w kv.Writer) {
 		w.Delete([]byte("\x01node/store"))
 	}},
-	{"an unknown record", "no part of this program knows it", func(t *testing.T, w kv.Writer) {
+	{"an unknown record", "not recognized", func(t *testing.T, w kv.Writer) {
 		w.Put([]byte("\x01nobody/knows"), []byte("x"))
 	}},
 	{"a block that is not there", "without a file", func(t *testing.T, w kv.Writer) {

@@ -102,7 +102,7 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 			w.Start(w.Machines[seed%3])
 			w.mustRun(t, 10*time.Second)
 		}
-		for n := 0; warns(t, w, 1, "one copy"); n++ {
+		for n := 0; warns(t, w, 1, "only one replica"); n++ {
 			m.at = n % 2
 			m.put(n%4, n+1)
 			m.get(n % filledObjects)
@@ -155,7 +155,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 
 func TestNoGrowthWithoutCapacity(t *testing.T) {
 	w, m := grown(t, 1, padding)
-	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have room") {
+	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have space") {
 		t.Errorf("a node got more than its capacity: %s", w.MigrationProgress())
 	}
 	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))

@@ -146,7 +146,7 @@ func (w *World) Boot(m *Machine) {
 		n, err := w.openNode(m, env)
 		switch {
 		case err != nil && (m.Disk.Dead || m.syncErr != nil || errors.Is(err, membership.ErrOldProgram)):
-			env.Warn("the node does not start", "error", err)
+			env.Warn("node failed to start", "error", err)
 			w.Kill(m)
 			return
 		case err != nil:

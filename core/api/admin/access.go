@@ -42,17 +42,17 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 		Time: h.Env.Wall()}
 	switch {
 	case req.Action.Permissions() == 0:
-		e := badRequest("%.80q is no action on a bucket or an object", in.Action)
-		e.Hint = "write it as policies do: s3:GetObject, s3:PutObject, s3:DeleteObject, s3:ListBucket"
+		e := badRequest("%.80q is not a known bucket or object action", in.Action)
+		e.Hint = "use a policy action name, such as s3:GetObject, s3:PutObject, s3:DeleteObject or s3:ListBucket"
 		return AccessDecision{}, e
 	case req.Action.OnObject() && in.Object == "":
-		return AccessDecision{}, badRequest("%s is about an object: name it, as %s/KEY", in.Action, b.Name)
+		return AccessDecision{}, badRequest("%s is an object action: specify the object as %s/KEY", in.Action, b.Name)
 	case !req.Action.OnObject() && in.Object != "":
-		return AccessDecision{}, badRequest("%s is about a bucket, not about an object", in.Action)
+		return AccessDecision{}, badRequest("%s is a bucket action and does not take an object", in.Action)
 	}
 	if in.From != "" {
 		if req.Peer, err = netip.ParseAddr(in.From); err != nil {
-			return AccessDecision{}, badRequest("address %.80q: want one such as 192.0.2.7", in.From)
+			return AccessDecision{}, badRequest("invalid address %.80q: want an IP address such as 192.0.2.7", in.From)
 		}
 	}
 	if in.Prefix != "" {

@@ -102,15 +102,15 @@ func TestWarnings(t *testing.T) {
 		}
 	}
 	for want, change := range map[string]func(*world){
-		"1 of 8 partitions have no copy": func(w *world) {
+		"1 of 8 partitions have no replica": func(w *world) {
 			live(w)
 			w.cluster.status.Copies = []int{1, 0, 7}
 		},
-		"2 of 8 partitions have one copy left that is whole and in reach: more are": func(w *world) {
+		"2 of 8 partitions have only one replica that is complete and reachable: the syncing nodes": func(w *world) {
 			live(w)
 			w.cluster.status.Copies = []int{0, 2, 6}
 		},
-		"to replace one that is gone for good, let another join, then granary layout remove": func(w *world) {
+		"to replace a permanently lost node, add a new one, then run granary layout remove": func(w *world) {
 			live(w)
 			w.cluster.status.Copies, w.cluster.status.Nodes[1].Connected = []int{0, 8}, false
 		},
@@ -119,12 +119,12 @@ func TestWarnings(t *testing.T) {
 			w.cluster.status.Copies, w.cluster.status.Nodes[1].Connected = []int{0, 8}, false
 			w.cluster.status.Undecided = "2 of 3 zones must be heard, missing zone lyon"
 		},
-		"let others join for the nodes that are marked lost": func(w *world) {
+		"add replacements for the nodes that are marked lost": func(w *world) {
 			live(w)
 			w.cluster.status.Copies, w.cluster.status.Nodes[1].Lost = []int{0, 8}, true
 		},
-		"does not hold everything yet": func(w *world) { live(w); w.cluster.status.Nodes[1].Synced = 0 },
-		"made or changed until nodes return: 2 of 3 zones": func(w *world) {
+		"is still syncing": func(w *world) { live(w); w.cluster.status.Nodes[1].Synced = 0 },
+		"changed until nodes are back online: 2 of 3 zones": func(w *world) {
 			live(w)
 			w.cluster.status.Undecided = "2 of 3 zones must be heard, missing zone lyon"
 		},
@@ -135,16 +135,16 @@ func TestWarnings(t *testing.T) {
 		"the disk is full":      func(w *world) { w.facts.DiskFree = 100 },
 		"small objects":         func(w *world) { w.facts.MetadataFull = "why" },
 		"nearly full":           func(w *world) { w.facts.DiskFree = 1e9 },
-		"a disk of node there is full, and it refuses what needs room": func(w *world) {
+		"a disk of node there is full, so the node rejects new data": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Disks = membership.DisksFull
 		},
-		"a disk of node there failed: granary status there": func(w *world) {
+		"a disk of node there failed: run granary status": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Disks = membership.DisksFailed
 		},
-		"space is not known": func(w *world) { w.facts.DiskError = "gone" },
-		"one copy": func(w *world) {
+		"space is unknown": func(w *world) { w.facts.DiskError = "gone" },
+		"only one replica": func(w *world) {
 			live(w)
 			w.cluster.status.Layout.Params.Replicas = 1
 		},
@@ -152,12 +152,12 @@ func TestWarnings(t *testing.T) {
 			live(w)
 			w.cluster.status.Nodes[1].Zone = "paris"
 		},
-		"there (zone lyon) cannot be reached: bring it back; if it is gone for good, let another join, by " +
-			"granary node invite, then granary layout remove there and granary layout apply": func(w *world) {
+		"there (zone lyon) is offline: bring it back online; if it is permanently lost, add a new node with " +
+			"granary node invite, then run granary layout remove there and granary layout apply": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Connected = false
 		},
-		"bring it back; if it is gone for good, granary node accept-loss there": func(w *world) {
+		"if it is permanently lost, granary node accept-loss there": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Connected = false
 			w.cluster.status.Undecided = "2 of 3 zones must be heard, missing zone lyon"
@@ -224,7 +224,7 @@ func TestStatusIgnoresLostNodes(t *testing.T) {
 	var got Status
 	w.must(t, "GET", "/v1/status", "", &got)
 	text := strings.Join(got.Warnings, "\n")
-	for _, wrong := range []string{"503", "cannot be reached", "one copy"} {
+	for _, wrong := range []string{"503", "is offline", "only one replica"} {
 		if strings.Contains(text, wrong) {
 			t.Errorf("%q in %s", wrong, text)
 		}
@@ -613,7 +613,7 @@ func TestAcceptLoss(t *testing.T) {
 	w := newWorld()
 	id := w.cluster.status.Nodes[1].ID
 	if status, text := w.do(t, "POST", "/v1/nodes/there/accept-loss", "{}", nil); status != 400 ||
-		!strings.Contains(text, "for good") {
+		!strings.Contains(text, "permanently") {
 		t.Errorf("without yes: %d %s", status, text)
 	}
 	w.must(t, "POST", "/v1/nodes/there/accept-loss", `{"yes":true}`, nil)

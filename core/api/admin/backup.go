@@ -39,7 +39,7 @@ func (h *Handler) createBackup(r request, _ noBody) (Backup, error) {
 
 func (h *Handler) restoreEntry(r request, in BackupEntry) (RestoreResult, error) {
 	if (in.Key == "") == (in.Bucket == "") {
-		return RestoreResult{}, badRequest("want a key or a bucket")
+		return RestoreResult{}, badRequest("specify either a key or a bucket")
 	}
 	target, err := h.Buckets.Restore(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
 		Row: in.Row})

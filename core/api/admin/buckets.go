@@ -56,9 +56,9 @@ func (h *Handler) createBucket(r request, in NewBucket) (Bucket, error) {
 			return Bucket{}, err
 		}
 		if len(keys) != 1 {
-			e := badRequest("bucket %q: no owner given, and there are %d access keys", in.Name, len(keys))
-			e.Hint = "name its owner by --owner KEY, one of granary key list, or create one: granary key " +
-				"create"
+			e := badRequest("bucket %q: no owner specified, and there are %d access keys", in.Name, len(keys))
+			e.Hint = "choose the owner with --owner KEY (see granary key list), or create a key with granary " +
+				"key create"
 			return Bucket{}, e
 		}
 		owner = keys[0].ID
@@ -140,11 +140,11 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 // updateGrant applies change to an access key's grant on a bucket and returns the updated bucket.
 func (h *Handler) updateGrant(r request, id bucket.KeyID, in Grant, change func(*bucket.Grant)) (Bucket, error) {
 	if id == "" {
-		return Bucket{}, badRequest("no access key given")
+		return Bucket{}, badRequest("no access key specified")
 	}
 	if !in.Read && !in.Write && !in.Owner {
-		e := badRequest("no permission given")
-		e.Hint = "name at least one of read, write, owner"
+		e := badRequest("no permission specified")
+		e.Hint = "specify at least one of read, write and owner"
 		return Bucket{}, e
 	}
 	b, err := h.Buckets.ChangeGrant(r.ctx, r.http.PathValue("name"), id, change)
@@ -163,7 +163,7 @@ const (
 // checkKey validates the name, ID and secret of a new access key.
 func checkKey(in NewKey) error {
 	if len(in.Name) > nameMax {
-		return badRequest("the name has %d bytes, at most %d", len(in.Name), nameMax)
+		return badRequest("the name is %d bytes long; the maximum is %d", len(in.Name), nameMax)
 	}
 	if in.ID == "" && in.Secret == "" {
 		return nil
@@ -173,7 +173,7 @@ func checkKey(in NewKey) error {
 			keyIDMin, keyIDMax)
 	}
 	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
-		return badRequest("the secret of key %s: want %d to %d visible characters", in.ID, secretMin,
+		return badRequest("invalid secret for key %s: want %d to %d visible characters", in.ID, secretMin,
 			secretMax)
 	}
 	return nil
@@ -224,7 +224,7 @@ func (h *Handler) listKeys(request, noBody) ([]Key, error) {
 
 func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 	if in.ID != "" || in.Secret != "" {
-		return Key{}, badRequest("a new key's id and secret are drawn by the node; import takes given ones")
+		return Key{}, badRequest("the node generates the ID and secret of a new key; use import to supply your own")
 	}
 	if err := checkKey(in); err != nil {
 		return Key{}, err
@@ -243,7 +243,7 @@ func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 
 func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	if in.ID == "" || in.Secret == "" {
-		return Key{}, badRequest("an import needs an id and a secret")
+		return Key{}, badRequest("importing a key requires an ID and a secret")
 	}
 	if err := checkKey(in); err != nil {
 		return Key{}, err
@@ -255,7 +255,7 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 	old, err := h.findKey(r.ctx, in.ID)
 	if err == nil && old.Secret != in.Secret {
 		return Key{}, &Error{Status: http.StatusConflict, Code: "key_exists",
-			Message: "key " + in.ID + " is there already, with another secret",
+			Message: "key " + in.ID + " already exists with a different secret",
 			Hint:    "delete it first: granary key delete"}
 	}
 	if err != nil && toError(err).Code != "no_such_key" {
@@ -268,8 +268,8 @@ func (h *Handler) importKey(r request, in NewKey) (Key, error) {
 		k.Expires = expires
 	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {
 		return Key{}, &Error{Status: http.StatusConflict, Code: "key_expired",
-			Message: "key " + in.ID + " is there already, and has expired",
-			Hint:    "give it a new end: --expires"}
+			Message: "key " + in.ID + " already exists and has expired",
+			Hint:    "set a new expiry with --expires"}
 	}
 	if k != old { // a redundant write could undo a concurrent rotation
 		k, err = h.Buckets.PutKey(r.ctx, k)
@@ -295,7 +295,7 @@ func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
 	switch {
 	case len(named) > 1:
 		return "", &Error{Status: http.StatusConflict, Code: "ambiguous_key",
-			Message: "more than one access key is called " + text, Hint: "use its id: see granary key list"}
+			Message: "more than one access key is named " + text, Hint: "use the key's ID: see granary key list"}
 	case len(named) == 1:
 		return named[0], nil
 	}

@@ -47,7 +47,7 @@ func (in PurchaseRequest) Order(cluster plan.Input) (plan.Order, error) {
 	switch {
 	case errors.Is(err, plan.ErrUnreachable):
 		return plan.Order{}, &Error{Status: http.StatusConflict, Code: "unreachable_target",
-			Message: err.Error(), Hint: "see granary layout explain for what limits"}
+			Message: err.Error(), Hint: "see granary layout explain for the limiting nodes and zones"}
 	case err != nil:
 		return plan.Order{}, badRequest("%v", err)
 	}

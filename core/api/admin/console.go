@@ -112,7 +112,7 @@ func buildS3Request(name string, q url.Values) (auth.Request, error) {
 	}
 	r.Path += auth.EscapePath(object)
 	if object == "" || strings.Contains(r.Path+"/", "/./") || strings.Contains(r.Path+"/", "/../") {
-		return r, badRequest("object %.80q: a browser cannot ask for this name; use an S3 client", object)
+		return r, badRequest("object %.80q: browsers cannot request this key; use an S3 client", object)
 	}
 	return r, bucket.CheckName(name)
 }

@@ -70,7 +70,7 @@ func (h *Handler) replicationStatus(r request, _ noBody) (ReplicationTarget, err
 	}
 	if !hasScope(r.http, ScopeKeys) { // error messages can contain object keys too
 		if s.Error != "" {
-			out.State.Error = "the reason is shown only to the scope keys or admin"
+			out.State.Error = "the error is shown only to tokens with the keys or admin scope"
 		}
 		return out, nil
 	}

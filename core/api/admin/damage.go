@@ -12,7 +12,7 @@ import (
 func (h *Handler) damageWarnings(f ProcessInfo, c membership.Status) (list []string) {
 	if f.MetadataFaults > 0 {
 		list = append(list, fmt.Sprintf("the metadata store of this node is damaged (faults: %d): check the "+
-			"disk; if this warning stays, stop the node and run granary check", f.MetadataFaults))
+			"disk; if this warning persists, stop the node and run granary check", f.MetadataFaults))
 	}
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
@@ -25,8 +25,8 @@ func (h *Handler) damageWarnings(f ProcessInfo, c membership.Status) (list []str
 	// Connected peers confirm within one round trip, so only disconnected peers are reported.
 	unconfirmed := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
 	if len(unconfirmed) > 0 {
-		list = append(list, fmt.Sprintf("since its start this node has not been confirmed by %s: if its "+
-			"data folder was rolled back, it may serve stale data until they are back",
+		list = append(list, fmt.Sprintf("since it started, this node has not been confirmed by %s: if its data "+
+			"directory was rolled back, it may serve stale data until they are back online",
 			strings.Join(unconfirmed, ", ")))
 	}
 	return list

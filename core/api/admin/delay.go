@@ -74,7 +74,7 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 		return &Error{Status: http.StatusConflict, Code: "waiting_period",
 			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
 				op.text, d.NotBefore.Format(time.RFC3339)),
-			Hint: "repeat it then with the same token, or " + localHint}
+			Hint: "repeat the request after that time with the same token, or " + localHint}
 	}
 	release, err := h.Buckets.ClaimDelayedRequest(r.ctx, delayed)
 	if errors.Is(err, bucket.ErrNoSuchFile) {
@@ -89,7 +89,7 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 	if err := run(); err != nil {
 		return err
 	}
-	h.Env.Warn("a delayed admin request was carried out", "token", token.Name, "operation", op.text)
+	h.Env.Warn("delayed admin request executed", "token", token.Name, "operation", op.text)
 	if err := h.Buckets.DeleteDelayedRequest(r.ctx, delayed.ID); err != nil {
 		return fmt.Errorf("%w: the waiting period could not be closed: %w", quorum.ErrUnknown, err)
 	}
@@ -127,7 +127,7 @@ func (h *Handler) findOrDelay(r request, d bucket.DelayedRequest) (bucket.Delaye
 	if d.Reading, err = h.Cluster.RetentionEnd(ready); err != nil {
 		return d, fmt.Errorf("%w: start of the waiting period: %w", quorum.ErrUnavailable, err)
 	}
-	h.Env.Warn("an admin request must wait because of object lock", "token", d.Token, "operation",
+	h.Env.Warn("admin request delayed because of object lock", "token", d.Token, "operation",
 		d.Operation, "until", ready)
 	return d, h.Buckets.PutDelayedRequest(r.ctx, d)
 }
@@ -142,7 +142,7 @@ func (h *Handler) describeDelayed(d bucket.DelayedRequest) DelayedRequest {
 func (h *Handler) delayWarnings() (warnings []string) {
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
-		return []string{"the admin requests that wait because of object lock cannot be read: " + err.Error()}
+		return []string{"cannot read the admin requests delayed by object lock: " + err.Error()}
 	}
 	for _, stored := range all {
 		d := h.describeDelayed(stored)

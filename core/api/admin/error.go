@@ -33,37 +33,40 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidName, http.StatusBadRequest, "invalid_bucket_name", ""},
 	{policy.ErrMalformed, http.StatusBadRequest, "malformed_policy", ""},
 	{bucket.ErrPublicBlocked, http.StatusForbidden, "public_blocked",
-		"take it away first: aws s3api delete-public-access-block --bucket NAME"},
+		"remove the public access block first: aws s3api delete-public-access-block --bucket NAME"},
 	{bucket.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
-	{bucket.ErrKeyExpired, http.StatusConflict, "key_expired", "create another one: granary key create"},
+	{bucket.ErrKeyExpired, http.StatusConflict, "key_expired", "create a new key with granary key create"},
 	{bucket.ErrKeyExists, http.StatusConflict, "key_exists", "delete it first: granary key delete"},
 	{bucket.ErrNoSuchToken, http.StatusNotFound, "no_such_token", "see granary token list"},
 	{bucket.ErrTokenExists, http.StatusConflict, "token_exists",
 		"choose another name, or delete it first: granary token delete"},
 	{bucket.ErrInvalidToken, http.StatusBadRequest, "invalid_token", ""},
 	{membership.ErrNoCluster, http.StatusConflict, "no_cluster",
-		"found one with granary init, or join one with granary join"},
+		"create a cluster with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",
-		"its service or granary server starts it; for another cluster use an empty data folder"},
+		"start the node with its service or granary server; to use another cluster, start with an empty data " +
+			"directory"},
 	{membership.ErrMixedVersions, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldProgram, http.StatusConflict, "old_version", ""},
 	{membership.ErrUpgradeUnfinished, http.StatusConflict, "upgrade_unfinished",
-		"upgrade all nodes, then granary upgrade finish"},
+		"upgrade all nodes, then run granary upgrade finish"},
 	{membership.ErrFounder, http.StatusConflict, "founder", ""},
 	{membership.ErrReachable, http.StatusConflict, "not_lost", ""},
 	{membership.ErrLost, http.StatusConflict, "lost", ""},
 	{membership.ErrMigrating, http.StatusConflict, "layout_unsettled",
-		"wait until granary status says that it is settled"},
-	{membership.ErrRemoved, http.StatusConflict, "removed", "start it again with an empty data folder"},
+		"wait until granary status shows that the layout migration has finished"},
+	{membership.ErrRemoved, http.StatusConflict, "removed", "restart the node with an empty data directory"},
 	{membership.ErrBadMember, http.StatusBadRequest, "bad_member", ""},
-	{membership.ErrManyTokens, http.StatusTooManyRequests, "too_many_tokens", "wait until some expire"},
+	{membership.ErrManyTokens, http.StatusTooManyRequests, "too_many_tokens",
+		"wait for existing join tokens to expire"},
 	{verify.ErrRunning, http.StatusConflict, "verification_running",
-		"granary verify --last shows it, and granary verify --cancel ends it"},
+		"show it with granary verify --last, or cancel it with granary verify --cancel"},
 	{cors.ErrInvalid, http.StatusBadRequest, "invalid_cors_rules", ""},
 	{table.ErrBadConsistency, http.StatusBadRequest, "bad_consistency", ""},
 	{bucket.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},
 	{bucket.ErrRotating, http.StatusConflict, "key_rotating",
-		"granary key info --show-secret shows the new secret; --overlap 0s ends both at once"},
+		"granary key info --show-secret shows the new secret; rotating with --overlap 0s revokes both secrets " +
+			"immediately"},
 	{bucket.ErrInvalidMaxRetention, http.StatusBadRequest, "invalid_max_retention", ""},
 	{bucket.ErrRetentionTooLong, http.StatusConflict, "retention_too_long",
 		"shorten the default retention of the bucket, or choose a higher maximum"},
@@ -72,34 +75,35 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_copy", ""},
 	{membership.ErrNotMember, http.StatusNotFound, "no_such_node", "see granary status"},
 	{membership.ErrNoMajority, http.StatusServiceUnavailable, "no_majority",
-		"bring back more nodes: see granary status"},
+		"bring more nodes back online: see granary status"},
 	{membership.ErrManyRemovals, http.StatusTooManyRequests, "too_many_removals", ""},
 	{membership.ErrNoVoter, http.StatusConflict, "no_voter", ""},
 	{membership.ErrSkew, http.StatusConflict, "clocks_differ", ""},
 	{membership.ErrHasData, http.StatusConflict, "has_data",
-		"granary layout remove gives it no part in the next layout; if it was stolen, granary node remove " +
+		"take it out of the layout first with granary layout remove; if it was stolen, use granary node remove " +
 			"--now"},
 	{membership.ErrChanged, http.StatusConflict, "layout_changed",
-		"another request staged or applied something: look at granary layout plan again"},
+		"another request staged or applied a change: review granary layout plan again"},
 	{migration.ErrNoVersion, http.StatusNotFound, "no_such_version", "see granary layout history"},
 	{membership.ErrUnsuitable, http.StatusBadRequest, "unsuitable_layout", ""},
 	{layout.ErrParams, http.StatusBadRequest, "unsuitable_layout", ""},
 	{membership.ErrBadToken, http.StatusBadRequest, "bad_token",
-		"copy the whole word that granary init or granary node invite printed"},
+		"copy the entire token printed by granary init or granary node invite"},
 	{membership.ErrTokenRefused, http.StatusForbidden, "token_refused",
-		"ask a member for another one: granary node invite"},
+		"run granary node invite on a cluster member to get a new token"},
 	{rpc.ErrIdentity, http.StatusForbidden, "refused_by_peer",
-		"a join token works once and for an hour: ask a member for another one with granary node invite"},
+		"a join token is valid for one use within an hour: run granary node invite on a cluster member to get a " +
+			"new one"},
 	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
-		"the other node must listen for peers at an address that this one can reach: see peers.advertise"},
+		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{membership.ErrNoLayout, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",
-		"look whether it happened; repeating it is safe"},
+		"check whether the change took effect; it is safe to retry"},
 	{quorum.ErrUnavailable, http.StatusServiceUnavailable, "unavailable",
-		"see granary status for nodes that are down"},
+		"see granary status for offline nodes"},
 	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout",
-		"see granary status for nodes that are down"},
+		"see granary status for offline nodes"},
 	{context.Canceled, http.StatusServiceUnavailable, "stopping", ""},
 }
 
@@ -115,7 +119,7 @@ func toError(err error) *Error {
 		}
 	}
 	return &Error{Status: http.StatusInternalServerError, Code: "internal", Message: err.Error(),
-		Hint: "the node's log may tell more"}
+		Hint: "see the node's log for details"}
 }
 
 func badRequest(format string, args ...any) *Error {
@@ -125,9 +129,9 @@ func badRequest(format string, args ...any) *Error {
 // errDevStore returns the error for cluster operations on a development store.
 func errDevStore() *Error {
 	return &Error{Status: http.StatusConflict, Code: "dev_store",
-		Message: "this is a --dev store: one node with a single copy of everything, which no other can reach",
-		Hint: "stop it; then granary init --zone ZONE --advertise HOST makes it the first node of a " +
-			"cluster, with its data"}
+		Message: "this is a --dev store: a single node with one replica, which other nodes cannot reach",
+		Hint: "stop it, then run granary init --zone ZONE --advertise HOST to make it the first node of a " +
+			"cluster and keep its data"}
 }
 
 // errNotAvailable returns the error for a request that needs a component missing from the Config. predicate

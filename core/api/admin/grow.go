@@ -6,25 +6,27 @@ import "granary/core/cluster/membership"
 // is replicated.
 func singleReplicaWarning(c membership.Status) string {
 	const (
-		lost   = "one copy: an object is lost with the node that holds it; "
-		invite = "granary makes three copies by itself: see granary node invite"
+		lost   = "only one replica: an object is lost if its node is lost; "
+		invite = "granary switches to three replicas automatically: see granary node invite"
 	)
 	switch {
 	case c.Layout.Params.Replicas > 1 && c.Before != nil && c.Before.Params.Replicas == 1:
-		return "one copy of some data, until the new nodes have copied it: see granary job list there"
+		return "some data has only one replica until the new nodes have copied it: see granary job list on " +
+			"those nodes"
 	case c.Layout.Params.Replicas > 1:
 		return ""
 	case c.Growth == nil:
-		return lost + "once three nodes have joined, granary layout params --replicas 3, then granary " +
+		return lost + "once three nodes have joined, run granary layout params --replicas 3, then granary " +
 			"layout apply"
 	case c.Growth.Plain:
-		return lost + "it is encrypted, and a new node has no key: give it one, with an empty folder; or " +
-			"once three nodes have joined, granary layout params --replicas 3, then granary layout apply"
+		return lost + "the data is encrypted, but a new node has no key: give that node a key and an empty data " +
+			"directory, or, once three nodes have joined, run granary layout params --replicas 3, then " +
+			"granary layout apply"
 	case c.Growth.Missing > 1:
 		return lost + "once two more nodes have joined, " + invite
 	case c.Growth.Missing == 1:
 		return lost + "once one more node has joined, " + invite
 	}
-	return lost + "granary makes three copies once the new nodes are connected, if they have room for " +
+	return lost + "granary switches to three replicas once the new nodes are connected, if they have space for " +
 		"all data: see granary layout simulate --replicas 3"
 }

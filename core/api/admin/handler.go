@@ -25,7 +25,7 @@ type Handler struct {
 // New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
 	if c.Env == nil || c.Cluster == nil || c.Buckets == nil || c.ProcessInfo == nil {
-		rt.Break("admin: Env, Cluster, Buckets and Facts must be set")
+		rt.Break("admin: Env, Cluster, Buckets and ProcessInfo must be set")
 	}
 	h := &Handler{Config: c, mux: http.NewServeMux(), scopes: map[string]Scope{}}
 	if h.Ready == nil {
@@ -58,7 +58,7 @@ func (h *Handler) addRoutes() {
 	h.addHandler(ScopeMetrics, "GET /metrics", h.serveMetrics)
 	h.addHandler(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
-			Message: "there is no " + r.Method + " " + r.URL.Path})
+			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
 	})
 	addRoute(h, ScopeRead, "GET /v1/status", h.getStatus)
 	addRoute(h, ScopeRead, "GET /v1/buckets", h.listBuckets)
@@ -156,7 +156,7 @@ func (h *Handler) serveReadyz(w http.ResponseWriter, _ *http.Request) {
 
 func (h *Handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if h.Metrics == nil {
-		writeText(w, http.StatusNotFound, "no metrics are kept")
+		writeText(w, http.StatusNotFound, "metrics are not enabled")
 		return
 	}
 	h.Metrics.ServeHTTP(w, r)
@@ -216,11 +216,11 @@ func decodeBody(r *http.Request, in any) error {
 	if refused, ok := errors.AsType[*Error](err); ok {
 		return refused
 	} else if err != nil {
-		return badRequest("the body could not be read: %v", err)
+		return badRequest("cannot read the request body: %v", err)
 	}
 	if len(raw) > BodyMax {
 		return &Error{Status: http.StatusRequestEntityTooLarge, Code: "body_too_large",
-			Message: "the body is too large"}
+			Message: "the request body is too large"}
 	}
 	if _, ok := in.(optionalBody); ok && len(raw) == 0 {
 		return nil
@@ -228,10 +228,10 @@ func decodeBody(r *http.Request, in any) error {
 	d := json.NewDecoder(strings.NewReader(string(raw)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(in); err != nil {
-		return badRequest("the body is not the JSON that is expected here: %v", err)
+		return badRequest("invalid JSON in the request body: %v", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return badRequest("the body goes on after its JSON")
+		return badRequest("unexpected data after the JSON in the request body")
 	}
 	return nil
 }
@@ -244,7 +244,7 @@ func writeJSON(w http.ResponseWriter, out any, failure *Error) {
 	}
 	raw, err := json.Marshal(out)
 	if err != nil { // for example NaN, which JSON cannot represent
-		http.Error(w, fmt.Sprintf("the answer, a %T, cannot be encoded: %v", out, err),
+		http.Error(w, fmt.Sprintf("cannot encode the response of type %T: %v", out, err),
 			http.StatusInternalServerError)
 		return
 	}

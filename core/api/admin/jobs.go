@@ -72,5 +72,5 @@ func (h *Handler) updateJob(r request, f func(*job.Job)) (Job, error) {
 		}
 	}
 	return Job{}, &Error{Status: http.StatusNotFound, Code: "no_such_job",
-		Message: fmt.Sprintf("there is no job %q on this node", name), Hint: "see granary job list"}
+		Message: fmt.Sprintf("no job named %q on this node", name), Hint: "see granary job list"}
 }

@@ -79,12 +79,12 @@ func (h *Handler) assignRole(r request, in AssignRequest) (Layout, error) {
 	}
 	switch {
 	case in.Gateway && in.Capacity > 0:
-		return Layout{}, badRequest("a gateway has no capacity")
+		return Layout{}, badRequest("a gateway node cannot have a capacity")
 	case !in.Gateway && in.Capacity == 0:
 		in.Capacity = n.Capacity
 	}
 	if !in.Gateway && in.Capacity == 0 {
-		return Layout{}, badRequest("no capacity given, and the node has none to keep")
+		return Layout{}, badRequest("no capacity specified, and the node has no current capacity")
 	}
 	if in.Zone == "" {
 		in.Zone = string(n.Zone)
@@ -119,8 +119,8 @@ func (h *Handler) stageParams(r request, in NewParams) (Layout, error) {
 		return Layout{}, err
 	}
 	if in == (NewParams{}) {
-		e := badRequest("no parameter given")
-		e.Hint = "give replicas, min_zones, min_regions, partitions or tolerance; what is not given stays"
+		e := badRequest("no parameter specified")
+		e.Hint = "specify replicas, min_zones, min_regions, partitions or tolerance; the others stay unchanged"
 		return Layout{}, e
 	}
 	if err := h.Cluster.StageParams(r.ctx, func(p *layout.Params) { *p = in.ApplyTo(*p) }); err != nil {

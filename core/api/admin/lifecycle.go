@@ -19,7 +19,8 @@ type LifecyclePreview struct {
 func (h *Handler) previewLifecycle(r request, _ noBody) (LifecyclePreview, error) {
 	from, err := hex.DecodeString(r.http.URL.Query().Get("from"))
 	if err != nil {
-		return LifecyclePreview{}, badRequest("from: want what the answer before says as next")
+		return LifecyclePreview{}, badRequest("invalid from parameter: use the value of next from the previous " +
+			"response")
 	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil || h.Objects == nil {

@@ -108,9 +108,9 @@ func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult,
 		return out, badRequest("%d blocks: want 1 to %d", len(list), block.LostMax)
 	}
 	if !in.Yes {
-		e := badRequest("the objects that need these %d blocks could not be read any more: say yes to that",
+		e := badRequest("objects that reference these %d blocks would become unreadable: confirmation is required",
 			len(list))
-		e.Hint = "granary block lost lists the objects"
+		e.Hint = "granary block lost lists the affected objects"
 		return out, e
 	}
 	op := protectedOperation{fmt.Sprintf("mark %d blocks as lost", len(list)), in.Blocks}
@@ -123,16 +123,15 @@ func (h *Handler) markLost(r request, list []block.Hash, out *MarkLostResult) er
 	causes, err := h.Blocks.MarkLost(r.ctx, list)
 	if err != nil {
 		return &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
-			Message: err.Error(), Hint: "a node that does not answer, and a disk that is not in use, may " +
-				"have the last copy: bring them back, or mark the node lost (granary node accept-loss), or " +
-				"take the disk out of data.disks"}
+			Message: err.Error(), Hint: "an offline node or disk may hold the last replica: bring it back " +
+				"online, mark the node lost (granary node accept-loss), or remove the disk from data.disks"}
 	}
 	for i, b := range list {
 		if causes[i] != nil {
 			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Cause: causes[i].Error()})
 			continue
 		}
-		h.Env.Warn("a block was marked lost", "block", b)
+		h.Env.Warn("block marked lost", "block", b)
 		out.Marked = append(out.Marked, b.String())
 	}
 	return nil
@@ -144,7 +143,7 @@ func parseHashes(list []string) (out []block.Hash, err error) {
 		var h block.Hash
 		raw, err := hex.DecodeString(text)
 		if err != nil || copy(h[:], raw) != len(raw) || len(raw) != len(h) {
-			return nil, badRequest("%.80q is not the hash of a block, 64 hexadecimal digits", text)
+			return nil, badRequest("%.80q is not a block hash: want 64 hexadecimal digits", text)
 		}
 		out = append(out, h)
 	}

@@ -47,7 +47,7 @@ func TestLostBlocks(t *testing.T) {
 		done.Refused[0] != (RefusedBlock{other.String(), "beta has it"}) || !w.env.logged(h.String()) {
 		t.Errorf("%+v, log %q", done, w.env.lines)
 	}
-	w.blocks.err = errors.New("beta has not told what it holds")
+	w.blocks.err = errors.New("beta did not report which blocks it holds")
 	var refused Error
 	code, _ := w.do(t, "POST", "/v1/blocks/mark-lost", both, &refused)
 	if code != http.StatusServiceUnavailable || refused.Code != "not_marked_lost" ||

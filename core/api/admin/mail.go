@@ -71,7 +71,7 @@ func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string)
 
 func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, error) {
 	if h.Mail == nil {
-		return nil, errNotAvailable("has no mail")
+		return nil, errNotAvailable("has no mail server")
 	}
 	if err := h.Mail.Prepare(r.Context()); err != nil {
 		return nil, err
@@ -97,5 +97,5 @@ func (h *Handler) checkMailKeyUnused(id bucket.KeyID) error {
 	}
 	return &Error{Status: http.StatusConflict, Code: "mail_key",
 		Message: "the mail server needs this key for its buckets",
-		Hint:    "if its secret is known to others: granary key rotate " + MailKey}
+		Hint:    "if its secret has leaked, run granary key rotate " + MailKey}
 }

@@ -36,8 +36,8 @@ func DuplicateNameWarnings(nodes []Node) (warnings []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		if len(ids[name]) > 1 {
-			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their "+
-				"ids: give each its own name under [node] in its granary.toml, and restart it",
+			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their IDs: "+
+				"give each a unique name under [node] in its granary.toml, and restart it",
 				listNames(ids[name]), name))
 		}
 	}
@@ -63,10 +63,11 @@ func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.Nod
 		return found[0], nil
 	case 0:
 		return membership.NodeStatus{}, &Error{Status: http.StatusNotFound, Code: "no_such_node",
-			Message: "no node has the id or name " + nameOrID, Hint: "see granary status"}
+			Message: "no node has the ID or name " + nameOrID, Hint: "see granary status"}
 	}
 	return membership.NodeStatus{}, &Error{Status: http.StatusConflict, Code: "ambiguous_node",
-		Message: "more than one node is called " + nameOrID, Hint: "use more of its id: see granary status"}
+		Message: "more than one node matches " + nameOrID,
+		Hint:    "use a longer prefix of the node's ID: see granary status"}
 }
 
 func (h *Handler) removeNode(r request, _ noBody) (Empty, error) {
@@ -100,12 +101,13 @@ func (h *Handler) removeNow(r request, _ noBody) (RemovalResult, error) {
 	}
 	switch {
 	case errors.Is(removal.Delay, membership.ErrMigrating):
-		out.DelayReason = "a migration is going on; the cluster makes the next layout itself when it has ended"
+		out.DelayReason = "a layout migration is in progress; the cluster applies the next layout automatically " +
+			"when it finishes"
 	case errors.Is(removal.Delay, membership.ErrUnsuitable):
-		out.DelayReason = "the other nodes of the layout cannot hold it: let another join (granary node invite) " +
-			"unless one has, then granary layout apply"
+		out.DelayReason = "the remaining nodes cannot hold the data: add a node (granary node invite) if none " +
+			"has joined yet, then run granary layout apply"
 	case removal.Delay != nil:
-		out.DelayReason = "the cluster tries again: " + removal.Delay.Error()
+		out.DelayReason = "the cluster will retry: " + removal.Delay.Error()
 	}
 	return out, nil
 }
@@ -116,8 +118,9 @@ func (h *Handler) acceptLoss(r request, in AcceptLossRequest) (Empty, error) {
 		return Empty{}, err
 	}
 	if !in.Yes {
-		e := badRequest("what node %s alone holds would be lost, for good: say yes to that", nameOf(n))
-		e.Hint = "one node of three that is gone needs no such word: granary layout remove, then layout apply"
+		e := badRequest("data held only by node %s would be lost permanently: confirmation is required", nameOf(n))
+		e.Hint = "losing one node of three does not require this: run granary layout remove, then granary " +
+			"layout apply"
 		return Empty{}, e
 	}
 	return Empty{}, h.runProtected(r, nodeOperation("accept the loss of node %s", n),
@@ -147,8 +150,8 @@ const zoneMax = 64
 func checkZone(zone string) error {
 	if len(zone) > zoneMax || !utf8.ValidString(zone) || strings.TrimSpace(zone) != zone ||
 		strings.ContainsFunc(zone, unicode.IsControl) {
-		return badRequest("zone %.80q: want at most %d bytes of text, without space around it or control "+
-			"characters", zone, zoneMax)
+		return badRequest("zone %.80q: want at most %d bytes of text, without control characters or surrounding "+
+			"whitespace", zone, zoneMax)
 	}
 	return nil
 }
@@ -160,15 +163,14 @@ func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
 	case f.Dev:
 		return layout.Role{}, errDevStore()
 	case o.Gateway && o.Capacity > 0:
-		return layout.Role{}, badRequest("a gateway has no capacity")
+		return layout.Role{}, badRequest("a gateway node cannot have a capacity")
 	}
 	if o.Zone == "" {
 		o.Zone = f.Zone
 	}
 	if o.Zone == "" {
-		e := badRequest("no zone given")
-		e.Hint = "name the failure domain of this node: --zone ZONE, or node.zone in the " +
-			"configuration"
+		e := badRequest("no zone specified")
+		e.Hint = "set this node's failure domain with --zone ZONE, or with node.zone in the configuration"
 		return layout.Role{}, e
 	}
 	if err := checkZone(o.Zone); err != nil {
@@ -176,8 +178,8 @@ func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
 	}
 	if !o.Gateway && o.Capacity == 0 {
 		if o.Capacity = f.Capacity; o.Capacity == 0 {
-			e := badRequest("no capacity given, and the disk's is not known: %s", f.DiskError)
-			e.Hint = "say what the node offers: --capacity 500G, or node.capacity in the configuration"
+			e := badRequest("no capacity specified, and the disk size is unknown: %s", f.DiskError)
+			e.Hint = "set this node's capacity with --capacity 500G, or with node.capacity in the configuration"
 			return layout.Role{}, e
 		}
 	}
@@ -196,7 +198,7 @@ func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {
 	if err := h.Cluster.Bootstrap(r.ctx, params, role); err != nil {
 		return Status{}, err
 	}
-	h.Env.Info("cluster founded", "replicas", params.Replicas, "zone", role.Zone)
+	h.Env.Info("cluster created", "replicas", params.Replicas, "zone", role.Zone)
 	return h.finishJoin(r)
 }
 
@@ -204,7 +206,7 @@ func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {
 func (h *Handler) finishJoin(r request) (Status, error) {
 	if h.OnJoin != nil {
 		if err := h.OnJoin(); err != nil {
-			return Status{}, fmt.Errorf("the node is a member now, but forgets its settings: %w", err)
+			return Status{}, fmt.Errorf("the node has joined the cluster, but its settings could not be saved: %w", err)
 		}
 	}
 	return h.getStatus(r, noBody{})

@@ -168,7 +168,7 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 	}
 	return &Error{Status: http.StatusConflict, Code: "needs_confirmation",
 		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
-		Hint:    "if that is meant, confirm it: --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
+		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
 }
 
 // CheckFeasible returns an error that explains why the layout in a report is infeasible, or nil if it is
@@ -178,7 +178,7 @@ func CheckFeasible(r *plan.Report) error {
 		return nil
 	}
 	return &Error{Status: http.StatusBadRequest, Code: "unsuitable_layout",
-		Message: "there can be no such layout:\n" + formatNotices(r.Refusals), Notices: r.Refusals}
+		Message: "the layout is not possible:\n" + formatNotices(r.Refusals), Notices: r.Refusals}
 }
 
 // formatNotices formats planner notices with their remedies, one per line.
@@ -308,8 +308,8 @@ func (h *Handler) simulateAdd(c membership.Status, to *plan.Input, in SimulateRe
 			return badRequest("a node to add has no name")
 		}
 		if slices.ContainsFunc(to.Roles, func(r layout.Role) bool { return r.Node == id }) {
-			e := badRequest("%s is in the layout already", added.Name)
-			e.Hint = "resize it, or add a node of another name"
+			e := badRequest("%s is already in the layout", added.Name)
+			e.Hint = "resize it, or add a node with a different name"
 			return e
 		}
 		if err := checkZone(added.Zone); err != nil {

@@ -111,8 +111,7 @@ func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
 	move("lille", "paris")
 	var e Error
 	w.do(t, "POST", "/v1/layout/apply", "", &e)
-	const why = "the loss of any node; without site paris, everything stops. Now it survives the loss of " +
-		"any site"
+	const why = "the loss of any node; without zone paris, everything stops. Now it survives the loss of any zone"
 	if !strings.Contains(e.Message, why) || !strings.Contains(e.Hint, "--confirm less_safe") ||
 		w.cluster.adopted != nil {
 		t.Errorf("%+v", e)

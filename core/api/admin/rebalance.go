@@ -25,9 +25,10 @@ func (h *Handler) rebalanceLayout(r request, in RebalanceRequest) (RebalanceResu
 	moves := in.Budget / max(c.Layout.Size, 1)
 	if moves == 0 {
 		return RebalanceResult{}, &Error{Status: http.StatusBadRequest, Code: "bad_request",
-			Message: fmt.Sprintf("a budget of %d bytes moves nothing: a partition may hold %d", in.Budget,
+			Message: fmt.Sprintf("a budget of %d bytes is too small to move one partition, which can hold %d",
+				in.Budget,
 				c.Layout.Size),
-			Hint: "give at least that; what partitions really hold, and so what is copied, may be far less"}
+			Hint: "specify at least that much; the data actually stored, and thus copied, may be far less"}
 	}
 	next, err := layout.Rebalance(c.Layout, int(min(moves, layout.PartitionsMax*layout.ReplicasMax)))
 	if err != nil {

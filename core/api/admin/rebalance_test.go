@@ -79,7 +79,7 @@ func TestRebalanceRefuses(t *testing.T) {
 	w := uneven(t)
 	var e Error
 	w.do(t, "POST", "/v1/layout/rebalance", `{"budget_bytes":1}`, &e)
-	if want := "a partition may hold 90909090909"; !strings.Contains(e.Message, want) || e.Hint == "" {
+	if want := "partition, which can hold 90909090909"; !strings.Contains(e.Message, want) || e.Hint == "" {
 		t.Errorf("%+v", e)
 	}
 	even := newWorld()

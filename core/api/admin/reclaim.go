@@ -11,11 +11,11 @@ type ReclaimRequest struct {
 func (h *Handler) reclaimNow(r request, in ReclaimRequest) (Empty, error) {
 	if h.Rows == nil {
 		return Empty{}, &Error{Status: http.StatusNotFound, Code: "no_rows",
-			Message: "this node stores no rows"}
+			Message: "this node stores no metadata"}
 	}
 	if !in.Yes {
-		return Empty{}, badRequest("for a quarter of an hour, uploads and downloads that take longer " +
-			"than a minute would fail: say yes to that")
+		return Empty{}, badRequest("for 15 minutes, uploads and downloads that take longer than a minute would " +
+			"fail: confirmation is required")
 	}
 	return Empty{}, h.Rows.CollectNow(r.ctx)
 }

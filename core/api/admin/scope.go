@@ -37,7 +37,7 @@ func (s Scope) String() string { return append([]string{"", "none"}, Scopes...)[
 func ParseScope(name string) (Scope, error) {
 	i := slices.Index(Scopes, name)
 	if i < 0 {
-		return 0, badRequest("%.40q is no scope: want one of %s", name, strings.Join(Scopes, ", "))
+		return 0, badRequest("invalid scope %.40q: want one of %s", name, strings.Join(Scopes, ", "))
 	}
 	return ScopeMetrics + Scope(i), nil
 }
@@ -155,17 +155,16 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.Token, err 
 	}
 	if has, err := ParseScope(t.Scope); err != nil || has < needed {
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
-			Message: fmt.Sprintf("the token %s has the scope %s, and this needs %s", t.Name, t.Scope, needed),
-			Hint:    "create another one: granary token create NAME --scope " + needed.String()}
+			Message: fmt.Sprintf("token %s has scope %s, but this request requires %s", t.Name, t.Scope, needed),
+			Hint:    "create a token with that scope: granary token create NAME --scope " + needed.String()}
 	}
 	return t, nil
 }
 
 func errUnauthorized() *Error {
 	return &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
-		Message: "a valid bearer token is needed",
-		Hint: "set GRANARY_ADMIN_TOKEN to a token that granary token create has printed, on a machine of " +
-			"the cluster"}
+		Message: "a valid bearer token is required",
+		Hint:    "run granary token create on a cluster node, and set GRANARY_ADMIN_TOKEN to the printed token"}
 }
 
 // forwardingHeaders lists the headers that mark a request as sent by a web page or proxy on behalf of another

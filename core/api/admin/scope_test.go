@@ -152,7 +152,7 @@ func TestTokens(t *testing.T) {
 		t.Errorf("created %+v", made)
 	}
 	for body, want := range map[string]string{
-		`{"name":"x","scope":"root"}`:                                     "no scope",
+		`{"name":"x","scope":"root"}`:                                     "invalid scope",
 		`{"name":"x","scope":"read","valid_seconds":-1}`:                  "valid for -1 seconds",
 		`{"name":"x","scope":"read","valid_seconds":9000000000000000000}`: "want 1 to",
 	} {

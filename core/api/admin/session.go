@@ -90,15 +90,15 @@ func (s *sessionStore) removeIf(match func(session) bool) {
 func (h *Handler) createLink(r request, in NewLink) (Link, error) {
 	if bearerOf(r.http).Name != "" {
 		return Link{}, &Error{Status: http.StatusConflict, Code: "not_local",
-			Message: "sign-in links are made only on the node's own machine",
-			Hint:    "run granary console there, or enter your token on the console's first page"}
+			Message: "sign-in links can be created only on the node's own machine",
+			Hint:    "run granary console on that machine, or enter your token on the console's sign-in page"}
 	}
 	if scope, err := ParseScope(in.Scope); err != nil || scope < ScopeRead {
 		return Link{}, badRequest("scope %.40q: want read, keys or admin", in.Scope)
 	}
 	if h.Console.URL == "" {
 		return Link{}, &Error{Status: http.StatusConflict, Code: "no_console",
-			Message: "this node serves no console",
+			Message: "the console is not enabled on this node",
 			Hint:    `write listen = "127.0.0.1:3903" under [admin] in its granary.toml, and restart it`}
 	}
 	t := h.sessions.add(in.Scope, true, LinkLifetime)

@@ -46,7 +46,7 @@ const (
 
 func (h *Handler) surveyHealth(ctx context.Context) (health.Survey, error) {
 	if h.Health == nil {
-		return health.Survey{}, errNotAvailable("measures nothing")
+		return health.Survey{}, errNotAvailable("does not measure usage or health")
 	}
 	return h.Health.Survey(ctx)
 }
@@ -87,7 +87,7 @@ func spaceWarnings(s *health.ClusterSpace) []string {
 		text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
 		switch {
 		case n.Free == 0:
-			text += ", and takes no more data"
+			text += " and accepts no more data"
 		case n.DaysLeft == 1:
 			text += ", and will be full within a day"
 		case n.DaysLeft > 1:
@@ -96,9 +96,9 @@ func spaceWarnings(s *health.ClusterSpace) []string {
 		remedy := "enlarge its disks"
 		switch {
 		case n.Used+n.Free >= n.Capacity:
-			remedy = "raise its capacity by granary layout assign " + n.Name + " --capacity SIZE"
+			remedy = "raise its capacity with granary layout assign " + n.Name + " --capacity SIZE"
 		case n.Other > n.Used:
-			remedy = "remove other files from its disks, which take more there than granary"
+			remedy = "remove other files from its disks, which use more space than granary does"
 		}
 		list = append(list, text+": delete objects, add a node, or "+remedy)
 	}

@@ -43,14 +43,14 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 			return s, err
 		}
 		if lost > 0 {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("%d blocks that objects need are on no reachable "+
-				"node: bring back nodes and disks that are away; see granary block lost", lost))
+			s.Warnings = append(s.Warnings, fmt.Sprintf("%d blocks that objects need are on no reachable node: "+
+				"bring offline nodes and disks back online; see granary block lost", lost))
 		}
 	}
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(gc.Job); j != nil && j.State().Error != "" {
 			s.Warnings = append(s.Warnings,
-				"the space of replaced and deleted data is not freed: "+j.State().Error)
+				"the space of overwritten and deleted data is not being reclaimed: "+j.State().Error)
 		}
 	}
 	if f.K2VListen != "" {
@@ -110,18 +110,18 @@ func statusWarnings(f ProcessInfo, c membership.Status) []string {
 	warn(!f.MetadataFsync, "metadata.fsync is off: acknowledged writes, or all metadata of this node, "+
 		"may be lost when power fails")
 	warn(!f.BlocksFsync, "data.fsync is off: acknowledged objects may be lost when power fails")
-	const plain = "%s is served beyond this machine without TLS (%s): what is stored and who reads it can " +
-		"be seen on the way; set s3.tls_cert and s3.tls_key, or s3.trusted_proxies in place of s3.plain_http"
+	const plain = "%s is served to other machines without TLS (%s): data and client identities are visible in " +
+		"transit; set s3.tls_cert and s3.tls_key, or replace s3.plain_http with s3.trusted_proxies"
 	warn(f.K2VPlain, plain, "K2V", f.K2VListen)
 	warn(f.S3Plain, plain, "S3", f.S3Listen)
-	warn(f.DiskError != "", "the free space is not known: %s", f.DiskError)
-	warn(f.MetadataFull != "", "the disk of the metadata is full, small objects and items are refused: %s",
+	warn(f.DiskError != "", "the free space is unknown: %s", f.DiskError)
+	warn(f.MetadataFull != "", "the metadata disk is full, so small objects and K2V items are rejected: %s",
 		f.MetadataFull)
-	warn(f.dataDiskFull(), "the disk is full: objects are refused; reads and deletions go on")
+	warn(f.dataDiskFull(), "the disk is full: uploads are rejected; reads and deletions still work")
 	warn(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
-		"the disk is nearly full: objects are refused when nothing is left above the reserve")
+		"the disk is nearly full: uploads will be rejected once only the reserve is left")
 	for _, d := range f.Disks {
-		warn(d.Error != "", "the disk at %s is not used until the node starts again: %s; what it held is "+
+		warn(d.Error != "", "the disk at %s is offline until the node restarts: %s; its blocks are being "+
 			"fetched from other nodes: see granary job list", d.Path, d.Error)
 	}
 	if f.Dev || c.Layout == nil || c.Removed { // a removed node's view of the cluster is stale
@@ -139,19 +139,20 @@ func statusWarnings(f ProcessInfo, c membership.Status) []string {
 			continue
 		}
 		zones[string(n.Zone)] = true
-		warn(encrypted && !n.Member.Encrypted && !n.Lost, "node %s stores data without encryption, others "+
-			"encrypt it: so clients that ask for encryption are refused", nameOf(n))
-		warn(!starting && !n.Connected && !n.Lost, "node %s (zone %s) cannot be reached: bring it "+
-			"back; if it is gone for good, %s", nameOf(n), n.Zone, replacementRemedy(c, n))
+		warn(encrypted && !n.Member.Encrypted && !n.Lost, "node %s stores data without encryption while other "+
+			"nodes encrypt it, so requests for server-side encryption are rejected", nameOf(n))
+		warn(!starting && !n.Connected && !n.Lost, "node %s (zone %s) is offline: bring it back online; if it "+
+			"is permanently lost, %s", nameOf(n), n.Zone, replacementRemedy(c, n))
 	}
 	if !starting {
 		warnUnderReplicated(c, warn)
-		warn(c.Undecided != "", "no bucket, access key or layout can be made or changed until nodes "+
-			"return: %s", c.Undecided)
+		warn(c.Undecided != "", "buckets, access keys and the layout cannot be changed until nodes are back "+
+			"online: %s", c.Undecided)
 	}
-	warn(max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "the clock of this node is off by %v "+
-		"from its peers': set it, for example by NTP", c.ClockOffset.Round(time.Millisecond))
-	warn(replicas > 1 && len(zones) == 1, "all nodes are in one zone: losing it loses everything")
+	warn(max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn,
+		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
+		c.ClockOffset.Round(time.Millisecond))
+	warn(replicas > 1 && len(zones) == 1, "all nodes are in one zone: losing that zone loses all data")
 	joined := c.Growth != nil && c.Growth.Missing < 2 // applying the staged roles would only spread the single replica
 	warn(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout changes are staged but not applied: "+
 		"see granary layout plan")
@@ -165,13 +166,13 @@ func (h *Handler) peerDiskWarnings(c membership.Status) (list []string) {
 			continue
 		}
 		if n.Disks&membership.DisksFull != 0 {
-			list = append(list, fmt.Sprintf("a disk of node %s is full, and it refuses what needs room: "+
-				"free space there or enlarge it; for less to be placed there, granary layout assign %[1]s "+
+			list = append(list, fmt.Sprintf("a disk of node %s is full, so the node rejects new data: free up "+
+				"space or enlarge the disk; to place less data on it, run granary layout assign %[1]s "+
 				"--capacity SIZE and granary layout apply", nameOf(n)))
 		}
 		if n.Disks&membership.DisksFailed != 0 {
-			list = append(list, fmt.Sprintf("a disk of node %s failed: granary status there says which, "+
-				"and why", nameOf(n)))
+			list = append(list, fmt.Sprintf("a disk of node %s failed: run granary status on that node for details",
+				nameOf(n)))
 		}
 	}
 	return list
@@ -215,19 +216,19 @@ func warnUnderReplicated(c membership.Status, warn func(cond bool, format string
 		if n == 0 || copies >= min(2, c.Layout.Params.Replicas) {
 			continue
 		}
-		have := "no copy"
+		have := "no replica"
 		if copies == 1 {
-			have = "one copy"
+			have = "only one replica"
 		}
-		warn(true, "%d of %d partitions have %s left that is whole and in reach: %s", n, total, have,
+		warn(true, "%d of %d partitions have %s that is complete and reachable: %s", n, total, have,
 			underReplicationRemedy(c))
 	}
 	for _, n := range c.Nodes {
-		warn(n.Lost && !n.Removed, "node %s is marked lost: take it out of the cluster with granary node "+
-			"remove, once no layout needs it", nameOf(n))
+		warn(n.Lost && !n.Removed, "node %s is marked lost: remove it with granary node remove once no layout "+
+			"uses it", nameOf(n))
 		warn(c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number,
-			"node %s does not hold everything yet, and answers for nothing until it does: see granary job "+
-				"list there", nameOf(n))
+			"node %s is still syncing and does not serve as a replica until it has finished: see granary job "+
+				"list on that node", nameOf(n))
 	}
 }
 
@@ -237,24 +238,24 @@ func underReplicationRemedy(c membership.Status) string {
 	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
-		return "bring back the nodes that are down; if that is impossible, granary node accept-loss NODE " +
-			"has the others go on without one, and without what it alone held"
+		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE lets " +
+			"the cluster continue without a node and the data that only it held"
 	case slices.ContainsFunc(c.Nodes, down):
-		return "bring back the nodes that are down; to replace one that is gone for good, let another " +
-			"join, then granary layout remove NODE and granary layout apply"
+		return "bring the offline nodes back online; to replace a permanently lost node, add a new one, then " +
+			"run granary layout remove NODE and granary layout apply"
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
-		return "let others join for the nodes that are marked lost, then granary layout apply"
+		return "add replacements for the nodes that are marked lost, then run granary layout apply"
 	}
-	return "more are being made by the nodes that do not hold everything yet: see granary job list there"
+	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
 }
 
 // replacementRemedy returns advice on how to replace a node that will not come back.
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
-		return fmt.Sprintf("granary node accept-loss %s has the others go on without it, and without what "+
-			"it alone held", nameOf(n))
+		return fmt.Sprintf("granary node accept-loss %s lets the cluster continue without it and the data that "+
+			"only it held", nameOf(n))
 	}
-	return fmt.Sprintf("let another join, by granary node invite, then granary layout remove %s and granary "+
+	return fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
 		"layout apply", nameOf(n))
 }
 

@@ -36,7 +36,7 @@ func (h *Handler) restartNode(r request, _ noBody) (StopCheck, error) {
 		return StopCheck{}, err
 	}
 	if h.Permits == nil {
-		return StopCheck{}, errNotAvailable("restarts no nodes")
+		return StopCheck{}, errNotAvailable("cannot restart nodes")
 	}
 	out := h.checkStop(r, c, nodes)
 	if !out.MayStop {
@@ -52,7 +52,7 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 	case len(c.ID) == 0:
 		return nil, membership.ErrNoCluster
 	case node != "" && zone != "":
-		return nil, badRequest("a node and a zone: want one of them")
+		return nil, badRequest("specify either a node or a zone, not both")
 	case node != "":
 		n, err := h.findNode(c, node)
 		return []rt.NodeID{n.ID}, err
@@ -77,7 +77,7 @@ func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) S
 	out := StopCheck{Nodes: namesWhere(c, func(n membership.NodeStatus) bool { return stopping(n.ID) })}
 	switch names := connectingNodes(h.ProcessInfo(r.ctx), c); {
 	case len(names) > 0:
-		out.Impact, out.Until = "it is not known yet what", "this node is connected with "+listNames(names)
+		out.Impact, out.Until = "it is not yet known which requests", "this node is connected to "+listNames(names)
 		return out
 	case c.Layout == nil:
 		out.MayStop = true // no requests are served and no data is stored yet
@@ -95,10 +95,10 @@ func (s StopCheck) withPermitDecision(c membership.Status, d restart.Decision) S
 	if s.MayStop = d.Stops.IsZero(); s.MayStop {
 		return s
 	}
-	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), "all nodes are connected with each other"
+	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), "all nodes are connected to each other"
 	others := namesWhere(c, func(n membership.NodeStatus) bool { return slices.Contains(d.Others, n.ID) })
 	if len(others) > 0 {
-		s.Until = fmt.Sprintf("the permit of %s to stop has ended: with its restart, or after %.0f minutes",
+		s.Until = fmt.Sprintf("the stop permit of %s has ended, which happens on restart or after %.0f minutes",
 			listNames(others), restart.PermitTTL.Minutes())
 	}
 	return s
@@ -120,18 +120,18 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 	}
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && !n.Connected && !stopping(n.ID)
-	}), " is up", " are up")
+	}), " is online", " are online")
 	wait(namesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && n.Synced < c.Layout.Number }),
-		" has all of its data", " have all of their data")
+		" has finished syncing", " have finished syncing")
 	wait(namesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && n.Disks.Full()
-	}), " has room on its disks", " have room on their disks")
+	}), " has free disk space", " have free disk space")
 	lacks := func(n outage.Requirements) bool { return len(n.Complete)+len(n.Partial) > 0 }
 	if slices.ContainsFunc(c.Needs.Partitions, lacks) {
 		list = append(list, "missing blocks are fetched")
 	}
 	if c.Change != nil {
-		list = append(list, fmt.Sprintf("the migration to layout version %d has ended", c.Change.To))
+		list = append(list, fmt.Sprintf("the migration to layout version %d has finished", c.Change.To))
 	}
 	if len(list) == 0 {
 		return "the nodes that are marked lost are replaced"

@@ -28,7 +28,7 @@ func (h *Handler) faultTolerance(f ProcessInfo, c membership.Status) (*FaultTole
 		return projectedFaultTolerance(c), nil
 	}
 	if names := connectingNodes(f, c); len(names) > 0 {
-		return &FaultTolerance{Text: "not known yet; still connecting with " + listNames(names)}, nil
+		return &FaultTolerance{Text: "not known yet; still connecting to " + listNames(names)}, nil
 	}
 	survey := c.Needs.Survey()
 	s := &FaultTolerance{Survives: string(survey.Survives()), Text: survey.Text(nodeNamer(c)),
@@ -68,7 +68,7 @@ func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	}
 	missing := max(0, c.Params.Replicas-len(roles), c.Params.MinZones-len(zones))
 	for i := range missing {
-		name := fmt.Sprintf("another site %d", i+1)
+		name := fmt.Sprintf("new zone %d", i+1)
 		roles = append(roles, layout.Role{Node: layout.NamedNode(name), Zone: layout.ZoneName(name),
 			Capacity: layout.CapacityMax})
 	}
@@ -82,9 +82,9 @@ func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	case 0:
 		s.Text += "; soon: " + then
 	case 1:
-		s.Text += "; with another machine, in a site of its own: " + then
+		s.Text += "; with one more node in a separate zone: " + then
 	default:
-		s.Text += fmt.Sprintf("; with %d more machines, each in a site of its own: %s", missing, then)
+		s.Text += fmt.Sprintf("; with %d more nodes, each in a separate zone: %s", missing, then)
 	}
 	return s
 }

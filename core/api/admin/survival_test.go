@@ -76,15 +76,15 @@ func TestFaultTolerance(t *testing.T) {
 		change   func(*membership.NodeStatus) // of the second node
 		want     string
 	}{
-		{"three sites", 3, three, same, "any site"},
+		{"three sites", 3, three, same, "any zone"},
 		{"one site", 3, []string{"paris", "paris", "paris"}, same,
-			"any node; without site paris, everything stops"},
+			"any node; without zone paris, everything stops"},
 		{"a node down", 3, three, down, "nothing; without node lille-3 or paris-1, everything stops"},
 		{"a store copies", 3, three, syncing, "nothing; without node lille-3 or paris-1, everything stops"},
 		{"a disk full", 3, three, full, "nothing; without node lille-3 or paris-1, writes stop"},
 		{"a store copies, and is the last but one", 2, three[:2], syncing,
 			"nothing; stopped now: writes and changes of buckets and keys"},
-		{"one copy", 1, three[:1], same, "nothing; without node paris-1, everything stops"},
+		{"only one replica", 1, three[:1], same, "nothing; without node paris-1, everything stops"},
 	} {
 		w := clusterOf(t, tt.replicas, tt.zones...)
 		w.change(min(1, len(tt.zones)-1), tt.change)
@@ -125,8 +125,8 @@ func TestConnectGracePeriod(t *testing.T) {
 		var s Status
 		text := w.must(t, "GET", "/v1/status", "", &s)
 		if strings.Contains(text, "accept-loss") != want ||
-			strings.Contains(text, "cannot be reached") != want ||
-			strings.Contains(s.FaultTolerance.Text, "still connecting with lyon-2 and lille-3") == want {
+			strings.Contains(text, "is offline") != want ||
+			strings.Contains(s.FaultTolerance.Text, "still connecting to lyon-2 and lille-3") == want {
 			t.Errorf("up for %v: %s", uptime, text)
 		}
 	}
@@ -138,12 +138,12 @@ func TestProjectedFaultTolerance(t *testing.T) {
 		zones []string
 		want  string
 	}{
-		{[]string{"paris"}, "nothing yet; with 2 more machines, each in a site of its own: any site"},
-		{[]string{"paris", "lyon"}, "nothing yet; with another machine, in a site of its own: any site"},
-		{[]string{"paris", "paris"}, "nothing yet; with another machine, in a site of its own: any node; " +
-			"without site paris, everything stops"},
+		{[]string{"paris"}, "nothing yet; with 2 more nodes, each in a separate zone: any zone"},
+		{[]string{"paris", "lyon"}, "nothing yet; with one more node in a separate zone: any zone"},
+		{[]string{"paris", "paris"}, "nothing yet; with one more node in a separate zone: any node; without " +
+			"zone paris, everything stops"},
 		{[]string{"paris", "paris", "paris"},
-			"nothing yet; soon: any node; without site paris, everything stops"},
+			"nothing yet; soon: any node; without zone paris, everything stops"},
 	} {
 		w := clusterOf(t, 1, tt.zones...)
 		w.cluster.status.Layout, w.cluster.status.Params.Replicas = nil, 3
@@ -174,11 +174,11 @@ func TestStopCheck(t *testing.T) {
 		{"?node=lyon-2", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
 		{"?zone=Lyon", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
 		{"?node=lyon-2", 3, three, 2, down, StopCheck{Nodes: []string{"lyon-2"}, Impact: "everything",
-			Until: "lille-3 is up"}},
+			Until: "lille-3 is online"}},
 		{"", 3, three, 2, syncing, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything",
-			Until: "lille-3 has all of its data"}},
+			Until: "lille-3 has finished syncing"}},
 		{"", 3, three, 2, full, StopCheck{Nodes: []string{"paris-1"}, Impact: "writes",
-			Until: "lille-3 has room on its disks"}},
+			Until: "lille-3 has free disk space"}},
 		{"?zone=paris", 3, []string{"paris", "paris", "lyon"}, 0, same, StopCheck{
 			Nodes: []string{"paris-1", "paris-2"}, Impact: "everything"}},
 		{"", 1, three[:1], 0, same, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything"}},

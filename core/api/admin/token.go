@@ -10,7 +10,7 @@ import (
 // the zero time, which means no expiry.
 func (h *Handler) expiryAfter(seconds int64) (time.Time, error) {
 	if seconds < 0 || seconds > validitySecondsMax {
-		return time.Time{}, badRequest("valid for %d seconds: want 1 to %d, or 0 for ever", seconds,
+		return time.Time{}, badRequest("cannot be valid for %d seconds: want 1 to %d, or 0 for no expiry", seconds,
 			int64(validitySecondsMax))
 	}
 	if seconds == 0 {

@@ -46,18 +46,18 @@ func upgradeWarning(c membership.Status) string {
 		}
 	}
 	slices.Sort(older)
-	const next = "one after the other, then granary upgrade finish"
+	const next = "one at a time, then run granary upgrade finish"
 	switch names := strings.Join(older, ", "); {
 	case names != "" && newest == c.Level:
-		return fmt.Sprintf("granary is too old for this cluster on %s, and may give wrong answers: "+
-			"upgrade it now", names)
+		return fmt.Sprintf("granary on %s is too old for this cluster and may return wrong results: upgrade it now",
+			names)
 	case names != "":
 		return fmt.Sprintf("nodes run different versions of granary: upgrade %s, %s", names, next)
 	case len(versions) > 1:
 		return "nodes run different versions of granary: upgrade the older ones, " + next
 	case newest > c.Level:
-		return "the upgrade is not finished: granary upgrade finish turns on the new features; the old " +
-			"version does not start after that"
+		return "the upgrade is not finished: run granary upgrade finish to enable the new features; after that, " +
+			"the old version can no longer start"
 	}
 	return ""
 }

@@ -65,7 +65,7 @@ func (h *Handler) setQuota(r request, in NewQuota) (Bucket, error) {
 		return Bucket{}, err
 	}
 	if in.Bytes == nil && in.Objects == nil {
-		return Bucket{}, badRequest("no quota given")
+		return Bucket{}, badRequest("no quota specified")
 	}
 	b.Quota, err = h.Buckets.SetQuota(r.ctx, b, func(q *bucket.Quota) {
 		if in.Bytes != nil {

@@ -47,14 +47,14 @@ func (h *Handler) getIntegrity(r request, _ noBody) (*Integrity, error) {
 
 func (h *Handler) beginVerification(r request, in VerifyRequest) (*verify.Report, error) {
 	if h.Verifier == nil {
-		return nil, errNotAvailable("verifies nothing")
+		return nil, errNotAvailable("does not run verifications")
 	}
 	return h.Verifier.Begin(r.ctx, in.Bucket, in.Full)
 }
 
 func (h *Handler) cancelVerification(r request, _ noBody) (Empty, error) {
 	if h.Verifier == nil {
-		return Empty{}, errNotAvailable("verifies nothing")
+		return Empty{}, errNotAvailable("does not run verifications")
 	}
 	return Empty{}, h.Verifier.Cancel(r.ctx)
 }
@@ -64,7 +64,7 @@ func (h *Handler) describeIntegrity(s health.Survey) *Integrity {
 	out := &Integrity{Degraded: s.DegradedPartitions(), Text: degradedText(s), Last: last, Complete: complete,
 		Verified: verifiedText(last, complete)}
 	if err != nil { // must not fail the status request
-		out.Verified = "not known: " + err.Error()
+		out.Verified = "unknown: " + err.Error()
 	}
 	for _, n := range s.PartitionsByCopies() {
 		out.Partitions += n
@@ -78,7 +78,7 @@ func (h *Handler) describeIntegrity(s health.Survey) *Integrity {
 func (i *Integrity) unreadableWarnings() []string {
 	for _, r := range []*verify.Report{i.Last, i.Complete} {
 		if r != nil && r.Verdict == verify.Unreadable {
-			return []string{fmt.Sprintf("on %s, %d of the objects had no whole copy in reach: see granary "+
+			return []string{fmt.Sprintf("on %s, %d of the objects had no intact, reachable replica: see granary "+
 				"verify --last", r.Ended.Format(time.DateOnly), r.CountBelow(1))}
 		}
 	}
@@ -94,7 +94,7 @@ func degradedText(s health.Survey) string {
 	for counts[fewest] == 0 {
 		fewest++
 	}
-	text := fmt.Sprintf("%d of %d partitions have fewer than %s in reach; the worst have %s", degraded,
+	text := fmt.Sprintf("%d of %d partitions have fewer than %s reachable; the worst have %s", degraded,
 		degraded+counts[wanted], FormatReplicas(wanted), FormatReplicas(fewest))
 	if names := namesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
 		text += "; blocks are missing on " + listNames(names)
@@ -106,25 +106,25 @@ func degradedText(s health.Survey) string {
 func FormatReplicas(n int) string {
 	switch n {
 	case 0:
-		return "no copy"
+		return "no replica"
 	case 1:
-		return "1 copy"
+		return "1 replica"
 	}
-	return fmt.Sprintf("%d copies", n)
+	return fmt.Sprintf("%d replicas", n)
 }
 
 func verifiedText(last, complete *verify.Report) string {
 	if last == nil {
-		return "never: granary verify reads and compares the copies"
+		return "never: run granary verify to read and compare the replicas"
 	}
 	result := func(r *verify.Report) string {
 		return fmt.Sprintf("on %s: %s", r.Ended.Format(time.DateOnly), r.Verdict)
 	}
 	switch {
 	case last.Complete():
-		return "everything " + result(last)
+		return "all data " + result(last)
 	case complete == nil:
-		return "a part " + result(last) + "; everything: never"
+		return "some data " + result(last) + "; all data: never"
 	}
-	return "a part " + result(last) + "; everything " + result(complete)
+	return "some data " + result(last) + "; all data " + result(complete)
 }

@@ -15,7 +15,7 @@ import (
 
 // ErrFull is returned when the memory budget, or the client's share of it, is exhausted. The condition is
 // transient.
-var ErrFull = errors.New("too many documents are being read or sent")
+var ErrFull = errors.New("the memory for buffered requests and responses is exhausted")
 
 const (
 	// documentBudget is the total memory for request documents, in bytes.

@@ -155,7 +155,7 @@ func (s search) toSearch() (k2v.Search, error) {
 	}
 	if s.Limit != nil {
 		if q.Limit = *s.Limit; q.Limit < 1 {
-			return q, badRequest("limit: %d; want a whole number from 1", q.Limit)
+			return q, badRequest("limit: %d; want a positive integer", q.Limit)
 		}
 	}
 	if q.Single && (s.Prefix != nil || s.End != nil || s.Limit != nil || s.Reverse || s.Start == nil) {

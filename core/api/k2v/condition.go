@@ -18,7 +18,7 @@ func (c *call) parseCondition(v k2v.Value) (condition *k2v.Condition, token stri
 	case len(match)+len(absent) == 0:
 		return nil, token, nil
 	case len(match)+len(absent) > 1 || token != "":
-		return nil, "", badRequest("headers: send one of If-Match, If-None-Match and %s", TokenHeader)
+		return nil, "", badRequest("headers: send only one of If-Match, If-None-Match and %s", TokenHeader)
 	case len(absent) == 1 && absent[0] != "*":
 		return nil, "", badRequest("If-None-Match: want *")
 	case len(match) == 1:
@@ -47,7 +47,7 @@ func (c *call) requestID(token string, v k2v.Value) (id crdt.WriteID, err error)
 // client that relies on the condition.
 func (c *call) rejectBatchCondition() error {
 	if h := c.http.Header; c.op.writes && c.pk == "" && len(h["If-Match"])+len(h["If-None-Match"]) > 0 {
-		return badRequest("headers: only InsertItem and DeleteItem have conditions")
+		return badRequest("headers: only InsertItem and DeleteItem support conditions")
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ func (c *call) handlePreflight() error {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return badRequest("headers: a preflight request needs Origin and Access-Control-Request-Method")
 	case err != nil:
-		return newError("AccessDenied", "no CORS rule allows this: the bucket has none for the origin, method "+
-			"and headers, or is not there")
+		return newError("AccessDenied", "no CORS rule allows this origin, method and headers, or the bucket "+
+			"does not exist")
 	}
 	c.writeHeader(http.StatusOK, 0)
 	return nil

@@ -85,7 +85,8 @@ func badRequest(format string, args ...any) *apiError {
 }
 
 // unknownOutcomeSuffix is appended to the error message of a write with an unknown outcome.
-const unknownOutcomeSuffix = "; the write may have happened, or may yet: read before writing again"
+const unknownOutcomeSuffix = "; the write may have happened, or may still happen: read the item before writing " +
+	"again"
 
 // toAPIError converts any error to a K2V error. writes must be set if the request may have modified data.
 func toAPIError(err error, writes bool) *apiError {
@@ -110,14 +111,14 @@ func toAPIError(err error, writes bool) *apiError {
 		}
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		f := &apiError{code: "ServiceUnavailable", message: "the request took longer than its deadline",
+		f := &apiError{code: "ServiceUnavailable", message: "the request exceeded its deadline",
 			cause: err}
 		if writes {
 			f.code, f.message = "OutcomeUnknown", f.message+unknownOutcomeSuffix
 		}
 		return f
 	}
-	f = &apiError{code: "InternalError", message: "the server failed; its log tells more", cause: err}
+	f = &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
 	if writes {
 		f.message += unknownOutcomeSuffix
 	}

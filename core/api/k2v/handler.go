@@ -131,7 +131,7 @@ type call struct {
 }
 
 // errAborted indicates that the response could not be sent completely.
-var errAborted = errors.New("the answer was cut off")
+var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one K2V request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -206,7 +206,7 @@ func (c *call) authenticate() error {
 		return err
 	case v.Mechanism == auth.Anonymous:
 		return newError("AccessDenied",
-			"anonymous access is not possible: sign the request for the service k2v")
+			"anonymous access is not supported: sign the request for the service k2v")
 	}
 	c.verified = v
 	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, v.Credential()); err != nil {

@@ -92,7 +92,7 @@ func parseRequest(h *http.Request) (r request, err error) {
 	}
 	for _, p := range slices.Sorted(maps.Keys(r.params)) {
 		if r.op.writes && !slices.Contains(r.op.params, p) && !strings.HasPrefix(p, "X-Amz-") {
-			return r, badRequest("query: unknown parameter %.40q of %s; it knows %q", p, r.op.name,
+			return r, badRequest("query: unknown parameter %.40q of %s; supported: %q", p, r.op.name,
 				r.op.params)
 		}
 	}
@@ -171,7 +171,7 @@ func (b *limitedBody) Read(p []byte) (n int, err error) {
 	case b.remaining < 0:
 		return 0, b.errTooLong()
 	case err != nil && err != io.EOF && !isClassified(err):
-		return n, badRequest("%s: it did not arrive whole: %v", b.name, err)
+		return n, badRequest("%s: incomplete: %v", b.name, err)
 	}
 	return n, err
 }
@@ -213,7 +213,7 @@ func decodeError(err error) error {
 	case errors.As(err, &wrong) && wrong.Field == "":
 		return badRequest("body: unexpected %s; see docs/reference/k2v.md", wrong.Value)
 	case errors.As(err, &wrong):
-		return badRequest("body: %s: a %s is not what it takes", wrong.Field, wrong.Value)
+		return badRequest("body: %s: a %s is not valid here", wrong.Field, wrong.Value)
 	}
 	return badRequest("body: %s", strings.TrimPrefix(err.Error(), "json: "))
 }
@@ -228,7 +228,7 @@ func expectEOF(d *json.Decoder) error {
 	case err != nil:
 		return decodeError(err)
 	}
-	return badRequest("body: something follows the document")
+	return badRequest("body: unexpected data after the JSON document")
 }
 
 // decodeJSON decodes the request body into v.
@@ -317,7 +317,7 @@ func (r *request) intParam(name string) (int, error) {
 	}
 	n, err := strconv.Atoi(v)
 	if err != nil || n < 1 {
-		return 0, badRequest("%s: %.20q; want a whole number from 1", name, v)
+		return 0, badRequest("%s: %.20q; want a positive integer", name, v)
 	}
 	return n, nil
 }

@@ -63,7 +63,7 @@ func (c *call) isAnonymous() bool { return c.verified.Mechanism == auth.Anonymou
 // exists.
 func errAnonymousDenied() error {
 	return newError("AccessDenied",
-		"This is not public: sign the request, or have the owner allow it to everybody.")
+		"This resource is not public: sign the request, or ask the owner to allow public access.")
 }
 
 // authorizeBucket looks up the request's bucket, authorizes the request, and applies the bucket's versioning
@@ -127,7 +127,7 @@ func (c *call) authorizeWithoutBucket() error {
 	case c.isAnonymous():
 		return errAnonymousDenied()
 	case c.op.action == policy.CreateBucket && !c.signer.CreateBuckets:
-		return newError("AccessDenied", "This key may not create buckets.")
+		return newError("AccessDenied", "This access key is not allowed to create buckets.")
 	}
 	c.bucket.Name = c.bucketName
 	return c.checkACL()
@@ -222,7 +222,7 @@ func (c *call) refreshPermissions() error {
 		k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
 		revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
 		if revoked || err == nil && !k.CreateBuckets {
-			return newError("AccessDenied", "This key may not create buckets any more.")
+			return newError("AccessDenied", "This access key is no longer allowed to create buckets.")
 		}
 		return err
 	}
@@ -255,7 +255,8 @@ func (c *call) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object
 		return errAnonymousDenied()
 	}
 	return newError("AccessDenied",
-		"This key may not do "+string(action)+" here in bucket "+b.Name+": "+d.Rule+".")
+		"This access key is not allowed to perform "+string(action)+" on this resource in bucket "+b.Name+": "+
+			d.Rule+".")
 }
 
 // clientAddr returns the client's IP address, or the zero Addr if it is unknown.
@@ -271,7 +272,7 @@ func clientAddr(r *http.Request) netip.Addr {
 func (c *call) checkExpectedOwner(b bucket.Bucket, header string) error {
 	for _, want := range c.headers[header] {
 		if bucket.KeyID(want) != b.Owner {
-			return newError("AccessDenied", "The bucket "+b.Name+" has another owner than expected.")
+			return newError("AccessDenied", "The bucket "+b.Name+" is not owned by the expected owner.")
 		}
 	}
 	return nil

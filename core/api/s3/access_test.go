@@ -42,7 +42,7 @@ func TestAnonymousAccess(t *testing.T) {
 	for _, target := range []string{"/", "/bucket", "/bucket/web/a", "/bucket/absent", "/nowhere",
 		"/nowhere/a"} {
 		if body := w.refused(403, "AccessDenied", get(target)); !strings.Contains(body,
-			"This is not public") {
+			"This resource is not public") {
 			t.Errorf("%s: %s", target, body)
 		}
 	}

@@ -164,13 +164,13 @@ func (c *call) checkACL() error {
 func (c *call) errACLNotSupported(acl string, public bool) error {
 	if public && c.bucket.PublicAccessBlock != nil && c.bucket.PublicAccessBlock.BlockPublicAcls {
 		return newError("AccessDenied",
-			"The public access block of the bucket (BlockPublicAcls) refuses "+acl+".")
+			"The bucket's public access block (BlockPublicAcls) does not allow "+acl+".")
 	}
 	remedy := "use grants (granary bucket allow) or PutBucketPolicy"
 	if public {
-		remedy = "make the bucket or a folder of it public first: granary bucket public " + c.bucketName +
+		remedy = "make the bucket or a prefix public first: granary bucket public " + c.bucketName +
 			" --prefix FOLDER/, or PutBucketPolicy"
 	}
-	return newError("AccessControlListNotSupported", "Access control lists change nothing here, and "+acl+
-		" is not so: "+remedy+".")
+	return newError("AccessControlListNotSupported", "ACLs cannot change permissions, and "+acl+
+		" is not already in effect: "+remedy+".")
 }

@@ -8,7 +8,7 @@ var encryptedSetting = fixedSetting{param: "encryption", at: atBucket,
 	document: "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>" +
 		"<SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>" +
 		"</ServerSideEncryptionConfiguration>",
-	note: "all objects are encrypted alike, with keys of the nodes"}
+	note: "all objects are encrypted with the nodes' own keys"}
 
 // noBucketKey is an optional element that clients may add to the encryption setting. It concerns AWS KMS keys
 // and is ignored.
@@ -20,12 +20,12 @@ func (c *call) checkServerSideEncryption() error {
 	wanted := c.headers[sseHeader] != nil
 	if wanted && c.ssec != nil {
 		return invalidArgument("x-amz-server-side-encryption", "AES256",
-			"The customer's key encrypts the object: leave out the header.")
+			"This header cannot be combined with a customer-provided key (SSE-C): omit it.")
 	}
 	c.encryptedAtRest = c.ssec == nil && opsCustomerKey.has(c.opID) && c.h.encrypted()
 	if wanted && !c.encryptedAtRest {
-		return newError("NotImplemented", "Not every node that stores data encrypts it: leave out the header, "+
-			"or ask the operator for encryption at rest.").withDetail("Header", "x-amz-server-side-encryption")
+		return newError("NotImplemented", "Not all storage nodes encrypt data at rest: omit the header, or ask "+
+			"the operator to enable encryption at rest.").withDetail("Header", "x-amz-server-side-encryption")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (c *call) requestedAttributes() ([]string, error) {
 	unknown := func(name string) bool { return !slices.Contains(objectAttributeNames, name) }
 	if len(wanted) == 0 || slices.ContainsFunc(wanted, unknown) {
 		return nil, invalidArgument("x-amz-object-attributes", sanitizeForMessage(strings.Join(wanted, ",")),
-			"Give one or several of "+strings.Join(objectAttributeNames, ", ")+".")
+			"Specify one or more of "+strings.Join(objectAttributeNames, ", ")+".")
 	}
 	return wanted, nil
 }

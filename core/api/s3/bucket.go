@@ -21,7 +21,7 @@ func (c *call) listBuckets() error {
 		return err
 	}
 	if maxBuckets == 0 {
-		return invalidArgument("max-buckets", "0", "Give 1 to 10000.")
+		return invalidArgument("max-buckets", "0", "The value must be between 1 and 10000.")
 	}
 	prefix, after := c.params.get("prefix"), c.params.get("continuation-token")
 	page, next := c.bucketPage(all, prefix, after, int(maxBuckets))
@@ -85,7 +85,8 @@ func (c *call) checkBucketLimit(inFlight int) error {
 		return newError("TooManyBuckets", "")
 	}
 	if own+inFlight >= c.h.bucketsMax {
-		return newError("SlowDown", "This key is creating its last buckets: try again when that has ended.")
+		return newError("SlowDown", "Concurrent requests may use up the bucket limit of this access key: retry "+
+			"after they complete.")
 	}
 	return nil
 }
@@ -117,7 +118,8 @@ func (c *call) createBucket() error {
 	value := c.headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
 	lock := strings.EqualFold(value, "true")
 	if value != "" && !lock && !strings.EqualFold(value, "false") {
-		return invalidArgument("x-amz-bucket-object-lock-enabled", sanitizeForMessage(value), "Give true or false.")
+		return invalidArgument("x-amz-bucket-object-lock-enabled", sanitizeForMessage(value),
+			"The value must be true or false.")
 	}
 	if lock {
 		if err := c.requireLockPermission(); err != nil {

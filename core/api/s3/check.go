@@ -48,8 +48,8 @@ func (c *call) checkParams() error {
 		rule := paramIndex.find(p.name, c.opID)
 		switch {
 		case rule == nil && p.value == "" && c.op.writes && len(selectorsOf[p.name]) == 0:
-			return newError("NotImplemented", "The sub-resource "+sanitizeForMessage(p.name)+" is not known for "+
-				c.op.name+". Give the parameter a value if it names none.").
+			return newError("NotImplemented", "The sub-resource "+sanitizeForMessage(p.name)+" is not supported for "+
+				c.op.name+". If the parameter is not a sub-resource, give it a value.").
 				withDetail("ArgumentName", sanitizeForMessage(p.name))
 		case rule == nil:
 			continue
@@ -57,7 +57,7 @@ func (c *call) checkParams() error {
 			return c.errRejectedByRule(rule, "parameter", "ArgumentName", p.name, []string{p.value})
 		case rule.handling == used && slices.ContainsFunc(c.params[i+1:],
 			func(q param) bool { return q.name == p.name }):
-			return invalidArgument(p.name, sanitizeForMessage(p.value), "Send the parameter once.")
+			return invalidArgument(p.name, sanitizeForMessage(p.value), "The parameter must not be repeated.")
 		}
 	}
 	return nil
@@ -91,7 +91,7 @@ func (c *call) errRejectedByRule(r *rule, kind, element, name string, values []s
 		if len(values) > 0 {
 			value = sanitizeForMessage(values[0])
 		}
-		message = "The " + kind + " " + name + " has the value '" + value + "'; supported is " +
+		message = "The " + kind + " " + name + " has the value '" + value + "'; supported values: " +
 			strings.Join(r.values, ", ") + "."
 	} else {
 		message = "The " + kind + " " + name + " is not supported for " + c.op.name + "."

@@ -36,7 +36,7 @@ func (c *call) completeUpload() error {
 		size, ok := parseOffset(value)
 		if !ok || size > object.ObjectMax {
 			return invalidArgument("x-amz-mp-object-size", sanitizeForMessage(value),
-				"Give the object's size in bytes.")
+				"The value must be the object's size in bytes.")
 		}
 		o.Size = size
 	}
@@ -99,7 +99,7 @@ func (c *call) parseObjectChecksum() (w objectChecksum, err error) {
 			continue
 		}
 		if w.algo != auth.NoAlgorithm || len(values) > 1 {
-			return w, newError("InvalidRequest", "Send one checksum.")
+			return w, newError("InvalidRequest", "The request must not contain more than one checksum.")
 		}
 		w.value, w.algo = values[0], a
 		plain, _, _ := strings.Cut(w.value, "-")
@@ -114,7 +114,8 @@ func (c *call) parseObjectChecksum() (w objectChecksum, err error) {
 	case auth.Composite.String():
 		w.typ = auth.Composite
 	default:
-		return w, invalidArgument("x-amz-checksum-type", sanitizeForMessage(typ), "Give FULL_OBJECT or COMPOSITE.")
+		return w, invalidArgument("x-amz-checksum-type", sanitizeForMessage(typ),
+			"The value must be FULL_OBJECT or COMPOSITE.")
 	}
 	return w, nil
 }
@@ -131,8 +132,8 @@ func (w *objectChecksum) combineParts(up object.UploadInfo, parts []object.PartI
 	}
 	if up.Encrypted && !w.hasSSECKey {
 		if w.value != "" {
-			err = newError("InvalidRequest", "The checksum of an encrypted upload cannot be checked without "+
-				"the customer's key: send it, or no checksum.")
+			err = newError("InvalidRequest", "The checksum of an SSE-C upload cannot be verified without the "+
+				"customer-provided key: send the key, or omit the checksum.")
 		}
 		return object.Sums{ETag: etag}, err
 	}
@@ -145,7 +146,8 @@ func (w *objectChecksum) combineParts(up object.UploadInfo, parts []object.PartI
 		return object.Sums{}, err
 	}
 	if w.value != "" && w.value != text && !(typ == auth.Composite && strings.HasPrefix(text, w.value+"-")) {
-		return object.Sums{}, newError("BadDigest", "The checksum of the whole object differs: it is "+text+".")
+		return object.Sums{}, newError("BadDigest", "The checksum of the whole object does not match: the "+
+			"computed value is "+text+".")
 	}
 	sum := object.Checksum{Algo: algo.String(), Value: text, Type: typ.String()}
 	return object.Sums{ETag: etag, Checksums: []object.Checksum{sum}}, nil

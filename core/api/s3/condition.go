@@ -119,12 +119,13 @@ func (c *call) applyWriteCondition() error {
 	case len(match) == 0 && !absent:
 		return nil
 	case len(match) > 1 || len(match) > 0 && absent:
-		return newError("NotImplemented", "Send one condition: If-Match with one ETag, or If-None-Match.")
+		return newError("NotImplemented", "Only one condition is supported: either If-Match with a single ETag, "+
+			"or If-None-Match.")
 	}
 	k := object.Condition{Absent: absent}
 	if !absent {
 		if k.ETag = unquoteETag(match[0]); k.ETag == "" {
-			return invalidArgument("If-Match", sanitizeForMessage(match[0]), "Give an ETag, or *.")
+			return invalidArgument("If-Match", sanitizeForMessage(match[0]), "The value must be an ETag or *.")
 		}
 		if err := c.requireAction("s3:GetObject"); err != nil {
 			return err

@@ -199,7 +199,7 @@ func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
 	if mode == digestsRequired && !spec.HasMD5 && !spec.HasChecksum && !spec.InTrailer &&
 		c.verified.Payload.Mode == auth.Unsigned {
 		return nil, newError("InvalidRequest",
-			"Content-MD5 or an x-amz-checksum header is needed for this request.")
+			"This request requires a Content-MD5 or x-amz-checksum header.")
 	}
 	spec.SkipMD5 = true
 	c.body = &contentReader{body: auth.NewBody(c.rawBody(), c.verified.Payload, spec), size: spec.Length}

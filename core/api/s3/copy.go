@@ -29,20 +29,20 @@ func parseCopySource(value string) (copySource, error) {
 	path, query, _ := strings.Cut(value, "?")
 	version, ok := strings.CutPrefix(query, "versionId=")
 	if ok && version == "" {
-		return bad("A version id cannot be empty.")
+		return bad("The version ID must not be empty.")
 	}
 	if !ok && strings.Contains(value, "?") {
-		return bad("Escape a question mark of a key as %3F.")
+		return bad("A question mark in a key must be escaped as %3F.")
 	}
 	if strings.HasPrefix(path, "arn:") {
-		return bad("Access points are not supported: give bucket/key.")
+		return bad("Access points are not supported: specify bucket/key.")
 	}
 	if path, ok = percentDecode(path, true); !ok {
-		return bad("It holds a malformed percent escape.")
+		return bad("The copy source contains a malformed percent escape.")
 	}
 	name, key, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if name == "" || key == "" {
-		return bad("Give bucket/key.")
+		return bad("The copy source must have the form bucket/key.")
 	}
 	if err := bucket.CheckName(name); err != nil {
 		return copySource{}, wrapError("InvalidBucketName", "", err).withDetail("BucketName", sanitizeForMessage(name))
@@ -55,7 +55,7 @@ func parseCopySource(value string) (copySource, error) {
 func (c *call) resolveCopySource() (src object.CopySource, use bucket.Authorization, err error) {
 	values := c.headers["X-Amz-Copy-Source"]
 	if len(values) != 1 {
-		return src, use, invalidArgument("x-amz-copy-source", "", "Send the header once.")
+		return src, use, invalidArgument("x-amz-copy-source", "", "The header must not be repeated.")
 	}
 	s, err := parseCopySource(values[0])
 	if err != nil {
@@ -123,8 +123,8 @@ func (c *call) copyObject() error {
 	if src.Bucket == c.bucket.ID && src.Key == c.key && src.Version == "" && replaced == nil &&
 		algo == auth.NoAlgorithm && c.headers[object.HeaderClass] == nil && !c.usesSSEC() &&
 		!c.replacesTags() {
-		return newError("InvalidRequest", "Copying an object to itself must change something: "+
-			"replace its metadata or tags, encrypt it, or name a storage class or a checksum algorithm.")
+		return newError("InvalidRequest", "Copying an object to itself must change something: replace its "+
+			"metadata or tags, encrypt it, or specify a storage class or a checksum algorithm.")
 	}
 	headers := c.copiedHeaders(&src, &use.Bucket, replaced)
 	c.admitCopy(&src, func(size int64) error { return c.admitObject(*headers, size) })
@@ -206,20 +206,23 @@ func (c *call) copyThroughNode(algo auth.Algorithm, src *object.CopySource) {
 // replacedHeaders returns the headers that replace the source's headers in a copy, or nil to keep them.
 func (c *call) replacedHeaders() (*[]object.Header, error) {
 	if value := c.headers.Get("X-Amz-Tagging-Directive"); value != "" && value != "COPY" && !c.replacesTags() {
-		return nil, invalidArgument("x-amz-tagging-directive", sanitizeForMessage(value), "Give COPY or REPLACE.")
+		return nil, invalidArgument("x-amz-tagging-directive", sanitizeForMessage(value),
+			"The value must be COPY or REPLACE.")
 	}
 	switch value := c.headers.Get("X-Amz-Metadata-Directive"); value {
 	case "", "COPY":
 		if c.headers.Get(redirectHeader) != "" {
 			return nil, invalidArgument("x-amz-website-redirect-location", "",
-				"A copy keeps the source's: give a new one with x-amz-metadata-directive: REPLACE.")
+				"A copy keeps the source's redirect location: to set a new one, use x-amz-metadata-directive: "+
+					"REPLACE.")
 		}
 		return nil, nil
 	case "REPLACE":
 		headers, err := c.storedHeaders()
 		return &headers, err
 	default:
-		return nil, invalidArgument("x-amz-metadata-directive", sanitizeForMessage(value), "Give COPY or REPLACE.")
+		return nil, invalidArgument("x-amz-metadata-directive", sanitizeForMessage(value),
+			"The value must be COPY or REPLACE.")
 	}
 }
 
@@ -258,9 +261,9 @@ func (c *call) sourceHeaders(info *object.Info) []object.Header {
 func copySourceError(err error, key object.Key) error {
 	switch f := toAPIError(err, true); f.name {
 	case "NoSuchKey":
-		return wrapError(f.name, "The source of the copy does not exist.", err).withDetail("Key", string(key))
+		return wrapError(f.name, "The copy source does not exist.", err).withDetail("Key", string(key))
 	case "EntityTooLarge":
-		return wrapError("InvalidRequest", "The source of the copy is larger than 5 GiB: copy it in parts.",
+		return wrapError("InvalidRequest", "The copy source is larger than 5 GiB: use a multipart copy.",
 			err)
 	}
 	return err
@@ -317,7 +320,8 @@ func (c *call) applyCopyRange(src *object.CopySource) error {
 	}
 	s := parseRange(value)
 	if !s.ranged || s.first < 0 || s.last < 0 || s.last == maxOffset {
-		return invalidArgument("x-amz-copy-source-range", sanitizeForMessage(value), "Give bytes=first-last.")
+		return invalidArgument("x-amz-copy-source-range", sanitizeForMessage(value),
+			"The value must have the form bytes=first-last.")
 	}
 	src.Start, src.End = s.first, s.last+1
 	if src.End-src.Start > object.PutMax {
@@ -329,7 +333,7 @@ func (c *call) applyCopyRange(src *object.CopySource) error {
 			return err
 		}
 		if end > info.Size {
-			return newError("InvalidRange", "The range ends behind the source.").
+			return newError("InvalidRange", "The range extends beyond the end of the source object.").
 				withDetail("ActualObjectSize", itoa(info.Size))
 		}
 		return nil

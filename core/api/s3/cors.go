@@ -41,7 +41,7 @@ func (c *call) handlePreflight() error {
 	switch err := rules.Preflight(c.w.Header(), c.http.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return newError("BadRequest",
-			"A preflight request needs the headers Origin and Access-Control-Request-Method.")
+			"A preflight request requires the Origin and Access-Control-Request-Method headers.")
 	case err != nil:
 		return newError("AccessForbidden", "")
 	}
@@ -115,7 +115,7 @@ func parseCORS(b []byte) (cors.Rules, error) {
 		if r.MaxAgeSeconds != nil {
 			n, err := strconv.ParseInt(strings.TrimSpace(*r.MaxAgeSeconds), 10, 32)
 			if err != nil {
-				return nil, newError("InvalidRequest", "MaxAgeSeconds is not a number up to 2147483647.").
+				return nil, newError("InvalidRequest", "MaxAgeSeconds must be a number no greater than 2147483647.").
 					withDetail("MaxAgeSeconds", sanitizeForMessage(*r.MaxAgeSeconds))
 			}
 			age := int32(n)

@@ -13,7 +13,7 @@ const (
 	tokenMax      = 64 << 10 // bytes per tag or text node
 )
 
-var errXMLLimits = errors.New("elements are nested too deeply, or have too many attributes, or too long a text")
+var errXMLLimits = errors.New("the XML is nested too deeply, or has too many attributes or an overlong text")
 
 // newDecoder returns an XML decoder that rejects documents that exceed the limits above.
 func newDecoder(b []byte) *xml.Decoder {

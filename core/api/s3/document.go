@@ -25,7 +25,7 @@ const otherElementsMax = 100
 func (o *otherElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	if !slices.Contains(*o, start.Name.Local) {
 		if len(*o) == otherElementsMax {
-			return errors.New("elements of too many names")
+			return errors.New("too many distinct unknown elements")
 		}
 		*o = append(*o, start.Name.Local)
 	}
@@ -36,7 +36,7 @@ func (o *otherElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) err
 // list already has maxLength elements.
 func decodeListElement(d *xml.Decoder, start xml.StartElement, length, maxLength int, into any) error {
 	if length == maxLength {
-		return fmt.Errorf("more than %d elements %s", maxLength, start.Name.Local)
+		return fmt.Errorf("more than %d %s elements", maxLength, start.Name.Local)
 	}
 	return d.DecodeElement(into, &start)
 }
@@ -49,13 +49,13 @@ func unmarshalXML(b []byte, root string, into any) error {
 		return errMalformedXML(err)
 	}
 	if start.Name.Local != root {
-		return errMalformedXML(errors.New("the root is " + start.Name.Local + ", not " + root))
+		return errMalformedXML(errors.New("the root element is " + start.Name.Local + ", not " + root))
 	}
 	if err := d.DecodeElement(into, &start); err != nil {
 		return errMalformedXML(err)
 	}
 	if _, err := firstElement(d); err != io.EOF {
-		return errMalformedXML(errors.New("something follows the root"))
+		return errMalformedXML(errors.New("unexpected content after the root element"))
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func firstElement(d *xml.Decoder) (xml.StartElement, error) {
 			return xml.StartElement{}, errors.New("directives are not allowed")
 		case xml.CharData:
 			if len(bytes.TrimSpace(t)) > 0 {
-				return xml.StartElement{}, errors.New("text outside of the root")
+				return xml.StartElement{}, errors.New("text outside the root element")
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func parseDeleteXML(b []byte) (deleteList, error) {
 		l.quiet = true
 	case "", "false", "0":
 	default:
-		return deleteList{}, errMalformedXML(errors.New("element Quiet is neither true nor false"))
+		return deleteList{}, errMalformedXML(errors.New("element Quiet must be true or false"))
 	}
 	return l, nil
 }
@@ -178,7 +178,7 @@ func (l *objectIdentifiers) UnmarshalXML(d *xml.Decoder, start xml.StartElement)
 		return err
 	}
 	if o.Key == "" {
-		return errors.New("an object without key")
+		return errors.New("an Object element has no Key")
 	}
 	*l = append(*l, objectIdentifier{o.Key, strings.TrimSpace(o.VersionID), unquoteETag(o.ETag)})
 	return checkUnknownElements(o.Rest, "Object")
@@ -304,7 +304,7 @@ func (p *completePart) toPartRef() (object.PartRef, error) {
 	}
 	r := object.PartRef{Number: n, ETag: unquoteETag(p.ETag)}
 	if r.ETag == "" {
-		return object.PartRef{}, errMalformedXML(errors.New("part " + itoa(int64(n)) + " without ETag"))
+		return object.PartRef{}, errMalformedXML(errors.New("part " + itoa(int64(n)) + " has no ETag"))
 	}
 	values := [...]string{
 		auth.CRC32: p.ChecksumCRC32, auth.CRC32C: p.ChecksumCRC32C, auth.CRC64NVME: p.ChecksumCRC64NVME,

@@ -32,7 +32,8 @@ type postForm struct {
 func (c *call) readForm() (*postForm, error) {
 	kind, params, err := mime.ParseMediaType(c.http.Header.Get("Content-Type"))
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" {
-		return nil, newError("PreconditionFailed", "A POST to a bucket must be a form of multipart/form-data.")
+		return nil, newError("PreconditionFailed", "A POST to a bucket must have the content type "+
+			"multipart/form-data.")
 	}
 	head := &io.LimitedReader{R: c.rawBody(), N: formMax}
 	r, f := multipart.NewReader(head, params["boundary"]), &postForm{}
@@ -51,7 +52,7 @@ func (c *call) readForm() (*postForm, error) {
 		case head.N <= 0:
 			return nil, newError("MaxPostPreDataLengthExceededError", "").withDetail("MaxSizeAllowed", itoa(formMax))
 		case errors.Is(err, io.EOF):
-			return nil, newError("InvalidArgument", "The form has no field file: it must be the last one.")
+			return nil, newError("InvalidArgument", "The form has no file field: it must be the last field.")
 		case err != nil:
 			return nil, wrapError("MalformedPOSTRequest", "", err)
 		case part.FormName() == "":
@@ -95,7 +96,7 @@ func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
 		if stored := strings.HasPrefix(name, "x-amz-") || slices.Contains(storedHeaderNames[:], key); stored &&
 			(key == name || strings.ContainsFunc(field.Value, unicode.IsControl)) {
 			return nil, invalidArgument(sanitizeForMessage(field.Name), sanitizeForMessage(field.Value),
-				"The field is kept as a header, and is not valid as one.")
+				"The field is stored as a header, but is not a valid header.")
 		}
 		h.Add(key, field.Value)
 	}
@@ -114,7 +115,7 @@ func (c *call) verifyForm() (auth.Verified, error) {
 	}
 	key := strings.ReplaceAll(f.get("key"), "${filename}", f.file.FileName())
 	if key == "" {
-		return auth.Verified{}, invalidArgument("key", "", "The form needs a field key before the file.")
+		return auth.Verified{}, invalidArgument("key", "", "The form must have a key field before the file.")
 	}
 	if err := checkKey(key); err != nil {
 		return auth.Verified{}, err

@@ -175,7 +175,7 @@ type call struct {
 }
 
 // errAborted indicates that the response could not be completed after its header was sent.
-var errAborted = errors.New("the answer was cut off")
+var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -236,7 +236,7 @@ func (c *call) serve() error {
 	if c.isAnonymous() {
 		client := limit.ClientFrom(c.ctx)
 		if !c.h.unsigned.TryAcquireShare(client, 1) {
-			return newError("SlowDown", "Too many requests without a signature are under way: try again.")
+			return newError("SlowDown", "Too many anonymous requests are in progress: retry the request.")
 		}
 		defer c.h.unsigned.Release(client, 1)
 	}

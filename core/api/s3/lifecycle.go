@@ -116,7 +116,7 @@ func parseLifecycle(b []byte) (lifecycle.Rules, error) {
 func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
 	r.ID, r.Disabled = strings.TrimSpace(x.ID), x.Status == "Disabled"
 	if !r.Disabled && x.Status != "Enabled" {
-		return r, errMalformedXML(errors.New("the Status of a rule is neither Enabled nor Disabled"))
+		return r, errMalformedXML(errors.New("the Status of a rule must be Enabled or Disabled"))
 	}
 	switch {
 	case (x.Filter == nil) == (x.Prefix == nil):
@@ -124,7 +124,7 @@ func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
 	case x.Prefix != nil:
 		r.Filter = lifecycle.Filter{Prefix: *x.Prefix, LegacyPrefix: true}
 	case x.Filter.And != nil && !reflect.ValueOf(x.Filter.lifecycleFilter).IsZero():
-		return r, errMalformedXML(errors.New("criteria stand beside the And of a Filter"))
+		return r, errMalformedXML(errors.New("a Filter with an And element must not have other criteria"))
 	case x.Filter.And != nil:
 		r.Filter, err = x.Filter.And.toFilter()
 	default:
@@ -137,7 +137,8 @@ func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
 	if date := x.Expiration.Date; date != nil {
 		at, err := parseLifecycleDate(strings.TrimSpace(*date))
 		if err != nil {
-			return r, invalidArgument("Date", sanitizeForMessage(*date), "Give a date as 2027-01-31T00:00:00Z.")
+			return r, invalidArgument("Date", sanitizeForMessage(*date),
+				"The date must have the form 2027-01-31T00:00:00Z.")
 		}
 		r.Date = at.Unix()
 	}
@@ -169,7 +170,7 @@ func parseLifecycleDate(text string) (time.Time, error) {
 // toFilter converts the XML element to a lifecycle filter.
 func (x *lifecycleFilter) toFilter() (f lifecycle.Filter, err error) {
 	if len(x.Rest) > 0 { // ignoring an unknown criterion would make the rule delete too much
-		return f, errMalformedXML(errors.New("a Filter has no element " + x.Rest[0]))
+		return f, errMalformedXML(errors.New("a Filter cannot contain the element " + x.Rest[0]))
 	}
 	if x.Prefix != nil {
 		f.Prefix = *x.Prefix
@@ -192,7 +193,7 @@ func (x *lifecycleFilter) toFilter() (f lifecycle.Filter, err error) {
 		}
 		size, err := strconv.ParseInt(strings.TrimSpace(*n.text), 10, 64)
 		if err != nil || size < 0 || size > object.ObjectMax || size+n.more <= 0 {
-			return f, invalidArgument(n.name, sanitizeForMessage(*n.text), "Give a number of bytes.")
+			return f, invalidArgument(n.name, sanitizeForMessage(*n.text), "The value must be a number of bytes.")
 		}
 		*n.into = size + n.more
 	}

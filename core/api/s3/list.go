@@ -69,7 +69,7 @@ func parseNumber(name, value string, fallback, maxValue int64) (int64, error) {
 	n, ok := parseOffset(value)
 	if !ok || n > maxValue {
 		return 0, invalidArgument(name, sanitizeForMessage(value),
-			"Give a number that is not negative and not too large.")
+			"The value must be a non-negative integer within the allowed range.")
 	}
 	return n, nil
 }
@@ -82,7 +82,8 @@ func (c *call) parseEncodingType() (bool, error) {
 	case "url":
 		return true, nil
 	default:
-		return false, invalidArgument("encoding-type", sanitizeForMessage(value), "The only encoding type is url.")
+		return false, invalidArgument("encoding-type", sanitizeForMessage(value),
+			"The only supported encoding type is url.")
 	}
 }
 
@@ -105,7 +106,8 @@ func (c *call) listObjects() error {
 // listObjectsV2 handles the S3 ListObjectsV2 operation.
 func (c *call) listObjectsV2() error {
 	if value := c.params.get("list-type"); value != "2" {
-		return invalidArgument("list-type", sanitizeForMessage(value), "The list type is 2, or absent for version 1.")
+		return invalidArgument("list-type", sanitizeForMessage(value),
+			"The list type must be 2, or absent for version 1.")
 	}
 	l, err := c.parseListing()
 	if err != nil {

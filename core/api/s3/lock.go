@@ -169,7 +169,8 @@ func (c *call) requireLockPermission() error {
 	revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
 	if revoked || err == nil && !k.EnableObjectLock {
 		return newError("AccessDenied",
-			"This key may not enable object lock. Use a key that was created with --enable-object-lock.")
+			"This access key is not allowed to enable object lock. Use a key that was created with "+
+				"--enable-object-lock.")
 	}
 	return err
 }
@@ -190,7 +191,7 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 		return l, err
 	}
 	if strings.TrimSpace(x.Enabled) != "Enabled" {
-		return l, errMalformedXML(errors.New("ObjectLockEnabled is not Enabled"))
+		return l, errMalformedXML(errors.New("ObjectLockEnabled must be Enabled"))
 	}
 	if x.Rule == nil {
 		return l, nil
@@ -201,7 +202,7 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 	}
 	var ok bool
 	if l.Mode, ok = bucket.ParseRetentionMode(strings.TrimSpace(d.Mode)); !ok {
-		return l, errMalformedXML(errors.New("the Mode is neither GOVERNANCE nor COMPLIANCE"))
+		return l, errMalformedXML(errors.New("the Mode must be GOVERNANCE or COMPLIANCE"))
 	}
 	n, maxValue := &l.Days, lockDaysMax
 	given := d.Days
@@ -270,7 +271,8 @@ func (c *call) putRetention() error {
 	if x.Mode != "" || x.Until != "" {
 		mode, ok := bucket.ParseRetentionMode(strings.TrimSpace(x.Mode))
 		if !ok || x.Until == "" {
-			return errMalformedXML(errors.New("a Retention needs a RetainUntilDate, and GOVERNANCE or COMPLIANCE"))
+			return errMalformedXML(errors.New("a Retention needs a RetainUntilDate and a Mode of GOVERNANCE or " +
+				"COMPLIANCE"))
 		}
 		if l, err = c.parseRetention(mode, strings.TrimSpace(x.Until)); err != nil {
 			return err
@@ -323,7 +325,7 @@ func (c *call) putLegalHold() error {
 	}
 	status := strings.TrimSpace(x.Status)
 	if status != "ON" && status != "OFF" {
-		return errMalformedXML(errors.New("the Status is neither ON nor OFF"))
+		return errMalformedXML(errors.New("the Status must be ON or OFF"))
 	}
 	if err := c.h.objects.SetLegalHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
 		return err

@@ -49,7 +49,7 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	}
 	if size > storedHeadersMax {
 		return nil, newError("RequestHeaderSectionTooLarge",
-			"The headers that are kept with an object are too large.").
+			"The headers to be stored with the object are too large.").
 			withDetail("MaxSizeAllowed", itoa(storedHeadersMax))
 	}
 	standard, meta := len(out), 0
@@ -146,12 +146,12 @@ func (c *call) checkOverrides() error {
 	for i := range responseOverrides {
 		value, sent := c.params.lookup(responseOverrides[i].param)
 		if sent && c.isAnonymous() {
-			return newError("InvalidRequest", "Without a signature the parameter "+responseOverrides[i].param+
-				" cannot be used: sign the link.")
+			return newError("InvalidRequest", "The parameter "+responseOverrides[i].param+
+				" cannot be used in anonymous requests: sign the URL.")
 		}
 		if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
 			return invalidArgument(responseOverrides[i].param, sanitizeForMessage(value),
-				"The value holds a control character.")
+				"The value contains a control character.")
 		}
 	}
 	return nil

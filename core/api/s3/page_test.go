@@ -185,7 +185,7 @@ func (r *rule) scope(before []rule) string {
 		}
 	}
 	if r.ops == opsWrite {
-		return "all that write"
+		return "all writes"
 	}
 	if len(others) < 4 {
 		return "all but " + strings.Join(others, ", ")

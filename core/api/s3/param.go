@@ -31,7 +31,7 @@ func parseParams(raw string) (params, error) {
 		p.name, ok1 = percentDecode(name, true)
 		p.value, ok2 = percentDecode(value, true)
 		if !ok1 || !ok2 {
-			return nil, newError("InvalidURI", "The query holds a malformed percent escape.")
+			return nil, newError("InvalidURI", "The query contains a malformed percent escape.")
 		}
 		out = append(out, p)
 	}

@@ -76,7 +76,7 @@ func (c *call) admitMarker(ctx context.Context, key object.Key, version string) 
 	}
 	done, err = c.h.quotas.Admit(ctx, w)
 	if errors.Is(err, quota.ErrExceeded) {
-		err = fmt.Errorf("%w for a delete marker; to free space, delete versions by their ids", err)
+		err = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", err)
 	}
 	return done, err
 }

@@ -147,5 +147,5 @@ func (c *call) finishStream(sent, want int64, err error) error {
 		err = io.ErrUnexpectedEOF
 	}
 	return wrapError("InternalError",
-		"The answer was cut off after "+itoa(sent)+" of "+itoa(want)+" bytes.", err)
+		"The response was truncated after "+itoa(sent)+" of "+itoa(want)+" bytes.", err)
 }

@@ -33,7 +33,7 @@ func (c *call) checkReadThroughOff() error {
 	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner && c.verified.PresignedSignature == "" {
 		return nil
 	}
-	return newError("AccessDenied", "Only a key with the grant owner may write with read-through off.")
+	return newError("AccessDenied", "Only an access key with the owner permission may write with read-through off.")
 }
 
 // importSourceClient returns a client for the bucket's import source, or nil if read-through does not apply
@@ -55,14 +55,14 @@ func errImportSource(cause error) error {
 		return wrapError("InvalidRequest",
 			"The bucket is being imported, and "+s3client.ErrDotSegment.Error()+".", cause)
 	}
-	return wrapError("ServiceUnavailable", "The bucket is being imported, and its source failed.", cause)
+	return wrapError("ServiceUnavailable", "The bucket is being imported, and a request to its source failed.", cause)
 }
 
 // errNotImported returns the error for an operation that requires a local copy of an object that is only in
 // the import source.
 func errNotImported() error {
 	return newError("ServiceUnavailable",
-		"The object is not imported yet. Until it is, it can only be read or replaced.")
+		"The object has not been imported yet. Until then, it can only be read or overwritten.")
 }
 
 // readThrough runs an operation on a bucket that is being imported, falling back to the source for missing
@@ -136,7 +136,8 @@ func (c *call) serveFromSource(from *s3client.Bucket, info *object.Info) error {
 	wait, cancel := c.h.env.WithTimeout(c.ctx, downloadWait)
 	defer cancel()
 	if err := c.h.downloads.Acquire(wait, limit.ClientFrom(c.ctx)); err != nil {
-		return newError("SlowDown", "The bucket is being imported, and too many downloads need its source.")
+		return newError("SlowDown", "The bucket is being imported, and too many downloads from its source are "+
+			"in progress.")
 	}
 	defer c.h.downloads.Release(limit.ClientFrom(c.ctx), 1)
 	v := &s3client.Version{Key: string(c.key), ETag: info.ETag}
@@ -178,7 +179,7 @@ func (c *call) checkImported(b *bucket.Bucket, key object.Key) error {
 // would reappear.
 func checkNotInSource(ctx context.Context, from *s3client.Bucket, key object.Key) error {
 	return failIfInSource(ctx, from, key, newError("InvalidBucketState",
-		"The bucket is being imported, and its source has this object: delete it after the import."))
+		"The bucket is being imported, and this object exists in its source: delete it after the import."))
 }
 
 // filterDeletable returns the indexes of the objects that pass checkNotInSource, and records a failure in
@@ -235,7 +236,7 @@ func (c *call) mergeSourceListing(local object.Page, q object.ListQuery) (object
 		}
 		query.Marker = listed.NextKey
 	}
-	return local, errImportSource(errors.New("its listing has only empty pages"))
+	return local, errImportSource(errors.New("the source's listing has only empty pages"))
 }
 
 // convertSourcePage converts a listing page from an import source to an object.Page.

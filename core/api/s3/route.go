@@ -62,7 +62,7 @@ func (c *call) hoistHeaderParams() error {
 		name := http.CanonicalHeaderKey(p.name)
 		if sent, ok := c.headers[name]; ok && !slices.Equal(sent, []string{p.value}) {
 			return invalidArgument(sanitizeForMessage(p.name), sanitizeForMessage(p.value),
-				"Send it once, as a header or as a parameter.")
+				"The value must be sent only once, as a header or as a parameter.")
 		}
 		c.headers[name] = []string{p.value}
 	}
@@ -171,7 +171,7 @@ func (c *call) findSelector() (chosen selector, err error) {
 		}
 		if chosen.op != opNone && (chosen.op != row.op || chosen.name != row.name) {
 			return selector{}, invalidArgument(p.name, p.value,
-				"It contradicts the parameter "+chosen.param+".")
+				"It conflicts with the parameter "+chosen.param+".")
 		}
 		chosen = row
 	}
@@ -192,7 +192,7 @@ func (c *call) matchSelector(rows []selector) (selector, error) {
 		return row, nil
 	}
 	f := newError("MethodNotAllowed",
-		"The parameter "+rows[0].param+" does not go with this method and resource.")
+		"The parameter "+rows[0].param+" is not allowed with this method and resource.")
 	return selector{}, f.withDetail("Method", sanitizeForMessage(c.http.Method))
 }
 

@@ -30,40 +30,40 @@ type fixedSetting struct {
 var fixedSettings = []fixedSetting{
 	{"accelerate", atBucket, "AccelerateConfiguration", [3]string{"GetBucketAccelerateConfiguration",
 		"PutBucketAccelerateConfiguration"}, "<AccelerateConfiguration></AccelerateConfiguration>", "",
-		"any node may be asked"},
+		"requests can be sent to any node"},
 	{"analytics", atBucket, "AnalyticsConfiguration", [3]string{"GetBucketAnalyticsConfiguration",
 		"PutBucketAnalyticsConfiguration", "DeleteBucketAnalyticsConfiguration"}, emptyListDocument("Analytics"),
-		"", "no analytics"},
+		"", "analytics are not supported"},
 	{"encryption", atBucket, "EncryptionConfiguration", [3]string{"GetBucketEncryption",
 		"PutBucketEncryption", "DeleteBucketEncryption"}, "",
-		"ServerSideEncryptionConfigurationNotFoundError", "not every node that stores data encrypts it; " +
-			"where all do, the answer is AES256"},
+		"ServerSideEncryptionConfigurationNotFoundError", "not all storage nodes encrypt data at rest; if all " +
+			"do, the setting is AES256"},
 	{"intelligent-tiering", atBucket, "IntelligentTieringConfiguration",
 		[3]string{"GetBucketIntelligentTieringConfiguration", "PutBucketIntelligentTieringConfiguration",
 			"DeleteBucketIntelligentTieringConfiguration"}, emptyListDocument("IntelligentTiering"), "",
-		"all objects are stored alike"},
+		"all objects are stored the same way"},
 	{"inventory", atBucket, "InventoryConfiguration", [3]string{"GetBucketInventoryConfiguration",
 		"PutBucketInventoryConfiguration", "DeleteBucketInventoryConfiguration"}, emptyListDocument("Inventory"),
-		"", "no inventories: list the bucket"},
+		"", "inventories are not supported: list the bucket instead"},
 	{"logging", atBucket, "BucketLogging", [3]string{"GetBucketLogging", "PutBucketLogging"},
-		"<BucketLoggingStatus></BucketLoggingStatus>", "", "requests are not logged into buckets"},
+		"<BucketLoggingStatus></BucketLoggingStatus>", "", "access logs are not written to buckets"},
 	{"metrics", atBucket, "MetricsConfiguration", [3]string{"GetBucketMetricsConfiguration",
 		"PutBucketMetricsConfiguration", "DeleteBucketMetricsConfiguration"}, emptyListDocument("Metrics"), "",
-		"nodes have metrics for Prometheus"},
+		"nodes export Prometheus metrics instead"},
 	{"notification", atBucket, "BucketNotification", [3]string{"GetBucketNotificationConfiguration",
 		"PutBucketNotificationConfiguration"}, "<NotificationConfiguration></NotificationConfiguration>",
-		"", "operators name webhooks, by granary bucket notify"},
+		"", "operators configure event notifications with granary bucket notify"},
 	{"ownershipControls", atBucket, "BucketOwnershipControls", [3]string{"GetBucketOwnershipControls",
 		"PutBucketOwnershipControls", "DeleteBucketOwnershipControls"},
 		"<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>" +
 			"</OwnershipControls>", "", "objects belong to the bucket's owner"},
 	{"replication", atBucket, "ReplicationConfiguration", [3]string{"GetBucketReplication",
 		"PutBucketReplication", "DeleteBucketReplication"}, "", "ReplicationConfigurationNotFoundError",
-		"operators copy buckets to other stores: `granary bucket copy-to`"},
+		"operators configure bucket replication with `granary bucket replicate`"},
 	{"requestPayment", atBucket, "BucketRequestPayment", [3]string{"GetBucketRequestPayment",
 		"PutBucketRequestPayment"},
 		"<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>", "",
-		"nobody pays"},
+		"there is no billing"},
 }
 
 // emptyListDocument returns the XML document for an empty list of configurations of the given kind.
@@ -162,9 +162,9 @@ func (c *call) putSetting() error {
 		return err
 	}
 	if s.document == "" || strings.Replace(wanted, noBucketKey, "", 1) != s.document {
-		message := "This cannot be changed here: " + s.note + "."
+		message := "This setting cannot be changed: " + s.note + "."
 		if s.document != "" {
-			message += " Accepted is only " + s.document + "."
+			message += " The only accepted value is " + s.document + "."
 		}
 		return newError("NotImplemented", message).withDetail("Operation", c.opName)
 	}

@@ -79,7 +79,8 @@ func (c *call) parseSpan() (readSpan, error) {
 		return readSpan{}, nil
 	}
 	if len(c.headers["Range"]) > 0 {
-		return readSpan{}, newError("InvalidRequest", "Send either a Range header or the parameter partNumber.")
+		return readSpan{}, newError("InvalidRequest", "The Range header and the partNumber parameter cannot be "+
+			"combined.")
 	}
 	n, err := parsePartNumber(value)
 	return readSpan{part: n}, err
@@ -89,7 +90,8 @@ func (c *call) parseSpan() (readSpan, error) {
 func parsePartNumber(value string) (int, error) {
 	n, ok := parseOffset(value)
 	if !ok || n < 1 || n > object.PartMax {
-		return 0, invalidArgument("partNumber", sanitizeForMessage(value), "A part number is 1 to 10000.")
+		return 0, invalidArgument("partNumber", sanitizeForMessage(value),
+			"The part number must be between 1 and 10000.")
 	}
 	return int(n), nil
 }

@@ -23,7 +23,7 @@ type lazyTags struct {
 
 // errTagsUnread denies a running request if a new policy refers to object tags that the previous policy did
 // not need.
-var errTagsUnread = errors.New("the policy names the object's tags, which were not read before")
+var errTagsUnread = errors.New("the new policy depends on the object's tags, which had not been read")
 
 // get returns the tags, reading them on first use. A read error is stored in t.err.
 func (t *lazyTags) get() tagging.Set {

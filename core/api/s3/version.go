@@ -32,7 +32,7 @@ func normalizeVersion(b *bucket.Bucket, id string) string {
 func (c *call) parseVersionID() error {
 	id, ok := c.params.lookup("versionId")
 	if ok && id == "" {
-		return invalidArgument("versionId", "", "A version id cannot be empty.")
+		return invalidArgument("versionId", "", "The version ID must not be empty.")
 	}
 	c.version = normalizeVersion(&c.bucket, id)
 	return nil
@@ -111,15 +111,15 @@ func parseVersioning(b []byte) (bucket.Versioning, error) {
 		return 0, err
 	}
 	if mfa := strings.TrimSpace(x.MfaDelete); mfa != "" && mfa != "Disabled" {
-		return 0, newError("NotImplemented", "MfaDelete is not supported: there are no devices for a second "+
-			"factor. Deny s3:DeleteObjectVersion in the bucket's policy.").withDetail("Element", "MfaDelete")
+		return 0, newError("NotImplemented", "MfaDelete is not supported, because there are no MFA devices. "+
+			"Deny s3:DeleteObjectVersion in the bucket policy instead.").withDetail("Element", "MfaDelete")
 	}
 	for _, v := range []bucket.Versioning{bucket.Versioned, bucket.Suspended} {
 		if strings.TrimSpace(x.Status) == v.String() {
 			return v, nil
 		}
 	}
-	return 0, errMalformedXML(errors.New("the Status is neither Enabled nor Suspended"))
+	return 0, errMalformedXML(errors.New("the Status must be Enabled or Suspended"))
 }
 
 // listVersions handles the S3 ListObjectVersions operation.
@@ -132,7 +132,7 @@ func (c *call) listVersions() error {
 		KeyMarker: c.params.get("key-marker"), VersionMarker: c.params.get("version-id-marker")}
 	if q.VersionMarker != "" && q.KeyMarker == "" {
 		return invalidArgument("version-id-marker", sanitizeForMessage(q.VersionMarker),
-			"Send it with the key-marker.")
+			"A version-id-marker requires a key-marker.")
 	}
 	page, err := c.h.objects.ListVersions(c.ctx, c.bucket.ID, q)
 	if err != nil {

@@ -113,7 +113,8 @@ func parseWebsiteStatus(element, text string) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 100 || n > 999 {
-		return 0, invalidArgument(element, sanitizeForMessage(text), "Give a status of HTTP, as 404.")
+		return 0, invalidArgument(element, sanitizeForMessage(text),
+			"The value must be an HTTP status code, such as 404.")
 	}
 	return n, nil
 }

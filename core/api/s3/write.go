@@ -73,7 +73,8 @@ func (c *call) deleteObject() error {
 // errVersionCondition returns the error for a conditional delete of a specific version. The content of a
 // version never changes, so a condition is meaningless.
 func errVersionCondition() error {
-	return newError("NotImplemented", "The deletion of a version has no condition: its id says which it is.")
+	return newError("NotImplemented", "Deleting a specific version cannot be conditional: the version ID "+
+		"already identifies the content.")
 }
 
 // deleteObjects handles DeleteObjects. A malformed key fails only its own entry, while an unsupported

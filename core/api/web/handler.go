@@ -75,13 +75,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header()["Server"] = []string{"granary"}
 	if fast, ok := errors.AsType[*limit.RateError](h.Rates.AdmitByAddress(ctx)); ok {
 		v.sendErrorPage(pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
-			Message: "Too many requests have come from your address.", RetryAfter: strconv.Itoa(fast.RetryAfter())})
+			Message: "Too many requests from your address.", RetryAfter: strconv.Itoa(fast.RetryAfter())})
 		return
 	}
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
 	if err != nil {
 		v.sendErrorPage(pageError{Status: http.StatusBadRequest, Code: "InvalidURI",
-			Message: "The URI does not parse."})
+			Message: "The URI could not be parsed."})
 		return
 	}
 	v.key = key
@@ -97,7 +97,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
 		v.sendErrorPage(pageError{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
-			Message: "A web site is read by GET and HEAD."})
+			Message: "A website supports only GET and HEAD requests."})
 	}
 }
 
@@ -118,7 +118,7 @@ func (v *pageRequest) auditRequest() {
 
 // ErrNoWebsite is returned if no website is served under a host name. It deliberately does not reveal whether
 // a bucket of that name exists.
-var ErrNoWebsite = errors.New("there is no web site of this name")
+var ErrNoWebsite = errors.New("no website is hosted under this name")
 
 // Find returns the bucket whose website is served under a host name.
 //
@@ -164,18 +164,18 @@ func normalizeHost(host string) string {
 func (v *pageRequest) resolveWebsite() pageError {
 	if website.IsValidationKey(v.key) { // check before redirect rules, which a certificate authority would follow
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
-			Message: "This path is reserved for the validation of certificates."}
+			Message: "This path is reserved for certificate validation."}
 	}
 	b, err := v.h.Find(v.http.Context(), v.http.Host)
 	name := v.h.bucketName(v.http.Host)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",
-			Message: "There is no web site of this name.", Bucket: name}
+			Message: "No website is hosted under this name.", Bucket: name}
 	case err != nil:
-		v.h.Env.Warn("the bucket of a web site could not be looked up", "bucket", name, "err", err)
+		v.h.Env.Warn("website bucket lookup failed", "bucket", name, "err", err)
 		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
-			Message: "The site cannot be served now: try again.", RetryAfter: "2"}
+			Message: "The website is temporarily unavailable: try again.", RetryAfter: "2"}
 	}
 	v.bucket, v.site = b, b.Website
 	return pageError{}

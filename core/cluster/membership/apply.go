@@ -54,8 +54,8 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 func (c *Cluster) NotReadyReason() string {
 	doc, _ := c.snapshot()
 	if doc.isRemoved(c.env.Self()) {
-		return "this node was removed from its cluster for good: switch it off; the machine can join again " +
-			"with an empty data folder, by granary join"
+		return "this node was removed from its cluster permanently: shut it down; to reuse the machine, run " +
+			"granary join with an empty data directory"
 	}
 	if doc.Layout != nil {
 		return ""
@@ -141,7 +141,7 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 	case doc.Layout == nil && doc.firstLayoutBlocker() != "":
 		return 0, fmt.Errorf("%w: %s", ErrNotReady, doc.firstLayoutBlocker())
 	case doc.Layout == nil && doc.Founder != c.env.Self():
-		return 0, fmt.Errorf("%w: %s makes the first layout", ErrNotReady, c.Describe(doc.Founder))
+		return 0, fmt.Errorf("%w: the founder, %s, applies the first layout", ErrNotReady, c.Describe(doc.Founder))
 	}
 	if version == nil {
 		if roles, params := doc.effectiveStaged().Pending(doc.Layout); len(roles) == 0 && !params {
@@ -196,7 +196,7 @@ func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout
 	decided, err := c.agreement.Decide(ctx, registerKey(v.Number), raw)
 	if err != nil {
 		if c.LayoutNumber() >= v.Number || errors.Is(err, migration.ErrOldLayout) {
-			return nil, fmt.Errorf("version %d was chosen by others: %w", v.Number, ErrChanged)
+			return nil, fmt.Errorf("version %d was already chosen by other nodes: %w", v.Number, ErrChanged)
 		}
 		return nil, fmt.Errorf("choose layout version %d: %w", v.Number, err)
 	}
@@ -237,5 +237,5 @@ func (d document) checkSuccessor(v *layout.Version) error {
 	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.Changes(d.remainingRoles(), v.Roles)) == 0 {
 		return nil
 	}
-	return fmt.Errorf("version %d was made from other staged changes: %w", v.Number, ErrChanged)
+	return fmt.Errorf("version %d was computed from different staged changes: %w", v.Number, ErrChanged)
 }

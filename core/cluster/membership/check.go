@@ -32,7 +32,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if peer, ok := bytes.CutPrefix(key, keyLastHeard); ok {
 		m, err := codec.Load[lastHeard](value, kindLastHeard)
 		if err == nil && (len(peer) != len(rt.NodeID{}) || m.Boot == 0) {
-			err = errors.New("a last-heard record without a node, or of a store that was never started")
+			err = errors.New("last-heard record has no node ID or a zero boot count")
 		}
 		return true, err
 	}

@@ -28,22 +28,22 @@ var (
 	ErrInCluster = errors.New("this node belongs to a cluster already")
 	ErrNotMember = errors.New("no such member")
 	ErrBadMember = rpc.RegisterError("cluster.bad_member", errors.New("malformed member"))
-	ErrRemoved   = rpc.RegisterError("cluster.removed", errors.New("the node was removed for good"))
+	ErrRemoved   = rpc.RegisterError("cluster.removed", errors.New("the node was removed permanently"))
 	ErrFounder   = errors.New("the founder of a cluster without a layout cannot be removed")
 	// ErrHasData indicates that a member cannot be removed because it may hold the last replica of some data.
 	ErrHasData = errors.New(
-		"the node holds data: take its role, apply the layout, wait until its data has moved")
+		"the node holds data: remove its role, apply the layout, and wait until its data has moved")
 	// ErrLost indicates that an operator has marked the node as lost.
 	ErrLost = errors.New("the node was marked as lost")
 	// ErrReachable indicates that a node cannot be marked as lost because it still responds.
 	ErrReachable = errors.New(
-		"the node is in reach, and so not lost; if it was stolen, granary node remove --now")
+		"the node is reachable, so it is not lost; if it was stolen, run granary node remove --now")
 	// ErrMigrating indicates that the layout cannot change because the previous migration is still running.
-	ErrMigrating = errors.New("the last change of the layout is not finished")
+	ErrMigrating = errors.New("the previous layout migration is not finished")
 	// ErrChanged indicates that the live layout or the staged changes were modified after a version was
 	// computed from them. The caller should compute the version again.
 	ErrChanged = rpc.RegisterError("cluster.layout_changed",
-		errors.New("the layout, or what is staged, changed meanwhile"))
+		errors.New("the layout or the staged changes were modified concurrently"))
 	ErrNotReady   = rpc.RegisterError("cluster.not_ready", errors.New("the cluster is not complete"))
 	ErrUnsuitable = rpc.RegisterError("cluster.unsuitable", errors.New("unsuitable layout"))
 )
@@ -316,7 +316,7 @@ func (c *Cluster) verifyLayout(theirs, ours *layout.Version) {
 		return
 	}
 	if err := theirs.Verify(ours); err != nil {
-		c.env.Always(false, fmt.Sprintf("a peer computed another layout than this node: %v", err))
+		c.env.Always(false, fmt.Sprintf("a peer computed a different layout than this node: %v", err))
 	}
 }
 

@@ -100,12 +100,12 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 	slices.SortFunc(dates, time.Time.Compare)
 	majority := len(voters)/2 + 1
 	if len(dates) < majority {
-		return 0, fmt.Errorf("%w: those of %d nodes are known, of %d it needs %d", ErrClocks, len(dates),
+		return 0, fmt.Errorf("%w: have clock readings from %d of %d nodes, need %d", ErrClocks, len(dates),
 			len(voters), majority)
 	}
 	first, last := dates[len(dates)-majority], dates[majority-1]
 	if d := last.Sub(first); d > hlc.SkewMax {
-		return 0, fmt.Errorf("%w: they differ by %v: set them", ErrClocks, d)
+		return 0, fmt.Errorf("%w: they differ by %v: synchronize them", ErrClocks, d)
 	}
 	return rt.AddDurations(latest, date.Sub(first)), nil
 }

@@ -39,11 +39,11 @@ var (
 // Reasons for denying consent to a removal, for use with errors.Is.
 var (
 	ErrManyRemovals = rpc.RegisterError("cluster.many_removals", errors.New(
-		"the node has asked for too many removals in an hour: ask another one"))
+		"this node has requested too many removals in the last hour: run the command on another node"))
 	ErrNoVoter = rpc.RegisterError("cluster.no_voter", errors.New(
 		"only a storage node may remove members: run the command there"))
 	ErrSkew = rpc.RegisterError("cluster.clocks", errors.New(
-		"the clocks of the nodes differ by more than 15 minutes: set them, for example by NTP"))
+		"the clocks of the nodes differ by more than 15 minutes: synchronize them, for example with NTP"))
 )
 
 // consentRequest asks for consent to remove a node. It is signed so that members can forward it to each other
@@ -135,7 +135,7 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 		ok = c.grantRequest(*req)
 	}
 	if !ok {
-		c.env.Warn("a member asks for too many removals: was it stolen?", "member", from.Short(), "node",
+		c.env.Warn("a member is requesting too many removals and may have been stolen", "member", from.Short(), "node",
 			req.Node.Short())
 		return nil, ErrManyRemovals
 	}
@@ -169,7 +169,7 @@ func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 			ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 			defer cancel()
 			if _, err := methodConsent.Call(ctx, c.endpoint, peer, &r); err != nil {
-				c.env.Debug("a peer has not agreed to a removal yet", "peer", peer.Short(), "err", err)
+				c.env.Debug("a peer has not consented to a removal yet", "peer", peer.Short(), "err", err)
 			}
 			return nil
 		})
@@ -253,7 +253,7 @@ func (c *Cluster) storeRequests() {
 		return err
 	})
 	if err != nil {
-		c.env.Warn("requests for removals could not be stored", "err", err)
+		c.env.Warn("removal requests could not be stored", "err", err)
 	}
 }
 

@@ -33,7 +33,7 @@ func (c *Cluster) finishAbandonedChoice(doc document) {
 				c.env.Debug("a version that this node accepted is not decided yet", "err", err)
 				return nil
 			}
-			c.env.Info("this node finished a layout choice that its proposer had left", "version",
+			c.env.Info("this node completed a layout decision that its proposer had abandoned", "version",
 				version.Number)
 			return nil
 		})

@@ -55,7 +55,7 @@ func (c *Cluster) maybeGrow(doc document) {
 			err = c.applyGrowth(ctx, v)
 		}
 		if err != nil && ctx.Err() == nil {
-			c.env.Warn("the data still has one copy", "err", err)
+			c.env.Warn("could not switch to three replicas: the data still has only one", "err", err)
 		}
 		return nil
 	})
@@ -69,7 +69,8 @@ func (c *Cluster) applyGrowth(ctx context.Context, v *layout.Version) error {
 			return err
 		}
 		if stored > v.Usable() {
-			return fmt.Errorf("%w: %d bytes are stored, and three copies have room for %d", ErrUnsuitable,
+			return fmt.Errorf("%w: %d bytes are stored, but the usable capacity with three replicas is %d",
+				ErrUnsuitable,
 				stored, v.Usable())
 		}
 	}
@@ -78,7 +79,7 @@ func (c *Cluster) applyGrowth(ctx context.Context, v *layout.Version) error {
 	}
 	_, err := c.applyVersion(ctx, v)
 	if err == nil {
-		c.env.Info("a new layout makes three copies of the data", "version", v.Number)
+		c.env.Info("applied a new layout with three replicas", "version", v.Number)
 	}
 	return err
 }

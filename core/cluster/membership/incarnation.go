@@ -174,7 +174,8 @@ func (c *Cluster) verifyIncarnation(ctx context.Context, peer rt.NodeID, m *last
 	reason := ""
 	if m != nil {
 		if self := c.env.Self(); !m.isSignedBy(self) || !m.Earlier.isSignedBy(self) {
-			c.env.Warn("a member lies about this node's store: was it stolen?", "member", c.Describe(peer))
+			c.env.Warn("a member sent a forged record of this node's store and may have been stolen", "member",
+				c.Describe(peer))
 			return nil
 		}
 		reason = m.rollbackEvidence(inc, l.base)
@@ -183,7 +184,7 @@ func (c *Cluster) verifyIncarnation(ctx context.Context, peer rt.NodeID, m *last
 		reason = "another store has replaced it"
 	}
 	if reason != "" {
-		return c.reportRollback(fmt.Errorf("%w: %s, says %s", ErrRolledBack, reason, c.Describe(peer)))
+		return c.reportRollback(fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, c.Describe(peer)))
 	}
 	c.lock.Lock()
 	l.compared[peer] = true

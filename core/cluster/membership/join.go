@@ -160,16 +160,16 @@ func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
 // validate checks every part of a join request except the token.
 func (r *joinRequest) validate(from rt.NodeID) error {
 	if !ed25519.Verify(r.Node[:], joinProof(from, r.Node), r.Proof) {
-		return fmt.Errorf("node %s did not prove its key: %w", r.Node.Short(), ErrTokenRefused)
+		return fmt.Errorf("node %s did not prove possession of its key: %w", r.Node.Short(), ErrTokenRefused)
 	}
 	if err := r.Member.Validate(); err != nil {
 		return err
 	}
 	if len(r.Store) > storeIDMax {
-		return fmt.Errorf("%w: the id of its store has %d bytes", ErrBadMember, len(r.Store))
+		return fmt.Errorf("%w: its store ID has %d bytes", ErrBadMember, len(r.Store))
 	}
 	if r.Role.Node != r.Node {
-		return fmt.Errorf("%w: node %s asks for a role of another", ErrUnsuitable, r.Node.Short())
+		return fmt.Errorf("%w: node %s requested a role for another node", ErrUnsuitable, r.Node.Short())
 	}
 	if err := r.Role.Validate(); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsuitable, err)
@@ -183,7 +183,8 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
-	refused := fmt.Errorf("node %s: %w: give it an empty data folder, and so a new key", req.Node.Short(),
+	refused := fmt.Errorf("node %s: %w: start it with an empty data directory, which gives it a new key",
+		req.Node.Short(),
 		ErrRemoved)
 	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
 		return nil, refused
@@ -249,14 +250,14 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 		Proof: c.signMessage(joinProof(keyOf(t.Secret), self))}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
-		return fmt.Errorf("the token was used, has expired or is of another cluster (join through %s: %w)",
+		return fmt.Errorf("the token was used, has expired or belongs to another cluster (join through %s: %w)",
 			t.Addr, err)
 	}
 	if err != nil {
 		return fmt.Errorf("join through %s: %w", t.Addr, err)
 	}
 	if len(resp.Doc.ID) == 0 || !resp.Doc.isMember(self) {
-		return fmt.Errorf("join through %s: the answer does not have this node as a member", t.Addr)
+		return fmt.Errorf("join through %s: the response does not list this node as a member", t.Addr)
 	}
 	_, err = c.mergeDocument(ctx, t.Node, resp.Doc)
 	return err

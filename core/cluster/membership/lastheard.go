@@ -86,12 +86,12 @@ func (m lastHeard) rollbackEvidence(inc Incarnation, base uint64) string {
 	case m.Boot > inc.Boot:
 		return fmt.Sprintf("it was started %d times, and this is start %d", m.Boot, inc.Boot)
 	case m.Boot == inc.Boot && m.Nonce != inc.Nonce:
-		return fmt.Sprintf("its start %d had another nonce", inc.Boot)
+		return fmt.Sprintf("its start %d had a different nonce", inc.Boot)
 	case m.Boot < inc.Boot:
 		earlier = max(earlier, m.Seq)
 	}
 	if earlier > base {
-		return fmt.Sprintf("it had %d commits, and %d at this start", earlier, base)
+		return fmt.Sprintf("it had %d commits, but only %d at this start", earlier, base)
 	}
 	return ""
 }
@@ -136,7 +136,7 @@ func (c *Cluster) runStoreLastHeard(ctx context.Context) error {
 			return nil
 		}
 		if err := errors.Join(c.storeLastHeard(ctx), c.storeCompliance(ctx)); err != nil && ctx.Err() == nil {
-			c.env.Warn("what is known of peers' stores and clocks could not be written", "err", err)
+			c.env.Warn("last-heard records or the compliance clock could not be stored", "err", err)
 		}
 	}
 }

@@ -104,7 +104,7 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 	case !ok:
 		return nil, fmt.Errorf("node %s: %w", node.Short(), ErrNotMember)
 	case node == doc.Founder && doc.Layout == nil:
-		return nil, fmt.Errorf("node %s: %w: it makes the first one", node.Short(), ErrFounder)
+		return nil, fmt.Errorf("node %s: %w: it applies the first layout", node.Short(), ErrFounder)
 	}
 	others := slices.DeleteFunc(doc.memberIDs(), func(id rt.NodeID) bool { return id == node })
 	request := c.signedRequest(node)
@@ -113,7 +113,7 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 		return err
 	})
 	if judges := doc.votersExcept(node); !judges.HasWriteQuorum(containedIn(agreed)) {
-		c.env.Warn("members have not agreed to a removal", "node", node.Short(), "err", err)
+		c.env.Warn("too few members consented to a removal", "node", node.Short(), "err", err)
 		for _, kind := range []error{ErrManyRemovals, ErrNoVoter, ErrSkew} {
 			if errors.Is(err, kind) {
 				return nil, fmt.Errorf("node %s was not removed: %w", node.Short(), kind)
@@ -199,7 +199,7 @@ func (c *Cluster) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeI
 		_, err = methodGossip.Call(ctx, c.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 	}
 	if err != nil {
-		c.env.Debug("a removed node could not be told", "node", id.Short(), "err", err)
+		c.env.Debug("a removed node could not be notified", "node", id.Short(), "err", err)
 	}
 	c.lock.Lock()
 	delete(c.removals.inProgress, id)
@@ -253,9 +253,9 @@ func (c *Cluster) maybeRepairLayout(doc document) {
 	c.nextAutoApply = now + autoApplyInterval
 	c.group.Go("replace copies of removed nodes", func(ctx context.Context) error {
 		if number, err := c.repairLayout(ctx); err != nil {
-			c.env.Debug("the copies of removed nodes are not replaced yet", "err", err)
+			c.env.Debug("the replicas of removed nodes are not reassigned yet", "err", err)
 		} else {
-			c.env.Info("a new layout replaces the copies of removed nodes", "version", number)
+			c.env.Info("applied a new layout that reassigns the replicas of removed nodes", "version", number)
 		}
 		return nil
 	})

@@ -18,7 +18,7 @@ func (c *Cluster) Stage(ctx context.Context, role layout.Role) error {
 			return doc, fmt.Errorf("node %s: %w", role.Node.Short(), ErrNotMember)
 		}
 		if doc.progressOf(role.Node).Lost {
-			return doc, fmt.Errorf("node %s: %w: give it an empty data folder, and so a new key",
+			return doc, fmt.Errorf("node %s: %w: start it with an empty data directory, which gives it a new key",
 				role.Node.Short(), ErrLost)
 		}
 		if err := role.Validate(); err != nil {
@@ -71,7 +71,7 @@ func (c *Cluster) Revert(ctx context.Context, number uint64) error {
 		case len(doc.ID) == 0:
 			return doc, ErrNoCluster
 		case doc.Layout == nil:
-			return doc, fmt.Errorf("%w: nothing to go back to", ErrNoLayout)
+			return doc, fmt.Errorf("%w: there is no version to revert to", ErrNoLayout)
 		}
 		roles, params := doc.Layout.Roles, doc.Layout.Params
 		if number != 0 {

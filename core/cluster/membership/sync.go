@@ -25,7 +25,7 @@ func (c *Cluster) Sync(ctx context.Context) error {
 		return nil
 	case doc.Layout == nil:
 		if err := c.gossipWith(ctx, doc.Founder, true); err != nil {
-			return fmt.Errorf("ask %s, which founded the cluster: %w", c.Describe(doc.Founder), err)
+			return fmt.Errorf("contact %s, the founder of the cluster: %w", c.Describe(doc.Founder), err)
 		}
 		return nil
 	}

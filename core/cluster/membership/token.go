@@ -53,7 +53,7 @@ func ParseToken(s string) (Token, error) {
 	body, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(body)
 	if !ok || err != nil {
-		return t, fmt.Errorf("%w: want %s followed by base64; copy the whole word", ErrBadToken, tokenPrefix)
+		return t, fmt.Errorf("%w: want %s followed by base64; copy the whole token", ErrBadToken, tokenPrefix)
 	}
 	if err := codec.Unmarshal(raw, &t); err != nil {
 		return t, fmt.Errorf("%w: %w", ErrBadToken, err)
@@ -64,7 +64,7 @@ func ParseToken(s string) (Token, error) {
 // validate returns an error if the token is incomplete.
 func (t Token) validate() error {
 	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || len(t.Addr) > AddrMax || t.Node.IsZero() {
-		return fmt.Errorf("%w: incomplete; copy the whole word", ErrBadToken)
+		return fmt.Errorf("%w: incomplete; copy the whole token", ErrBadToken)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ var (
 	ErrOldProgram = rpc.RegisterError("cluster.old_program",
 		errors.New("this version of granary is too old for the cluster"))
 	ErrUpgradeUnfinished = errors.New("the upgrade of the cluster is not finished")
-	ErrMixedVersions     = errors.New("all nodes must answer, and run the new version")
+	ErrMixedVersions     = errors.New("all nodes must be reachable and run the new version")
 )
 
 // checkLevel returns ErrOldProgram if a program with the given level does not support the cluster's feature
@@ -61,7 +61,7 @@ func (d document) storedVersion() uint8 { return 1 + uint8(min(d.Level, 1)) }
 // Errors: ErrUpgradeUnfinished.
 func (c *Cluster) RequireLevel(level FeatureLevel) error {
 	if now := c.currentDocument().Level; now < level {
-		return fmt.Errorf("%w: this needs feature level %d, and it has %d", ErrUpgradeUnfinished, level, now)
+		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level, now)
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
 		return 0, err
 	}
 	if err := c.gossipWithAll(ctx); err != nil {
-		return 0, fmt.Errorf("the feature level is raised, but some nodes do not know yet: %w", err)
+		return 0, fmt.Errorf("the feature level is raised, but some nodes have not been notified yet: %w", err)
 	}
 	return c.program.Level, nil
 }

@@ -122,7 +122,7 @@ func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 	}
 	if p.Newest < g.Newest {
 		env.Sometimes("fence refused a write", true)
-		return false, fmt.Errorf("%w: version %d, and %d is here", ErrOldLayout, p.Newest, g.Newest)
+		return false, fmt.Errorf("%w: version %d, but this replica has version %d", ErrOldLayout, p.Newest, g.Newest)
 	}
 	return g.checkAnchor(env, p)
 }
@@ -223,7 +223,7 @@ func AdmitSync(env rt.Env, r kv.Reader, s SourceRequirement) error {
 	case !ok, s == SourceRequirement{}:
 		return nil
 	case g.Newest < s.Fenced:
-		return fmt.Errorf("%w: version %d is not here yet", ErrOldLayout, s.Fenced)
+		return fmt.Errorf("%w: this replica does not have version %d yet", ErrOldLayout, s.Fenced)
 	case g.checkReadFence(s.asPlan()) != nil:
 		return g.checkReadFence(s.asPlan())
 	case !g.isInSync(env, s.asPlan()):
@@ -248,7 +248,8 @@ func AdmitStable(env rt.Env, r kv.Reader, version uint64) error {
 	case !ok:
 		return nil
 	case g.Newest != version || g.ReadFence < version:
-		return fmt.Errorf("%w: version %d, and %d is here, %d is stable", ErrOldLayout, version, g.Newest,
+		return fmt.Errorf("%w: version %d, but this replica has version %d, and %d is stable", ErrOldLayout,
+			version, g.Newest,
 			g.ReadFence)
 	case !g.isInSync(env, Plan{Newest: version, Anchor: version}):
 		return fmt.Errorf("%w: with version %d", ErrSyncing, version)

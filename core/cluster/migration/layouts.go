@@ -60,7 +60,7 @@ func (l Layouts) Validate() error {
 	case l.Number() == 1 && l.Before == nil:
 		return nil
 	case l.Before == nil || l.Before.Hash() != l.Layout.Parent:
-		return fmt.Errorf("layout version %d does not come with the one before it", l.Number())
+		return fmt.Errorf("layout version %d is missing its predecessor", l.Number())
 	}
 	return l.Before.Validate()
 }

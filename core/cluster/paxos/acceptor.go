@@ -91,7 +91,7 @@ func (r *Registers) checkHorizon(key string, s acceptorState) error {
 		at = max(at, r.stamp(key, s.Value))
 	}
 	if limit := r.clock.Horizon(); at > limit {
-		return fmt.Errorf("register %.300q: round or timestamp %d, at most %d here: %w", key, at, limit,
+		return fmt.Errorf("register %.300q: round or timestamp %d exceeds this node's limit of %d: %w", key, at, limit,
 			hlc.ErrAhead)
 	}
 	return nil

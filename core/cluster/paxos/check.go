@@ -21,7 +21,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	case name == "" || len(name) > KeyMax:
 		return true, fmt.Errorf("register key of %d bytes", len(name))
 	case s.Promised.compare(s.Accepted) < 0:
-		return true, fmt.Errorf("round %d was accepted, and only %d promised", s.Accepted.Round,
+		return true, fmt.Errorf("round %d was accepted, but only round %d was promised", s.Accepted.Round,
 			s.Promised.Round)
 	case (s.Accepted == ballot{}) != (s.Value == nil):
 		return true, fmt.Errorf("round %d was accepted with a value of %d bytes", s.Accepted.Round,

@@ -137,7 +137,7 @@ var (
 	// errSuperseded indicates that the proposal's value was sent, and a different value was accepted
 	// afterwards. The second value may or may not derive from the first, so a retry could apply the change
 	// twice.
-	errSuperseded = errors.New("another change came between")
+	errSuperseded = errors.New("a concurrent change intervened")
 )
 
 // proposal is the proposer's state for one change of a register, across its attempts.

@@ -70,7 +70,7 @@ func (e *Error) Error() string {
 		b.WriteByte(')')
 	}
 	if e.Unknown {
-		b.WriteString("; the write may have happened, or may yet")
+		b.WriteString("; the write may have happened, or may still happen")
 	}
 	return b.String()
 }

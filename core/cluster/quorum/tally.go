@@ -276,7 +276,7 @@ func (t *Tally) countsInSet(i int) func(rt.NodeID) bool {
 
 // ErrTooOld, as a cause in an Error, indicates that a replica rejected the write's timestamp as too old and
 // did not store it.
-var ErrTooOld = errors.New("refuses stamps this old; check the clocks of both nodes")
+var ErrTooOld = errors.New("rejected the timestamp as too old; check the clocks of both nodes")
 
 // Causes in an Error for replicas that stored the row but whose answers did not count.
 var (

@@ -24,7 +24,7 @@ func BenchmarkSurvey(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if ForLayout(v).Survey().Survives() != AnyZone {
-					b.Fatal("a site's loss stops something")
+					b.Fatal("the loss of a zone fails some requests")
 				}
 			}
 		})

@@ -135,9 +135,9 @@ func TestText(t *testing.T) {
 		down     []byte
 		want     string
 	}{
-		{3, []string{"paris", "lyon", "lille"}, nil, "any site"},
-		{3, []string{"paris", "paris", "lyon"}, nil, "any node; without site paris, everything stops"},
-		{3, []string{"paris", "paris", "paris"}, nil, "any node; without site paris, everything stops"},
+		{3, []string{"paris", "lyon", "lille"}, nil, "any zone"},
+		{3, []string{"paris", "paris", "lyon"}, nil, "any node; without zone paris, everything stops"},
+		{3, []string{"paris", "paris", "paris"}, nil, "any node; without zone paris, everything stops"},
 		{2, []string{"paris", "lyon"}, nil,
 			"nothing; without node n2 or n1, writes and changes of buckets and keys stop"},
 		{1, []string{"paris"}, nil, "nothing; without node n1, everything stops"},
@@ -168,9 +168,9 @@ func TestWorseThan(t *testing.T) {
 		name          string
 		after, before Survey
 		want          bool
-	}{{"unchanged", three, three, false}, {"one site less", twoSites, three, true},
-		{"one site more", three, twoSites, false}, {"one copy less", twoCopies, three, true},
-		{"a fourth site", four, three, false}} {
+	}{{"unchanged", three, three, false}, {"one zone fewer", twoSites, three, true},
+		{"one zone more", three, twoSites, false}, {"one copy less", twoCopies, three, true},
+		{"a fourth zone", four, three, false}} {
 		if got := tt.after.WorseThan(tt.before); got != tt.want {
 			t.Errorf("%s: worse: %v", tt.name, got)
 		}

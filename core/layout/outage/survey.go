@@ -90,7 +90,7 @@ type Survives string
 
 // The values of Survives.
 const (
-	AnyZone Survives = "any site"
+	AnyZone Survives = "any zone"
 	AnyNode Survives = "any node"
 	Nothing Survives = "nothing"
 )

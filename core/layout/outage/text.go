@@ -13,7 +13,7 @@ const namesMax = 3
 // Text returns a one-line summary that completes the phrase "survives the loss of", such as "any node;
 // without zone paris, everything stops". name returns a node's display name.
 func (s Survey) Text(name func(rt.NodeID) string) string {
-	text, level := string(s.Survives()), "site"
+	text, level := string(s.Survives()), "zone"
 	if !s.Now.IsZero() {
 		return text + "; stopped now: " + s.Now.Text(s.Partitions)
 	}
@@ -27,7 +27,7 @@ func (s Survey) Text(name func(rt.NodeID) string) string {
 		if !l.Node.IsZero() {
 			subject = name(l.Node)
 		}
-		if l.Node.IsZero() != (level == "site") {
+		if l.Node.IsZero() != (level == "zone") {
 			continue
 		}
 		effect := l.Stops.Text(s.Partitions)

@@ -166,7 +166,7 @@ func newPurchase(in Purchase) (*purchaseSolver, error) {
 			return nil, fmt.Errorf("plan: price %g in %s: want %g to %g", price, zone, priceMin, priceMax)
 		}
 		if _, ok := slices.BinarySearch(s.zones, zone); !ok {
-			return nil, fmt.Errorf("plan: price in %s: no node is there, and none may be added", zone)
+			return nil, fmt.Errorf("plan: price in %s: the zone has no nodes, and none may be added", zone)
 		}
 		s.maxPrice = max(s.maxPrice, in.Prices[zone])
 	}

@@ -91,10 +91,10 @@ func TestBuyRefuses(t *testing.T) {
 		text string
 	}{
 		{"only one zone sells", Purchase{Params: p, Target: 25 * terabyte, Prices: neptune}, ErrUnreachable,
-			"more zones must sell"},
+			"give prices for more zones"},
 		{"nodes are small", Purchase{Params: p, Target: 20 * terabyte, Prices: neptune,
 			NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
-			AnyNodeMax: 5 * terabyte}, ErrUnreachable, "larger nodes"},
+			AnyNodeMax: 5 * terabyte}, ErrUnreachable, "larger or additional nodes"},
 		{"nothing is sold", Purchase{Params: p, Target: 20 * terabyte}, ErrUnreachable, "20 TB usable"},
 		{"no target", Purchase{Params: p, Prices: neptune}, nil, "target of 0 bytes"},
 		{"no price", Purchase{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}}, nil,
@@ -104,7 +104,7 @@ func TestBuyRefuses(t *testing.T) {
 		{"a unit too large", Purchase{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, nil,
 			"unit of 9223372036854775808 bytes"},
 		{"no such zone", Purchase{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}}, nil,
-			"price in pluto: no node is there"},
+			"price in pluto: the zone has no nodes"},
 		{"parameters", Purchase{Target: 1, Prices: neptune}, layout.ErrParams, "replicas 0"},
 	}
 	many := Purchase{Params: p, Target: terabyte, Prices: map[layout.ZoneName]float64{}}

@@ -150,8 +150,8 @@ func newCutProgram(all []nodeClass, replicas int, levels []failureLevel) *linear
 func (m *reportBuilder) fillCheck() {
 	m.Check = checkBound(m.in.Roles, m.in.Params, m.bound)
 	if m.Check.Alarms > 0 {
-		m.addWarning(CheckFails, "report it, with this plan; the layout is not affected",
-			"the bound is %s, a linear program finds %s", formatBytes(m.Usable.Bound),
+		m.addWarning(CheckFails, "report this bug and include this plan; the layout is not affected",
+			"the bound is %s, but a linear program finds %s", formatBytes(m.Usable.Bound),
 			formatBytes(uint64(m.Check.Bound)))
 	}
 }

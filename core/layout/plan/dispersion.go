@@ -121,8 +121,9 @@ func (m *reportBuilder) fillDispersion() {
 		m.DispersionBefore = NewDispersion(m.in.Previous)
 	}
 	if d := m.Dispersion; d.Excess > clumpedThreshold {
-		m.addWarning(Clumped, "spend some moves on a rebalance", "two nodes share %s times the partitions that"+
-			" chance gives; if a node is lost, one other must send up to %s of what it had",
+		m.addWarning(Clumped, "run a rebalance",
+			"two nodes share %s times the expected number of partitions; if a node is lost, a single peer "+
+				"must send up to %s of its data",
 			formatNumber(d.Excess), formatPercent(d.Rebuild))
 	}
 }

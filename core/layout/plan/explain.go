@@ -34,7 +34,7 @@ func (r *Report) Explain() string {
 	var t explainer
 	if len(r.Refusals) > 0 {
 		for _, n := range r.Refusals {
-			t.addLine("There can be no such layout: %s. To do: %s.", n.Text, n.Remedy)
+			t.addLine("No such layout is possible: %s. Remedy: %s.", n.Text, n.Remedy)
 		}
 		return t.String()
 	}
@@ -42,40 +42,40 @@ func (r *Report) Explain() string {
 		formatBytes(u.After), s.Partitions,
 		formatBytes(u.PartitionSize), plural(s.Replicas, "node"), plural(s.MinZones, "zone"))
 	t.addLine("It survives the loss of %s.", r.Survives)
-	t.addLine("No table of these nodes holds more than %s: %s.", formatBytes(u.Bound), l.Text)
-	t.addLine("Each partition needs a place in %s. %s.", plural(l.Spread, l.Level), l.describeDomains())
+	t.addLine("The upper bound for these nodes is %s: %s.", formatBytes(u.Bound), l.Text)
+	t.addLine("Each partition must span %s. %s.", plural(l.Spread, l.Level), l.describeDomains())
 	if u.Optimum > u.After {
-		t.addLine("The tolerance of %s leaves %s unused, so that less moves.", formatTolerance(s.Tolerance),
+		t.addLine("The tolerance of %s leaves %s unused in order to move less data.", formatTolerance(s.Tolerance),
 			formatBytes(u.Optimum-u.After))
 	}
 	switch lost := formatBytes(u.Bound - min(u.Optimum, u.Bound)); {
 	case u.Rounding < roundingThreshold:
 	case s.PartitionsAdvised > s.Partitions:
-		t.addLine("%s is lost because partitions are whole; %d partitions instead of %d would hold %s.", lost,
+		t.addLine("%s is lost to rounding to whole partitions; %d partitions instead of %d would hold %s.", lost,
 			s.PartitionsAdvised, s.Partitions, formatBytes(u.Advised))
 	default:
-		t.addLine("%s is lost because partitions are whole.", lost)
+		t.addLine("%s is lost to rounding to whole partitions.", lost)
 	}
 	for i := range r.WhatIf {
 		t.addWhatIf(&r.WhatIf[i])
 	}
 	for _, n := range r.Warnings {
-		t.addLine("Mind (%s): %s.", n.Code, n.Text)
+		t.addLine("Warning (%s): %s.", n.Code, n.Text)
 	}
 	return t.String()
 }
 
 // describeDomains names the domains that limit capacity and the domains with spare capacity.
 func (l *Limit) describeDomains() string {
-	verb := "holds all that it can"
+	verb := "is fully used"
 	if len(l.Limiting) > 1 {
-		verb = "hold all that they can"
+		verb = "are fully used"
 	}
 	text := fmt.Sprintf("%s %s", formatNames(l.Limiting), verb)
 	if len(l.Full) == 0 {
 		return text
 	}
-	return fmt.Sprintf("%s could hold every partition and more, which helps nobody; %s", formatNames(l.Full),
+	return fmt.Sprintf("%s could hold every partition with capacity to spare; %s", formatNames(l.Full),
 		text)
 }
 
@@ -92,17 +92,18 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 	case len(r.Refusals) > 0:
 		return r.Explain(), true
 	case n.Removed:
-		t.addLine("%s leaves: its %s go to other nodes.", n.Name, plural(n.Before, "partition"))
+		t.addLine("%s leaves: its %s move to other nodes.", n.Name, plural(n.Before, "partition"))
 		return t.String(), true
 	case n.Capacity == 0:
 		t.addLine("%s, in zone %s, is a gateway: it serves requests and stores no partition.", n.Name, n.Zone)
 		return t.String(), true
 	}
-	t.addLine("%s, in zone %s, offers %s and stores %d of %s: %s of what it offers, once the layout is full.",
+	t.addLine("%s, in zone %s, has a capacity of %s and stores %d of %s, which use %s of its capacity when the "+
+		"cluster is full.",
 		n.Name, n.Zone, formatBytes(n.Capacity), n.After, plural(r.Settings.Partitions, "partition"),
 		formatPercent(n.Used))
 	if n.Before > 0 && n.Gained+n.Lost > 0 {
-		t.addLine("It had %d; it gets %d others and gives %d away.", n.Before, n.Gained, n.Lost)
+		t.addLine("It had %d partitions; it gains %d and loses %d.", n.Before, n.Gained, n.Lost)
 	}
 	r.explainLoad(&t, n)
 	r.explainPrice(&t, n)
@@ -112,7 +113,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 		}
 	}
 	if n.Down {
-		t.addLine("It does not answer now.")
+		t.addLine("It is currently offline.")
 	}
 	return t.String(), true
 }
@@ -124,17 +125,17 @@ func (r *Report) explainLoad(t *explainer, n *Node) {
 	zone := r.Zones[slices.IndexFunc(r.Zones, func(z Zone) bool { return z.Name == n.Zone })]
 	switch {
 	case n.BelowSize:
-		t.addLine("A partition may hold %s, which is more than it offers: it gets none. More partitions are "+
-			"smaller.", size)
+		t.addLine("A partition can hold %s, which exceeds this node's capacity, so it gets none. A higher "+
+			"partition count makes partitions smaller.", size)
 	case n.After == r.Settings.Partitions:
-		t.addLine("It has every partition, and a node stores each at most once: it cannot have more.")
+		t.addLine("It stores every partition, which is the maximum for one node.")
 	case n.After == fits:
 		t.addLine("No more partitions of %s fit.", size)
 	case zone.After <= r.Settings.Partitions && zone.Full:
 		t.addLine("%d would fit. Zone %s has a replica of every partition and needs no other; its %s share them.",
 			fits, n.Zone, plural(zone.Nodes, "node"))
 	default:
-		t.addLine("%d would fit; the other nodes have room for the rest.", fits)
+		t.addLine("%d would fit, but the other nodes have space for the rest.", fits)
 	}
 }
 
@@ -142,12 +143,13 @@ func (r *Report) explainLoad(t *explainer, n *Node) {
 func (r *Report) explainPrice(t *explainer, n *Node) {
 	switch {
 	case n.Price > 0:
-		t.addLine("It limits the layout: a byte more here makes about %s usable.", formatNumber(n.Price))
+		t.addLine("It limits the layout: each byte added here increases usable capacity by about %s B.",
+			formatNumber(n.Price))
 	case n.Limits:
-		t.addLine("It limits the layout together with others: alone, a byte more here makes nothing usable, a " +
-			"byte less takes something away.")
+		t.addLine("It limits the layout together with other nodes: adding capacity only here has no effect, but " +
+			"removing capacity reduces usable capacity.")
 	default:
-		t.addLine("It does not limit the layout: more capacity here makes nothing usable. What limits is %s.",
+		t.addLine("It does not limit the layout: adding capacity here has no effect. Capacity is limited by %s.",
 			formatNames(r.Limit.Limiting))
 	}
 }

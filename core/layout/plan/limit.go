@@ -200,7 +200,7 @@ func (m *reportBuilder) priceAfter(node rt.NodeID, added uint64) float64 {
 	roles[i].Capacity += added
 	b, err := layout.NewBound(roles, m.in.Params)
 	if err != nil {
-		rt.Break("plan: a node grew, and there is no layout: %v", err)
+		rt.Break("plan: no layout exists after enlarging a node: %v", err)
 	}
 	price, _ := b.Gain(node).Rat().Float64()
 	return price

@@ -28,7 +28,7 @@ type reportBuilder struct {
 func Make(in Input) (*Report, error) {
 	measured := len(in.PartitionBytes)
 	if measured > 0 && (in.Previous == nil || measured != in.Previous.Params.Partitions) {
-		return nil, fmt.Errorf("plan: sizes of %d partitions do not fit the live version", measured)
+		return nil, fmt.Errorf("plan: sizes of %d partitions do not match the live version", measured)
 	}
 	if err := in.checkInterrupt(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
@@ -55,7 +55,7 @@ func Make(in Input) (*Report, error) {
 	m.Next, m.Number = next, next.Number
 	m.nodeTable.loadRows(&m.in, next)
 	if m.bound, err = layout.NewBound(in.Roles, in.Params); err != nil {
-		rt.Break("plan: version %d was assigned, yet it has no bound: %v", next.Number, err)
+		rt.Break("plan: version %d was assigned but has no bound: %v", next.Number, err)
 	}
 	for _, step := range []func(){m.fillUsable, m.fillNodesAndZones, m.fillWhatIf, m.fillLimit, m.fillMigration,
 		m.fillDuration,

@@ -41,19 +41,19 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 	}
 	switch {
 	case errors.Is(err, layout.ErrTooFewNodes):
-		return refuse(TooFewNodes, "add nodes with capacity, or lower the replicas",
-			"%s, %d needed for %d replicas", plural(storing, "storing node"), p.Replicas, p.Replicas)
+		return refuse(TooFewNodes, "add nodes with capacity, or lower the number of replicas",
+			"%s, %d needed for %d replicas", plural(storing, "storage node"), p.Replicas, p.Replicas)
 	case errors.Is(err, layout.ErrTooFewZones) && len(regions) < p.MinRegions:
-		return refuse(TooFewRegions, "add a node in another region (the text before the slash of its zone),"+
-			" or lower the regions", "storing nodes in %s (%s), %d needed",
+		return refuse(TooFewRegions, "add a node in another region (the part of the zone name before the "+
+			"slash), or lower the minimum number of regions", "storage nodes in %s (%s), %d needed",
 			plural(len(regions), "region"), formatNames(sortedKeys(regions)), p.MinRegions)
 	case errors.Is(err, layout.ErrTooFewZones):
-		return refuse(TooFewZones, "add a node in another zone, or lower the zones",
-			"storing nodes in %s (%s), %d needed", plural(len(zones), "zone"),
+		return refuse(TooFewZones, "add a node in another zone, or lower the minimum number of zones",
+			"storage nodes in %s (%s), %d needed", plural(len(zones), "zone"),
 			formatNames(sortedKeys(zones)), p.MinZones)
 	case errors.Is(err, layout.ErrCapacity):
 		return refuse(TooLittleCapacity, "capacities are in bytes: check their units",
-			"%s cannot hold %d replicas of %d partitions of one byte in %s", plural(storing, "storing node"),
+			"%s cannot hold %d replicas of %d partitions of one byte in %s", plural(storing, "storage node"),
 			p.Replicas, p.Partitions, plural(minZones(roles, p), "zone"))
 	case errors.Is(err, layout.ErrParams):
 		var all []Notice
@@ -63,7 +63,7 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 		}
 		return all
 	}
-	rt.Break("plan: an error of no known kind: %v", err)
+	rt.Break("plan: unexpected kind of error: %v", err)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (m *reportBuilder) fillSurvives() (lessSafe bool) {
 	if !after.WorseThan(before) {
 		return false
 	}
-	m.requireConfirmation(LessSafe, "keep as many copies, in as many sites",
+	m.requireConfirmation(LessSafe, "keep the current number of replicas and zones",
 		"the cluster will survive the loss of %s. Now it survives the loss of %s", m.Survives,
 		m.SurvivesBefore)
 	return true
@@ -105,20 +105,20 @@ func (m *reportBuilder) warnRegressions(lessSafe bool) {
 	u, s := m.Usable, m.Settings
 	if rounding := uint64(m.Next.Params.Partitions); m.Next.Split == 0 && u.After < u.Before ||
 		u.After+rounding < u.Before { // splitting an odd partition size loses a byte
-		m.requireConfirmation(UsableFalls, "add capacity to what limits, or keep what is removed",
+		m.requireConfirmation(UsableFalls, "add capacity to the limiting zones or nodes, or remove less",
 			"usable capacity falls from %s to %s", formatBytes(u.Before), formatBytes(u.After))
 	}
 	if s.MinZones < s.MinZonesBefore && !lessSafe {
-		m.requireConfirmation(SpreadFalls, "keep storing nodes in as many zones",
-			"each partition will be in %s, now it is in %d", plural(s.MinZones, "zone"), s.MinZonesBefore)
+		m.requireConfirmation(SpreadFalls, "keep storage nodes in the current number of zones",
+			"each partition will span %s instead of %d", plural(s.MinZones, "zone"), s.MinZonesBefore)
 	}
 	if s.MinRegions < s.MinRegionsBefore {
-		m.requireConfirmation(SpreadFalls, "leave the regions as they are",
-			"each partition will be in %s, now it is in %d", plural(s.MinRegions, "region"),
+		m.requireConfirmation(SpreadFalls, "keep the current minimum number of regions",
+			"each partition will span %s instead of %d", plural(s.MinRegions, "region"),
 			s.MinRegionsBefore)
 	}
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
-		m.requireConfirmation(ReplicasFall, "", "each partition will have %s, now it has %d",
+		m.requireConfirmation(ReplicasFall, "", "each partition will have %s instead of %d",
 			plural(s.Replicas, "replica"),
 			before)
 	}
@@ -130,9 +130,9 @@ func (m *reportBuilder) warnUnencrypted() {
 	plain := func(id rt.NodeID) bool { return !slices.Contains(m.in.Encrypted, id) }
 	before, after := m.in.Previous.StorageNodes(), m.Next.StorageNodes()
 	if i := slices.IndexFunc(after, plain); i >= 0 && !slices.ContainsFunc(before, plain) {
-		m.requireConfirmation(EncryptionEnds, "give every storage node a key first",
-			"all data is encrypted now, but node "+
-				"%s will store it without encryption, and clients that ask for encryption will be refused",
+		m.requireConfirmation(EncryptionEnds, "configure an encryption key on every storage node first",
+			"all data is encrypted now, but node %s will store it without encryption, and requests that require "+
+				"encryption will be denied",
 			m.in.nodeName(after[i]))
 	}
 }
@@ -142,11 +142,12 @@ func (m *reportBuilder) warnIdle() {
 	for _, n := range m.Nodes {
 		switch {
 		case n.Added && n.Capacity > 0 && n.After == 0 && m.in.Previous != nil:
-			m.requireConfirmation(IdleNode, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
-				"%s brings %s to %s and gets no partition", n.Name, formatBytes(n.Capacity), n.Zone)
+			m.requireConfirmation(IdleNode, "add the capacity where it is the limit: "+formatNames(m.Limit.Limiting),
+				"%s adds %s to %s but gets no partition", n.Name, formatBytes(n.Capacity), n.Zone)
 		case !n.Added && n.Capacity > n.CapacityBefore && !n.Limits && m.Usable.After <= m.Usable.Before:
-			m.addWarning(IdleCapacity, "add it where capacity limits: "+formatNames(m.Limit.Limiting),
-				"%s grows by %s, and nothing becomes usable by that", n.Name, formatBytes(n.Capacity-n.CapacityBefore))
+			m.addWarning(IdleCapacity, "add the capacity where it is the limit: "+formatNames(m.Limit.Limiting),
+				"%s grows by %s, but usable capacity does not increase", n.Name,
+				formatBytes(n.Capacity-n.CapacityBefore))
 		}
 	}
 }
@@ -163,17 +164,17 @@ func (m *reportBuilder) warnSizes() {
 	s, u := m.Settings, m.Usable
 	if len(small) > 0 {
 		m.addWarning(BelowSize, "enlarge them, make them gateways, or use more partitions",
-			"smaller than one partition of %s, and so without any: %s", formatBytes(u.PartitionSize),
+			"these nodes are smaller than one partition of %s and store no data: %s", formatBytes(u.PartitionSize),
 			formatNames(small))
 	}
 	if s.Partitions < s.PartitionsAdvised && u.Advised > u.Optimum {
-		remedy := fmt.Sprintf("set the partitions to %d: no data moves by that alone", s.PartitionsAdvised)
+		remedy := fmt.Sprintf("set the partitions to %d: this alone moves no data", s.PartitionsAdvised)
 		m.addWarning(FewPartitions, remedy, "%d partitions lose %s to rounding; with %d, %s would be usable",
 			s.Partitions, formatPercent(u.Rounding), s.PartitionsAdvised, formatBytes(u.Advised))
 	}
 	if m.Next.Split > 0 && u.Optimum > u.After {
-		m.addWarning(OnlyDoubled, "the next change makes use of them, or a rebalance",
-			"partitions are doubled where they are; a table made for %d of them would make %s more usable",
+		m.addWarning(OnlyDoubled, "the next layout change or a rebalance will use the finer partitions",
+			"partitions are split in place; a table optimized for %d partitions would make %s more usable",
 			s.Partitions, formatBytes(u.Optimum-u.After))
 	}
 }
@@ -187,11 +188,11 @@ func (m *reportBuilder) warnFreeSpace() {
 		case c.bytesAfter > c.newRole.Capacity && (c.bytesAfter > c.bytesBefore ||
 			c.newRole.Capacity < c.oldRole.Capacity):
 			m.Refusals = append(m.Refusals, Notice{Code: NoRoom, Remedy: "add capacity, or delete data first",
-				Text: fmt.Sprintf("%s would hold %s as partitions are filled now, %s more than its %s", name,
+				Text: fmt.Sprintf("%s would hold %s at current partition sizes, %s more than its %s", name,
 					formatBytes(c.bytesAfter), formatBytes(c.bytesAfter-c.newRole.Capacity), capacity)})
 		case c.bytesIncoming > 0 && c.bytesBefore+c.bytesIncoming > c.newRole.Capacity:
-			m.requireConfirmation(TightRoom, "let it drop partitions before it gets others",
-				"%s holds %s and gets %s, together %s more than its %s", name, formatBytes(c.bytesBefore),
+			m.requireConfirmation(TightRoom, "let the node drop partitions before it receives new ones",
+				"%s holds %s and receives %s, together %s more than its %s", name, formatBytes(c.bytesBefore),
 				formatBytes(c.bytesIncoming), formatBytes(c.bytesBefore+c.bytesIncoming-c.newRole.Capacity), capacity)
 		}
 	}
@@ -213,8 +214,8 @@ func (m *reportBuilder) warnDown() {
 		}
 	}
 	if len(gaining) > 0 {
-		m.requireConfirmation(DownGains, "wait until they are back, or remove them",
-			"partitions are given to nodes that are down: %s", formatNames(gaining))
+		m.requireConfirmation(DownGains, "wait until they are back online, or remove them",
+			"partitions are assigned to nodes that are down: %s", formatNames(gaining))
 	}
 	lost := 0
 	for _, mv := range m.moves {
@@ -223,7 +224,7 @@ func (m *reportBuilder) warnDown() {
 		}
 	}
 	if lost > 0 {
-		m.requireConfirmation(NoSource, "bring one of the nodes back that have them",
-			"%s cannot be copied, since every node that has them is down", plural(lost, "replica"))
+		m.requireConfirmation(NoSource, "bring one of the nodes that store them back online",
+			"%s cannot be copied because every node that stores them is down", plural(lost, "replica"))
 	}
 }

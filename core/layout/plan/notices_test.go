@@ -49,13 +49,13 @@ func TestWarnings(t *testing.T) {
 			"falls from 10 TB to 9 TB"},
 		{"zone goes", with(three, role(9, "za", 10*terabyte)), Input{Roles: with(three[:2],
 			role(9, "za", 10*terabyte)), Params: p}, "less_safe!",
-			"loss of any node; without site za, everything stops. Now it survives the loss of any site"},
+			"loss of any node; without zone za, everything stops. Now it survives the loss of any zone"},
 		{"fewer replicas", three, Input{Roles: three, Params: two}, "less_safe! replicas_fall!",
-			"2 replicas, now it has 3"},
+			"2 replicas instead of 3"},
 		{"idle node", three, Input{Roles: with(sized(2, 5*terabyte), role(9, "za", terabyte)), Params: p},
-			"usable_falls! idle_node!", "brings 1 TB to za and gets no partition"},
+			"usable_falls! idle_node!", "adds 1 TB to za but gets no partition"},
 		{"idle capacity", three, Input{Roles: sized(1, 11*terabyte), Params: p}, "idle_capacity",
-			"grows by 1 TB, and nothing becomes usable"},
+			"grows by 1 TB, but usable capacity does not increase"},
 		{"below size", three, Input{Roles: with(three, role(9, "za", 1000)), Params: p},
 			"idle_node! below_size", "smaller than one partition of 39.1 GB"},
 		{"few partitions", nil, Input{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
@@ -64,11 +64,11 @@ func TestWarnings(t *testing.T) {
 			Params: layout.Params{Replicas: 3, Partitions: 64}}, "few_partitions",
 			"64 partitions lose 4.87 % to rounding; with 256, 60.2 TB would be usable"},
 		{"no room", three, Input{Roles: sized(0, terabyte/2), Params: p, PartitionBytes: bytes},
-			"usable_falls!", "would hold 1 TB as partitions are filled now, 500 GB more than its 500 GB"},
+			"usable_falls!", "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB"},
 		{"uneven", three, Input{Roles: three, Params: p, PartitionBytes: uneven}, "uneven_partitions",
 			"the largest partition holds 19.5 GB, the mean is 3.97 GB"},
 		{"down gains", three, Input{Roles: with(three, fourth), Params: p, Down: []rt.NodeID{node(9)}},
-			"down_gains!", "given to nodes that are down: "},
+			"down_gains!", "assigned to nodes that are down: "},
 		{"no source", three, Input{Roles: with(three, fourth), Params: p,
 			Down: []rt.NodeID{node(1), node(2), node(3)}}, "no_source!", "192 replicas cannot be copied"},
 	}
@@ -96,7 +96,7 @@ func TestHeadline(t *testing.T) {
 	for _, tt := range []struct {
 		down []rt.NodeID
 		want string
-	}{{nil, "any site"}, {[]rt.NodeID{node(2)}, "any site; once these are up: beta"}} {
+	}{{nil, "any zone"}, {[]rt.NodeID{node(2)}, "any zone; once these are up: beta"}} {
 		in.Down = tt.down
 		if got := make1(t, in).Text(); !strings.HasPrefix(got, "survives the loss of: "+tt.want+"\n") {
 			t.Errorf("got %.200s, want %s", got, tt.want)
@@ -158,9 +158,9 @@ func TestRefusals(t *testing.T) {
 		code string
 		text string
 	}{
-		{"no nodes", Input{Params: p}, "too_few_nodes", "0 storing nodes, 3 needed for 3 replicas"},
+		{"no nodes", Input{Params: p}, "too_few_nodes", "0 storage nodes, 3 needed for 3 replicas"},
 		{"gateways", Input{Roles: append(equal(2, 1), role(3, "c", 0)), Params: p},
-			"too_few_nodes", "2 storing nodes"},
+			"too_few_nodes", "2 storage nodes"},
 		{"zones", Input{Roles: twoZones, Params: zones}, "too_few_zones", "in 2 zones (a and b), 3 needed"},
 		{"regions", Input{Roles: []layout.Role{role(1, "eu/a", 1), role(2, "eu/b", 1), role(3, "eu/c", 1)},
 			Params: layout.Params{Replicas: 3, Partitions: 1, MinRegions: 2}}, "too_few_regions",

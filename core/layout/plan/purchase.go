@@ -79,8 +79,8 @@ func (s *purchaseSolver) solveCheapest(useful func(capacity uint64) float64) ([]
 	case errors.Is(err, ErrTooLarge):
 		return nil, 0, err
 	case err != nil:
-		return nil, 0, fmt.Errorf("plan: %s usable: %w: %w; more zones must sell, or larger nodes, or new"+
-			" ones", formatBytes(s.Target), ErrUnreachable, err)
+		return nil, 0, fmt.Errorf("plan: %s usable: %w: %w; give prices for more zones, or allow larger or "+
+			"additional nodes", formatBytes(s.Target), ErrUnreachable, err)
 	}
 	sold := make([]float64, len(s.zones))
 	for z := range s.zones {

@@ -69,7 +69,7 @@ func (w *textWriter) writeNotices(kind string, notices []Notice) {
 	for _, n := range notices {
 		ask := ""
 		if n.Confirm {
-			ask = ", to be confirmed"
+			ask = ", requires confirmation"
 		}
 		w.writeLine("%s (%s%s): %s", kind, n.Code, ask, n.Text)
 		if n.Remedy != "" {
@@ -141,8 +141,8 @@ func (g *Migration) timeText() string {
 }
 
 func (d *Dispersion) text() string {
-	return fmt.Sprintf("two nodes share at most %s, %s times what chance gives;"+
-		" a rebuild takes at most %s from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess),
+	return fmt.Sprintf("two nodes share at most %s, %s times the expected number; a rebuild reads at most %s "+
+		"from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess),
 		formatPercent(d.Rebuild))
 }
 
@@ -167,7 +167,7 @@ func (z *Zone) annotation() string {
 	case z.Limits:
 		return "limits"
 	case z.Full:
-		return "has to spare"
+		return "spare capacity"
 	}
 	return ""
 }
@@ -212,9 +212,9 @@ func (v *WhatIf) untilText() string {
 	case v.Until == 0:
 		return ""
 	case v.Then == 0:
-		return "until +" + formatBytes(v.Until) + ", then nothing more"
+		return "until +" + formatBytes(v.Until) + ", then no further gain"
 	}
-	return fmt.Sprintf("until +%s, then %s TB for each", formatBytes(v.Until), formatNumber(v.Then))
+	return fmt.Sprintf("until +%s, then %s TB per TB added", formatBytes(v.Until), formatNumber(v.Then))
 }
 
 // writeFrontier writes the table of results for other tolerances.
@@ -267,7 +267,7 @@ func (o *Order) Text() string {
 		w.writeLine("nothing to buy: %s are usable already", formatBytes(o.Before))
 		return b.String()
 	}
-	w.writeLine("%s usable, now %s, by %s more of capacity for %s; no less than %s is possible",
+	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
 		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost),
 		formatNumber(o.Bound))
 	w.writeLine("")

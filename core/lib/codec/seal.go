@@ -96,7 +96,7 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 	}
 	body, want := data[:len(data)-checksumSize], binary.BigEndian.Uint32(data[len(data)-checksumSize:])
 	if have := crc32.Checksum(body, castagnoli); have != want {
-		return openError(ErrCorrupt, "%d bytes sum to %08x, stored sum is %08x", len(body), have, want)
+		return openError(ErrCorrupt, "checksum of %d bytes is %08x, stored checksum is %08x", len(body), have, want)
 	}
 	if got := Kind(body[0]); got != kind {
 		return openError(ErrKind, "stored as %v", got)
@@ -104,7 +104,7 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 	version = body[1]
 	if version == 0 || version > kind.Newest() {
 		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.Newest())
-		err.(*Error).Hint = "start a granary at least as new as the one that wrote it"
+		err.(*Error).Hint = "upgrade granary to at least the release that wrote this data"
 		return version, nil, err
 	}
 	return version, body[headerSize:], nil

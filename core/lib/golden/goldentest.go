@@ -31,10 +31,10 @@ func Check(t testing.TB, path, got string) {
 	}
 	want, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatalf("%v; the flag -update makes it", err)
+		t.Fatalf("%v; run the test with -update to create it", err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s (-want +got); the flag -update rewrites it:\n%s", path, diff)
+		t.Errorf("%s (-want +got); run the test with -update to rewrite it:\n%s", path, diff)
 	}
 }
 

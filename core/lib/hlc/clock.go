@@ -30,7 +30,7 @@ const (
 
 var (
 	// ErrAhead means that a timestamp is too far in the future.
-	ErrAhead = errors.New("stamp ahead of the clock")
+	ErrAhead = errors.New("timestamp ahead of the clock")
 	// ErrExhausted means that the clock has merged a timestamp near the end of the range and cannot issue any
 	// more.
 	ErrExhausted = errors.New("clock at the end of its range")
@@ -92,7 +92,7 @@ func (c *Clock) Now(ctx context.Context) (Stamp, error) {
 // Errors: as Now; ErrExhausted if no timestamp exceeds head.
 func (c *Clock) After(ctx context.Context, head Stamp) (Stamp, error) {
 	if head >= StampMax {
-		return 0, fmt.Errorf("hlc: next after %v: %w; a member sent a forged stamp", head, ErrExhausted)
+		return 0, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", head, ErrExhausted)
 	}
 	c.MergeBounded(head)
 	stamp, err := c.Now(ctx)
@@ -113,7 +113,7 @@ func (c *Clock) tryIssue() (next Stamp, ok bool, err error) {
 	defer c.lock.Unlock()
 	c.reached = max(c.reached, wall)
 	if c.last >= StampMax {
-		return 0, false, fmt.Errorf("hlc: next after %v: %w; a member sent a forged stamp", c.last,
+		return 0, false, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", c.last,
 			ErrExhausted)
 	}
 	next = min(max(c.last+1, wall), StampMax)

@@ -20,7 +20,7 @@ const (
 
 // ErrRateExceeded means that a client has exceeded a rate limit. It is wrapped in a *RateError, which gives
 // the time to wait.
-var ErrRateExceeded = errors.New("more than this node allows to one client")
+var ErrRateExceeded = errors.New("per-client rate limit of this node exceeded")
 
 // RateError is the error for a request that is rejected by a per-client rate limit.
 type RateError struct {
@@ -30,7 +30,8 @@ type RateError struct {
 
 // Error implements error.
 func (e *RateError) Error() string {
-	return fmt.Sprintf("%s a second: %v: try again in %v", e.Resource, ErrRateExceeded, e.Wait.Round(time.Millisecond))
+	return fmt.Sprintf("%s per second: %v: try again in %v", e.Resource, ErrRateExceeded,
+		e.Wait.Round(time.Millisecond))
 }
 
 // RetryAfter returns the time to wait, rounded up to whole seconds.

@@ -165,7 +165,7 @@ func (c *conn) cancelCall(st *stream) (kind error) {
 			c.withdrawFrames(st)
 		}
 	} else if c.closeErr == nil && st.recvErr == nil && !st.ended {
-		err = c.pushControl(wireError{code: codeCanceled, text: "the caller gave up"}.resetFrame(st.id))
+		err = c.pushControl(wireError{code: codeCanceled, text: "cancelled by the caller"}.resetFrame(st.id))
 	}
 	if c.closeErr == nil {
 		done = c.removeStream(st)

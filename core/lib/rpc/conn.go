@@ -98,7 +98,7 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 	}
 	version := min(mine.highest, theirs.highest)
 	if version < mine.lowest || version < theirs.lowest {
-		return fmt.Errorf("%w: here %d to %d, there %d to %d", ErrVersion, mine.lowest, mine.highest,
+		return fmt.Errorf("%w: this node supports %d to %d, the peer %d to %d", ErrVersion, mine.lowest, mine.highest,
 			theirs.lowest, theirs.highest)
 	}
 	c.ep.mergeEnvelope(c.peer.id, theirs.envelope)
@@ -189,7 +189,7 @@ func (c *conn) removeStream(st *stream) (done bool) {
 }
 
 // errRetired closes a connection that has exhausted its stream numbers, after its last call.
-var errRetired = fmt.Errorf("%w: stream numbers used up", ErrConnLost)
+var errRetired = fmt.Errorf("%w: stream numbers exhausted", ErrConnLost)
 
 // discountStall excludes a period in which this node was stalled from the time that the peer has been silent.
 func (c *conn) discountStall(now, stall time.Duration) {

@@ -295,7 +295,8 @@ func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
 	ep.lock.Unlock()
 	for _, c := range conns {
 		if err := c.checkLiveness(now); err != nil {
-			ep.env.Warn("connection given up", "peer", c.peer.id.Short(), "class", c.class, "err", err)
+			ep.env.Warn("closing connection to unresponsive peer", "peer", c.peer.id.Short(), "class", c.class,
+				"err", err)
 			c.closeWithError(err)
 		}
 	}

@@ -42,7 +42,7 @@ var (
 	// ErrVersion means that the two nodes have no protocol version in common.
 	ErrVersion = errors.New("no common protocol version")
 	// ErrBackoff means that a recent dial failed and the next attempt is not yet due.
-	ErrBackoff = errors.New("waiting before the next attempt to connect")
+	ErrBackoff = errors.New("backing off after a failed connection attempt")
 	// ErrBodyEnded means that a body was used after its handler returned, after Close, or after the other
 	// side cancelled it.
 	ErrBodyEnded = errors.New("body ended early")

@@ -30,7 +30,7 @@ const (
 )
 
 // errIdleTimeout closes a parallel connection that has been unused for ParallelIdleTimeout.
-var errIdleTimeout = fmt.Errorf("%w: not used", ErrConnLost)
+var errIdleTimeout = fmt.Errorf("%w: idle timeout", ErrConnLost)
 
 // ParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
 // Config.ParallelMax. If the peer is connected, it opens any missing connections in the background. It does
@@ -132,7 +132,7 @@ func (p *peer) removeParallel(c *conn) (toClose []*conn) {
 	return toClose
 }
 
-var errNoParallel = errors.New("no lane is open")
+var errNoParallel = errors.New("no parallel connection is open")
 
 // parallelConnsByLoad returns the usable parallel connections to a peer, least busy first.
 func (ep *Endpoint) parallelConnsByLoad(id rt.NodeID) (*peer, []*conn) {

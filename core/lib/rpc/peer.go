@@ -140,7 +140,7 @@ func (ep *Endpoint) Disconnect(id rt.NodeID) {
 	}
 	ep.lock.Unlock()
 	for _, c := range conns {
-		c.closeWithError(fmt.Errorf("%w: disconnected here", ErrConnLost))
+		c.closeWithError(fmt.Errorf("%w: closed by this node", ErrConnLost))
 	}
 }
 

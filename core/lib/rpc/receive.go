@@ -207,7 +207,7 @@ func (c *conn) onResponse(h frameHeader, b []byte) error {
 	}
 	if st.server || st.answered || st.assembling {
 		c.lock.Unlock()
-		return fmt.Errorf("%w: a second answer on stream %d", errFrame, h.stream)
+		return fmt.Errorf("%w: a second response on stream %d", errFrame, h.stream)
 	}
 	st.status = m.status
 	complete, err := st.receiveHead(m.size, m.part, h.flags)
@@ -245,7 +245,7 @@ func (c *conn) onData(h frameHeader, b []byte) error {
 	}
 	if !st.server && !st.answered && !st.assembling {
 		c.lock.Unlock()
-		return fmt.Errorf("%w: data before the answer on stream %d", errFrame, h.stream)
+		return fmt.Errorf("%w: data before the response on stream %d", errFrame, h.stream)
 	}
 	complete, grant, err := st.receiveData(b, h.flags&flagEnd != 0)
 	if err == nil && grant > 0 {

@@ -33,7 +33,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 		return err
 	}
 	if c.dialled {
-		return fmt.Errorf("%w: a request on a connection dialled here", errFrame)
+		return fmt.Errorf("%w: a request on a connection dialled by this node", errFrame)
 	}
 	st := &stream{
 		c: c, id: h.stream, server: true,
@@ -120,7 +120,7 @@ func (c *conn) serveRequest(st *stream) {
 // gets an error.
 func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 	if err == nil && len(out.msg) > MessageMax {
-		err = fmt.Errorf("%w: answer of %d bytes, at most %d", ErrTooLarge, len(out.msg), MessageMax)
+		err = fmt.Errorf("%w: response of %d bytes, at most %d", ErrTooLarge, len(out.msg), MessageMax)
 	}
 	head := responseHead{envelope: c.ep.currentEnvelope()}
 	if err != nil {

@@ -27,7 +27,7 @@ func (p *parser) readMessage() (m mail.NewMessage) {
 	case len(m.Bytes) == 0:
 		p.fail(statusNo("", "The message is empty."))
 	case binary && bytes.IndexByte(m.Bytes, 0) >= 0:
-		p.fail(statusNo("UNKNOWN-CTE", "Binary parts are not stored. Encode them as base64."))
+		p.fail(statusNo("UNKNOWN-CTE", "Binary parts are not supported. Encode them as base64."))
 	case !binary || wrapped: // in a binary literal, a bare LF is data and must be preserved
 		m.Bytes = withCRLF(m.Bytes)
 	}
@@ -55,7 +55,7 @@ func parseAppend(p *parser) action {
 	list := []mail.NewMessage{p.readMessage()}
 	for len(p.rest) > 1 {
 		if list = append(list, p.readMessage()); len(list) > appendMax {
-			p.fail(statusNo("LIMIT", fmt.Sprintf("A command may have %d messages.", appendMax)))
+			p.fail(statusNo("LIMIT", fmt.Sprintf("APPEND accepts at most %d messages.", appendMax)))
 		}
 	}
 	return func(s *session) (err error) {
@@ -89,7 +89,7 @@ func (s *session) syncAppended(to mail.MailboxInfo, uids []mail.UID) error {
 func parseReplace(p *parser) action {
 	old := p.skipSpace().readSequenceSet(p.uid)
 	if !old.isSingle() {
-		p.fail(statusBad("REPLACE takes one message."))
+		p.fail(statusBad("REPLACE requires exactly one message."))
 	}
 	name, message := p.skipSpace().readMailboxName(), p.readMessage()
 	return func(s *session) error {
@@ -104,7 +104,7 @@ func parseReplace(p *parser) action {
 		if err != nil {
 			return err
 		}
-		s.out.writeLine("* OK [%s] The new message is stored.", code)
+		s.out.writeLine("* OK [%s] Replacement message stored.", code)
 		_, err = s.box.Expunge(s.ctx, uids)
 		return selectedError(err)
 	}

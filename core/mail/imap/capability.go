@@ -81,7 +81,7 @@ func parseEnable(p *parser) action {
 // selected, it sends that mailbox's HIGHESTMODSEQ.
 func (s *session) enableExtensions(set extensionSet) {
 	if s.box != nil && set.hasAny(condStore) && !s.enabled.hasAny(condStore) {
-		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest.", s.box.modSeq)
+		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest mod-sequence.", s.box.modSeq)
 	}
 	s.enabled |= set
 }
@@ -110,7 +110,7 @@ func parseCompress(p *parser) action {
 	p.expect(" DEFLATE")
 	return func(s *session) error {
 		if s.compressed {
-			return statusNo("COMPRESSIONACTIVE", "Compression is on already.")
+			return statusNo("COMPRESSIONACTIVE", "Compression is already active.")
 		}
 		s.command.afterResponse = func() error {
 			buffered := make([]byte, s.in.Buffered())

@@ -36,7 +36,7 @@ func parseFetch(p *parser) action {
 		return true
 	})
 	if f.vanished && !(p.uid && conditional && p.enabled.hasAny(qresync)) {
-		p.fail(statusBad("VANISHED needs ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
+		p.fail(statusBad("VANISHED requires ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
 	}
 	if p.uid && !f.hasItem("UID") && !p.enabled.hasAny(uidOnly) {
 		f.items = slices.Insert(f.items, 0, fetchItem{name: "UID"})

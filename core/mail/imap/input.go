@@ -48,7 +48,7 @@ func (s *deadlineReader) Read(p []byte) (int, error) {
 	defer cancel()
 	n, err := s.conn.Read(ctx, p)
 	if err != nil && s.env.Now() >= s.deadline {
-		err = statusBye("", "The client was silent for too long.")
+		err = statusBye("", "Timed out waiting for the client.")
 	}
 	return n, err
 }
@@ -145,9 +145,10 @@ func (s *session) admitLiteral(r *request, n, total int64, wait bool) error {
 		return errTooLong
 	case s.account == nil:
 	case total > commandMax && !r.hasMessages():
-		return statusNo("LIMIT", fmt.Sprintf("A command may have %d bytes.", commandMax))
+		return statusNo("LIMIT", fmt.Sprintf("The command exceeds the limit of %d bytes.", commandMax))
 	case n > s.messageMax || total > s.messageMax+commandMax:
-		return statusNo("TOOBIG", fmt.Sprintf("The messages of a command may have %d bytes.", s.messageMax))
+		return statusNo("TOOBIG", fmt.Sprintf("The messages in this command exceed the limit of %d bytes.",
+			s.messageMax))
 	default:
 		if err := s.reserveMemory(total); err != nil {
 			return err

@@ -66,7 +66,7 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 			}
 		}
 		if count++; count > itemsMax {
-			p.fail(statusNo("LIMIT", fmt.Sprintf("A FETCH may have %d items.", itemsMax)))
+			p.fail(statusNo("LIMIT", fmt.Sprintf("FETCH accepts at most %d items.", itemsMax)))
 		}
 	}
 	if p.hasPrefix("(") {
@@ -75,7 +75,7 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 		read()
 	}
 	if len(items) == 0 {
-		p.fail(statusBad("FETCH needs an item."))
+		p.fail(statusBad("FETCH requires at least one item."))
 	}
 	return items
 }
@@ -134,7 +134,7 @@ func (p *parser) readSectionItem(name string) fetchItem {
 	if more && c.form == formRaw {
 		label = append(label, p.readSpecifier(c))
 	} else if more {
-		p.failExpected("the number of a part")
+		p.failExpected("a part number")
 	}
 	p.expect("]")
 	name = base + "[" + strings.Join(label, ".") + "]"
@@ -142,7 +142,7 @@ func (p *parser) readSectionItem(name string) fetchItem {
 		c.offset = int64(p.readNumber(63))
 		p.expect(".")
 		if c.n = int64(p.readNumber(63)); c.n == 0 {
-			p.fail(statusBad("Expected a length above 0."))
+			p.fail(statusBad("Expected a length greater than 0."))
 		}
 		p.expect(">")
 		name += fmt.Sprintf("<%d>", c.offset)
@@ -170,7 +170,7 @@ func (p *parser) readSpecifier(c *section) string {
 			c.fields, names = append(c.fields, name), append(names, formatAstring(name, false))
 		})
 		if len(names) == 0 || len(names) > fieldsMax {
-			p.fail(statusBad("%s takes 1 to %d names.", word, fieldsMax))
+			p.fail(statusBad("%s requires 1 to %d field names.", word, fieldsMax))
 		}
 		return word + " (" + strings.Join(names, " ") + ")"
 	default:

@@ -65,7 +65,7 @@ type keyParser struct {
 func (p *keyParser) readSearchString() string {
 	text, _ := mime.FromCharset(p.skipSpace().readAstring(), p.charset) // parseSearch rejects an unknown charset
 	if text = mime.Fold(text); len(text) > mime.NeedleMax {
-		p.fail(statusNo("LIMIT", fmt.Sprintf("A text to search for may have %d bytes.", mime.NeedleMax)))
+		p.fail(statusNo("LIMIT", fmt.Sprintf("A search string can be at most %d bytes long.", mime.NeedleMax)))
 	}
 	return text
 }
@@ -87,7 +87,7 @@ func (p *keyParser) readKeys() searchKey {
 
 func (p *keyParser) readKey() searchKey {
 	if p.count++; p.count > keysMax {
-		p.fail(statusNo("LIMIT", fmt.Sprintf("A SEARCH may have %d keys.", keysMax)))
+		p.fail(statusNo("LIMIT", fmt.Sprintf("SEARCH accepts at most %d keys.", keysMax)))
 	}
 	switch {
 	case p.accept("("):

@@ -31,7 +31,7 @@ func parseList(p *parser) action {
 		return enableOption(option)
 	})
 	if l.recursive && !l.onlySubscribed && !l.onlySpecial {
-		p.fail(statusBad("RECURSIVEMATCH needs another option."))
+		p.fail(statusBad("RECURSIVEMATCH requires another selection option."))
 	}
 	l.patterns = p.readPatterns()
 	if p.accept(" RETURN ") {

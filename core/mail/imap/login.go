@@ -12,7 +12,7 @@ var errPrivacy = statusNo("PRIVACYREQUIRED", "Passwords are accepted only over T
 
 func (s *session) startTLS() error {
 	if !s.conn.CanStartTLS() {
-		return statusBad("TLS is on already, or the server has no certificate.")
+		return statusBad("TLS is already active, or the server has no certificate.")
 	}
 	s.command.afterResponse = func() error {
 		s.in.Reset(&s.reader) // discard input buffered before the handshake, which an attacker may have injected
@@ -47,7 +47,7 @@ func parseLogin(p *parser) action {
 // parseAuthenticate parses the AUTHENTICATE command, with an optional initial response (RFC 4959).
 func parseAuthenticate(p *parser) action {
 	var mechanism, response string
-	p.readCredentials("a mechanism, and base64 or nothing", func() {
+	p.readCredentials("a mechanism and an optional base64 initial response", func() {
 		if mechanism = p.skipSpace().readWord(); p.accept(" ") {
 			response = p.readAstring()
 		}
@@ -55,7 +55,7 @@ func parseAuthenticate(p *parser) action {
 	return func(s *session) (err error) {
 		switch {
 		case mechanism != "PLAIN":
-			return statusNo("", "The only mechanism is PLAIN.")
+			return statusNo("", "Only the PLAIN mechanism is supported.")
 		case !s.conn.Secure():
 			return errPrivacy
 		case response == "":
@@ -83,13 +83,14 @@ func parsePlain(response string) (address, password string, err error) {
 	fields := strings.Split(string(raw), "\x00")
 	switch {
 	case response == "*":
-		return "", "", statusBad("The client gave up the login.")
+		return "", "", statusBad("Authentication canceled by the client.")
 	case err != nil && response != "=":
-		return "", "", statusBad("The response is not base64.")
+		return "", "", statusBad("The response is not valid base64.")
 	case len(fields) != 3:
-		return "", "", statusNo("AUTHENTICATIONFAILED", "PLAIN has three fields, separated by the byte 0.")
+		return "", "", statusNo("AUTHENTICATIONFAILED", "A PLAIN response must have three fields separated by "+
+			"NUL bytes.")
 	case fields[0] != "" && !strings.EqualFold(fields[0], fields[1]):
-		return "", "", statusNo("AUTHORIZATIONFAILED", "Nobody may log in for another user.")
+		return "", "", statusNo("AUTHORIZATIONFAILED", "Logging in on behalf of another user is not supported.")
 	}
 	return fields[1], fields[2], nil
 }
@@ -100,11 +101,11 @@ func (s *session) logIn(address, password string) error {
 	case errors.Is(err, mail.ErrPassword):
 		return statusNo("AUTHENTICATIONFAILED", "The address or the password is wrong.")
 	case err != nil: // hide the cause from an unauthenticated client; Options.Login logs it
-		return statusNo("UNAVAILABLE", "No login is possible now. Try again later.")
+		return statusNo("UNAVAILABLE", "Login is temporarily unavailable. Try again later.")
 	}
 	if s.userState = s.addSession(account.Address()); s.userState == nil {
 		account.Close()
-		return statusBye("LIMIT", "The user has too many connections. Close one.")
+		return statusBye("LIMIT", "Too many connections for this user. Close one and try again.")
 	}
 	s.account, s.user, s.password = account, account.Address(), password
 	s.command.code = "CAPABILITY " + s.capabilityList()

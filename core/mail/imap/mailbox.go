@@ -20,7 +20,8 @@ func parseCreate(p *parser) action {
 		word := `\` + p.readWord()
 		i := slices.IndexFunc(specialUses, func(use string) bool { return strings.EqualFold(use, word) })
 		if i < 0 || use != "" {
-			p.fail(statusNo("USEATTR", "A mailbox can have one of the uses "+strings.Join(specialUses, " ")+"."))
+			p.fail(statusNo("USEATTR", "A mailbox can have one of these special-use attributes: "+
+				strings.Join(specialUses, " ")+"."))
 			return
 		}
 		use = specialUses[i]
@@ -47,7 +48,7 @@ func parseDelete(p *parser) action {
 		// the client deleted its own mailbox, so the session continues
 		if _, err := s.latestView(); errors.Is(err, errMailboxDeleted) {
 			s.unselectMailbox()
-			s.out.writeLine("* OK [CLOSED] The selected mailbox is deleted.")
+			s.out.writeLine("* OK [CLOSED] The selected mailbox was deleted.")
 		}
 		return nil
 	}
@@ -76,7 +77,7 @@ func (p *parser) readStatusItems() []string {
 		return slices.Contains(statusItems, name)
 	})
 	if len(asked) == 0 {
-		p.fail(statusBad("STATUS needs an item."))
+		p.fail(statusBad("STATUS requires at least one item."))
 	}
 	return slices.DeleteFunc(slices.Clone(statusItems), func(name string) bool { return !asked[name] })
 }

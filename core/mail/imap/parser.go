@@ -98,7 +98,7 @@ const tagMax = 256
 func (p *parser) readTag() string {
 	tag := p.readWhile("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
 	if len(tag) > tagMax {
-		p.fail(statusBad("A tag may have %d bytes.", tagMax))
+		p.fail(statusBad("A tag can be at most %d bytes long.", tagMax))
 	}
 	return tag
 }
@@ -121,7 +121,7 @@ func (p *parser) readNumber(bits int) uint64 {
 func (p *parser) readNonZero() uint32 {
 	n := p.readNumber(32)
 	if n == 0 {
-		p.fail(statusBad("Expected a number above 0."))
+		p.fail(statusBad("Expected a number greater than 0."))
 	}
 	return uint32(n)
 }
@@ -154,7 +154,7 @@ func (p *parser) readString() string {
 		}
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		p.fail(statusBad("A string must not have the byte 0."))
+		p.fail(statusBad("A string must not contain a NUL byte."))
 	}
 	return string(text)
 }
@@ -211,7 +211,7 @@ func (p *parser) readFlags() mail.Flags {
 			p.failUnknown("flag", name)
 		}
 		if names = append(names, name); len(names) > flagsMax {
-			p.fail(statusNo("LIMIT", "The command names too many flags."))
+			p.fail(statusNo("LIMIT", "The command has too many flags."))
 		}
 	}
 	if p.hasPrefix("(") {

@@ -47,5 +47,5 @@ func parseSetQuota(p *parser) action {
 		p.skipSpace().readNumber(63)
 		return true
 	})
-	return func(*session) error { return statusNo("NOPERM", "Only the operator sets quotas.") }
+	return func(*session) error { return statusNo("NOPERM", "Only the operator can set quotas.") }
 }

@@ -157,7 +157,7 @@ func (r *fetchResponse) streamSection(name string, summary *mail.Summary, e byte
 		return r.out.err
 	}))
 	if 0 < sent && sent < e.n && r.out.err == nil {
-		r.out.err = fmt.Errorf("a message broke off after %d of %d bytes: %v", sent, e.n, err)
+		r.out.err = fmt.Errorf("message read failed after %d of %d bytes: %v", sent, e.n, err)
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func parseSearch(p *parser) action {
 		})
 	}
 	if c.all && c.partial.first > 0 {
-		p.fail(statusBad("ALL and PARTIAL exclude each other."))
+		p.fail(statusBad("ALL and PARTIAL are mutually exclusive."))
 	}
 	c.all = c.all || !c.save && !c.wantsResponse()
 	charset := "UTF-8"
@@ -57,7 +57,7 @@ func parseSearch(p *parser) action {
 	if _, known := mime.FromCharset("", charset); !known {
 		return func(s *session) error {
 			c.saveResult(s, nil)
-			return statusNo("BADCHARSET (UTF-8 US-ASCII)", "Search in UTF-8.")
+			return statusNo("BADCHARSET (UTF-8 US-ASCII)", "Unsupported charset. Use UTF-8.")
 		}
 	}
 	return c.run

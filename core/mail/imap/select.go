@@ -36,7 +36,7 @@ func parseSelect(readOnly bool) func(*parser) action {
 
 func (p *parser) readQResyncParams() (r qresyncParams) {
 	if !p.enabled.hasAny(qresync) {
-		p.fail(statusBad("ENABLE QRESYNC first."))
+		p.fail(statusBad("The QRESYNC parameter requires ENABLE QRESYNC."))
 	}
 	p.expect("(")
 	r.uidValidity, r.modSeq = p.readNonZero(), p.skipSpace().readNumber(63)
@@ -86,7 +86,7 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 	s.out.writeLine("* OK [UIDNEXT %d] Next UID.", v.UIDNext)
 	s.out.writeLine("* OK [MAILBOXID (%s)] Mailbox ID.", mailboxID(info.ID))
 	if s.enabled.hasAny(condStore) {
-		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest.", v.HighestModSeq)
+		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest mod-sequence.", v.HighestModSeq)
 	}
 	if since.uidValidity == info.UIDValidity && since.modSeq != v.HighestModSeq {
 		s.sendVanishedEarlier(since.known, since.modSeq)
@@ -147,11 +147,11 @@ func parseUIDBatches(p *parser) action {
 		case first > last:
 			p.fail(&statusResponse{"BAD", "CLIENTBUG", "The first batch is after the last."})
 		case size > 0 && last-first+1 > uidBatchTotalMax/size:
-			p.fail(statusNo("TOOMANY", fmt.Sprintf("A range of batches may have %d messages.", uidBatchTotalMax)))
+			p.fail(statusNo("TOOMANY", fmt.Sprintf("A batch range can cover at most %d messages.", uidBatchTotalMax)))
 		}
 	}
 	if size < uidBatchSizeMin {
-		p.fail(statusNo("TOOFEW", fmt.Sprintf("A batch has at least %d messages.", uidBatchSizeMin)))
+		p.fail(statusNo("TOOFEW", fmt.Sprintf("The batch size must be at least %d messages.", uidBatchSizeMin)))
 	}
 	return func(s *session) error {
 		if err := s.sendUpdates(); err != nil {

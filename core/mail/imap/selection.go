@@ -59,7 +59,7 @@ func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
 				to++
 			}
 		} else if r.First == 0 || r.Last > b.starValue(false) {
-			return nil, statusBad("The mailbox has %d messages.", b.messages.Len())
+			return nil, statusBad("Invalid sequence number: the mailbox has %d messages.", b.messages.Len())
 		}
 		for indexes = slices.Grow(indexes, to-from); from < to; from++ {
 			indexes = append(indexes, from)
@@ -246,7 +246,7 @@ func (s *session) sendHighestModSeq(answer *statusResponse) {
 		if answer != nil && answer.kind == "OK" && answer.code == "" {
 			answer.code = code
 		} else {
-			s.out.writeLine("* OK [%s] Highest.", code)
+			s.out.writeLine("* OK [%s] Highest mod-sequence.", code)
 		}
 	}
 	b.modSeqPending = false

@@ -136,7 +136,7 @@ func (s *session) completeCommand(result error) error {
 		return s.handleBye(answer)
 	}
 	if answer == errUnavailable || answer.code == "CORRUPTION" {
-		s.env.Warn("imap: a command failed", "command", c.name, "user", s.user, "error", result)
+		s.env.Warn("imap: command failed", "command", c.name, "user", s.user, "error", result)
 	}
 	var deleted error
 	if s.box != nil && answer.kind != "BAD" && c.afterResponse == nil {
@@ -151,7 +151,7 @@ func (s *session) completeCommand(result error) error {
 	case err != nil:
 		return err
 	case s.badCommands == badCommandsMax:
-		return statusBye("", "Too many commands were wrong.")
+		return statusBye("", "Too many invalid commands.")
 	case c.afterResponse != nil:
 		return c.afterResponse()
 	}
@@ -176,7 +176,7 @@ func (s *session) handleBye(reason *statusResponse) error {
 // Serve.
 func (s *session) endSession(reason error) error {
 	if s.ctx.Err() != nil {
-		reason = statusBye("UNAVAILABLE", "The server stops. Connect again.")
+		reason = statusBye("UNAVAILABLE", "The server is shutting down. Reconnect to continue.")
 	}
 	if last, ok := errors.AsType[*statusResponse](reason); ok {
 		ctx, cancel := s.env.WithTimeout(s.env.Background(), byeTimeout)

@@ -46,11 +46,13 @@ var (
 	errLogout         = statusBye("", "Logging out.")
 	errMailboxDeleted = statusBye("", "The selected mailbox was deleted.")
 	errTooLong        = statusBye("", "The command is too long.")
-	errUnavailable    = statusNo("UNAVAILABLE", "The store is out of reach. Try again later.")
-	errMemory         = statusNo("UNAVAILABLE", "Too many large messages are in transfer. Try again later.")
-	errReadOnly       = statusNo("READ-ONLY", "The mailbox was opened by EXAMINE. Open it by SELECT.")
-	errExpunged       = statusNo("EXPUNGEISSUED", "Some of the messages were expunged.")
-	errUIDRequired    = &statusResponse{"BAD", "UIDREQUIRED", "UIDONLY is enabled: name messages by their UIDs."}
+	errUnavailable    = statusNo("UNAVAILABLE", "The mail store is unavailable. Try again later.")
+	errMemory         = statusNo("UNAVAILABLE", "Too many large transfers are in progress. Try again later.")
+	errReadOnly       = statusNo("READ-ONLY", "The mailbox was opened read-only with EXAMINE. Use SELECT to "+
+		"modify it.")
+	errExpunged    = statusNo("EXPUNGEISSUED", "Some of the messages were expunged.")
+	errUIDRequired = &statusResponse{"BAD", "UIDREQUIRED", "UIDONLY is enabled. Use UIDs instead of sequence " +
+		"numbers."}
 )
 
 // responseCodes maps sentinel errors to IMAP response codes (RFC 5530).

@@ -72,7 +72,7 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 		path = append(path, &parts[i])
 	}
 	if len(parts) == 0 || !parts[0].isWellNested(0, parts[0].End) {
-		return fmt.Errorf("%w: the MIME parts do not nest", codec.ErrMalformed)
+		return fmt.Errorf("%w: the MIME parts are not properly nested", codec.ErrMalformed)
 	}
 	*p = parts[0]
 	return nil

@@ -22,7 +22,7 @@ type Client interface {
 const URLMax = 1024
 
 // ErrInvalidURL is returned by ParseURL for an unusable URL.
-var ErrInvalidURL = errors.New("invalid address")
+var ErrInvalidURL = errors.New("invalid URL")
 
 // ParseURL parses a URL supplied by an operator. It must be an http or https URL with a host, and must not
 // contain credentials, because it may be shown to other users.
@@ -39,7 +39,7 @@ func ParseURL(text string) (*url.URL, error) {
 	case u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		return nil, fmt.Errorf("%w %q: want https://host/path or http://host/path", ErrInvalidURL, text)
 	case u.User != nil || u.Fragment != "":
-		return nil, fmt.Errorf("%w: want one without a user and without a # part", ErrInvalidURL)
+		return nil, fmt.Errorf("%w: must not contain a user name, password or fragment", ErrInvalidURL)
 	}
 	return u, nil
 }

@@ -30,14 +30,14 @@ func Run(t *testing.T, h Harness) {
 		{"sleep ends early", testSleepCancelled},
 		{"queue is first in first out and bounded", testQueueBounded},
 		{"queue drains after close", testQueueDrainsAfterClose},
-		{"a cancelled getter passes its item on", testCancelledGetLosesNoItem},
+		{"a cancelled Get loses no item", testCancelledGetLosesNoItem},
 		{"semaphore is granted in order and never lost", testSemaphoreLosesNoUnits},
 		{"mutex excludes", testMutexExcludes},
-		{"future wakes everybody once", testFutureWakesAll},
+		{"future wakes all waiters once", testFutureWakesAll},
 		{"group joins, keeps the first error, survives a panic", testGroupWait},
-		{"await returns the result, or leaves the task behind", testAwait},
-		{"each piece of work is done, so many at once", testEach},
-		{"a worker runs again after a panic, until it ends", testKeepRestarts},
+		{"await returns the result or detaches the task", testAwait},
+		{"Each visits every index with bounded concurrency", testEach},
+		{"Keep restarts a worker after a panic", testKeepRestarts},
 		{"streams are independent", testStreamsIndependent},
 		{"a pool gives each value to one user", testPoolExclusive},
 	}
@@ -107,7 +107,7 @@ func testCancelPropagates(t *testing.T, env rt.Env) {
 	leaf, cancelLeaf := env.WithCancel(mid)
 	defer cancelLeaf()
 	if leaf.Value(valueKey{}) != 7 {
-		t.Error("value lost on the way down")
+		t.Error("child context lost a value")
 	}
 	cancel()
 	if leaf.Err() == nil || mid.Err() == nil {
@@ -255,7 +255,7 @@ func testMutexExcludes(t *testing.T, env rt.Env) {
 				}
 				inside++
 				if inside != 1 {
-					return fmt.Errorf("%d inside", inside)
+					return fmt.Errorf("%d tasks hold the mutex", inside)
 				}
 				env.Sleep(ctx, 10*time.Microsecond)
 				inside--
@@ -349,16 +349,16 @@ func testEach(t *testing.T, env rt.Env) {
 			return nil
 		})
 		if int(calls.Load()) != n || most.Load() > 3 {
-			t.Errorf("%d of %d pieces were done, %d at once", calls.Load(), n, most.Load())
+			t.Errorf("%d of %d calls made, %d concurrently", calls.Load(), n, most.Load())
 		}
 		if n < 2 && err != nil || n > 1 && (err == nil || err.Error() != "odd: 1") {
-			t.Errorf("%d pieces: %v, want the error of the first odd one", n, err)
+			t.Errorf("%d calls: %v, want the error of the first odd index", n, err)
 		}
 	}
 	var panicked *rt.PanicError
 	err := rt.Each(env.Background(), env, "piece", 2, 2, func(context.Context, int) error { panic("piece") })
 	if !errors.As(err, &panicked) {
-		t.Errorf("a panic is told as %v", err)
+		t.Errorf("a panic was reported as %v", err)
 	}
 }
 
@@ -373,16 +373,16 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 		return done
 	})
 	if err := g.Wait(); !errors.Is(err, done) || runs != 3 {
-		t.Errorf("Wait = %v after %d runs, want its own end after 3", err, runs)
+		t.Errorf("Wait = %v after %d runs, want the worker's own error after 3", err, runs)
 	}
 	if d := env.Now() - began; d < 300*time.Millisecond {
-		t.Errorf("the pauses are %v together, want 100 ms and 200 ms", d)
+		t.Errorf("restart delays total %v, want 100 ms plus 200 ms", d)
 	}
 	ended := rt.NewGroup(env, env.Background())
 	ended.Cancel()
 	ended.Keep("worker", func(context.Context) error { panic("boom") })
 	if err := ended.Wait(); !errors.Is(err, context.Canceled) {
-		t.Errorf("Wait = %v, want that a group that has ended runs nothing again", err)
+		t.Errorf("Wait = %v, want a cancelled group not to restart its worker", err)
 	}
 }
 

@@ -37,7 +37,7 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 	}
 	if value, n := r.firstHeader("Content-Md5"); n > 0 {
 		if s.HasMD5 = true; n > 1 || !decodeBase64(s.MD5[:], value) {
-			return BodySpec{}, checksumError(ErrMalformedMD5, "Content-MD5", "give the base64 of 16 bytes, once")
+			return BodySpec{}, checksumError(ErrMalformedMD5, "Content-MD5", "must be sent once, as 16 bytes in base64")
 		}
 	}
 	var err error
@@ -59,11 +59,11 @@ func (s *BodySpec) readLength(r *Request, mode PayloadMode) error {
 	const name = "X-Amz-Decoded-Content-Length"
 	value, n := r.firstHeader(name)
 	if n == 0 {
-		return bodyError(ErrMissingDecodedLength, strings.ToLower(name), "chunked bodies need it")
+		return bodyError(ErrMissingDecodedLength, strings.ToLower(name), "required for chunked bodies")
 	}
 	length, err := strconv.ParseUint(value, 10, 63)
 	if err != nil || n > 1 {
-		return bodyError(ErrMalformedLength, strings.ToLower(name), "give the bytes of content, once")
+		return bodyError(ErrMalformedLength, strings.ToLower(name), "must be sent once, as the content length in bytes")
 	}
 	s.Length = int64(length)
 	return nil
@@ -79,11 +79,12 @@ func (s *BodySpec) readTrailer(r *Request, mode PayloadMode) error {
 	a, ok := algorithmOfHeader(strings.TrimSpace(value))
 	switch {
 	case !mode.hasTrailer():
-		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "x-amz-content-sha256 announces no trailer")
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "x-amz-content-sha256 does not declare a trailer")
 	case n > 1 || !ok:
-		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "name one x-amz-checksum-<algorithm>")
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer", "must name exactly one x-amz-checksum-<algorithm>")
 	case s.HasChecksum:
-		return checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send one, in a header or in the trailer")
+		return checksumError(ErrMalformedChecksum, "x-amz-checksum-*",
+			"send only one checksum, in either a header or the trailer")
 	}
 	s.Checksum.Algorithm, s.InTrailer = a, true
 	return nil
@@ -101,7 +102,7 @@ func (s *BodySpec) checkSDKAlgorithm(r *Request) error {
 	}
 	if n > 1 || a != s.Checksum.Algorithm && !(s.HasMD5 && s.Checksum.Algorithm == NoAlgorithm) {
 		return checksumError(ErrMalformedChecksum, "x-amz-sdk-checksum-algorithm",
-			"send the checksum it names in a header or in the trailer")
+			"send the corresponding checksum in a header or in the trailer")
 	}
 	return nil
 }
@@ -185,7 +186,7 @@ func (b *Body) decodeAndHash(p []byte) (int, error) {
 	b.hasher.Write(p[:kept])
 	if b.spec.Length >= 0 && b.hasher.size > b.spec.Length {
 		return 0, bodyError(ErrBodyTooLong, strconv.FormatInt(b.hasher.size, 10)+" bytes",
-			"announced were "+strconv.FormatInt(b.spec.Length, 10))
+			"the declared length is "+strconv.FormatInt(b.spec.Length, 10))
 	}
 	return kept, nil
 }
@@ -193,7 +194,7 @@ func (b *Body) decodeAndHash(p []byte) (int, error) {
 // verifyAtEOF handles the error that ended src. It returns io.EOF only if the whole body is valid.
 func (b *Body) verifyAtEOF(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		e := bodyError(ErrIncompleteBody, "", "the connection ended within the body")
+		e := bodyError(ErrIncompleteBody, "", "the connection closed before the end of the body")
 		e.Cause = err
 		return e
 	}
@@ -207,7 +208,7 @@ func (b *Body) verifyAtEOF(err error) error {
 	}
 	if b.spec.Length >= 0 && b.hasher.size < b.spec.Length {
 		return bodyError(ErrIncompleteBody, strconv.FormatInt(b.hasher.size, 10)+" bytes",
-			"announced were "+strconv.FormatInt(b.spec.Length, 10))
+			"the declared length is "+strconv.FormatInt(b.spec.Length, 10))
 	}
 	sums := b.hasher.Sums()
 	if err := b.verifyDigests(&sums); err != nil {

@@ -256,7 +256,7 @@ func appendHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
 		values, ok := r.signedValues(name, &one)
 		if !ok {
 			return dst, verifyError(ErrSignature, "signed header "+name+" is not in the request",
-				"send every header that SignedHeaders names")
+				"send every header listed in SignedHeaders")
 		}
 		dst = append(dst, name...)
 		for i, v := range values {

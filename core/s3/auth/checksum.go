@@ -56,8 +56,7 @@ var algorithms = [...]struct {
 }
 
 // algorithmsHint is the error hint that lists the supported algorithms.
-const algorithmsHint = "give CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3 or " +
-	"XXHASH128"
+const algorithmsHint = "use CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3 or XXHASH128"
 
 // Algorithms iterates over all checksum algorithms in numeric order.
 func Algorithms(yield func(Algorithm) bool) {
@@ -183,7 +182,7 @@ func ParseChecksumType(s string, a Algorithm) (ChecksumType, error) {
 		}
 	}
 	return 0, checksumError(ErrUnknownAlgorithm, "checksum type",
-		"CRC64NVME is FULL_OBJECT, CRC32 and CRC32C are either, all others are COMPOSITE")
+		"CRC64NVME requires FULL_OBJECT, CRC32 and CRC32C allow either type, all others require COMPOSITE")
 }
 
 // Checksum is a checksum value together with its algorithm. It is comparable, and the zero value means no
@@ -208,7 +207,7 @@ func ParseChecksum(a Algorithm, s string) (Checksum, error) {
 	c := Checksum{Algorithm: a}
 	if !decodeBase64(c.Bytes(), s) {
 		return Checksum{}, checksumError(ErrMalformedChecksum, strings.ToLower(a.Header()),
-			"give the base64 of "+strconv.Itoa(a.Size())+" bytes")
+			"must be the base64 encoding of "+strconv.Itoa(a.Size())+" bytes")
 	}
 	return c, nil
 }
@@ -251,7 +250,7 @@ func headerChecksum(header map[string][]string) (Checksum, error) {
 	case count == 0:
 		return Checksum{}, nil
 	case count > 1:
-		return Checksum{}, checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send one checksum header")
+		return Checksum{}, checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send only one checksum header")
 	}
 	return ParseChecksum(sum.Algorithm, header[sum.Algorithm.Header()][0])
 }

@@ -85,7 +85,7 @@ func (c *ChunkParser) Parse(src []byte) (data []byte, n int, err error) {
 			}
 			return run, n + len(run), nil
 		case wantEOF:
-			c.err = bodyError(ErrMalformedChunk, "bytes behind the end of the body", "")
+			c.err = bodyError(ErrMalformedChunk, "bytes after the end of the body", "")
 		default:
 			line, used, ok := c.readLine(src[n:])
 			n += used
@@ -104,7 +104,7 @@ func (c *ChunkParser) Finish() error {
 	}
 	if c.err == nil && c.bodyRemaining > 0 {
 		c.err = bodyError(ErrIncompleteBody, "chunked body",
-			"it is shorter than x-amz-decoded-content-length")
+			"the content is shorter than x-amz-decoded-content-length")
 	}
 	return c.err
 }
@@ -120,7 +120,7 @@ func (c *ChunkParser) readLine(src []byte) (line []byte, used int, ok bool) {
 		used = i + 1
 	}
 	if c.lineLen+used > limit {
-		c.err = bodyError(c.lineErrorKind(), "a line of the chunked body", "it is too long")
+		c.err = bodyError(c.lineErrorKind(), "a line of the chunked body", "the line is too long")
 		return nil, used, false
 	}
 	if i >= 0 && c.lineLen == 0 {
@@ -161,13 +161,13 @@ func (c *ChunkParser) parseLine(line []byte) error {
 	}
 	body, ok := bytes.CutSuffix(line, []byte("\r\n"))
 	if !ok {
-		return bodyError(ErrMalformedChunk, "a line of the chunked body", "end it with CRLF")
+		return bodyError(ErrMalformedChunk, "a line of the chunked body", "the line must end with CRLF")
 	}
 	if c.state == wantHeader {
 		return c.parseHeader(body)
 	}
 	if len(body) > 0 {
-		return bodyError(ErrMalformedChunk, "the end of a chunk", "the data are longer than the size said")
+		return bodyError(ErrMalformedChunk, "the end of a chunk", "the data is longer than the chunk size")
 	}
 	switch c.state {
 	case wantDataEnd:
@@ -185,15 +185,15 @@ func (c *ChunkParser) parseHeader(line []byte) error {
 	size, ok := parseSize(digits)
 	if !ok {
 		return bodyError(ErrMalformedChunk, "the size of a chunk",
-			"write 1 to 16 hexadecimal digits, and no extension but chunk-signature")
+			"must be 1 to 16 hexadecimal digits, with no extension other than chunk-signature")
 	}
 	if extended != (c.chain != nil) || extended && !decodeHash(&c.chunkSignature, string(signature)) {
 		return bodyError(ErrMalformedChunk, "the signature of a chunk",
-			"signed chunks have one of 64 hexadecimal digits, unsigned chunks none")
+			"must be 64 hexadecimal digits in a signed chunk, and absent in an unsigned chunk")
 	}
 	if size > ChunkMax || size > c.bodyRemaining {
 		return bodyError(ErrBodyTooLong, "a chunk",
-			"it reaches beyond x-amz-decoded-content-length or 5 GiB")
+			"the chunk exceeds x-amz-decoded-content-length or 5 GiB")
 	}
 	c.chunkRemaining = size
 	c.bodyRemaining -= size
@@ -234,7 +234,8 @@ func (c *ChunkParser) checkChunk() error {
 	c.sum.Reset()
 	got := c.chain.signChunk(sum)
 	if !constantTimeEqual(&got, &c.chunkSignature) {
-		return bodyError(ErrChunkSignature, "", "sign its data and the signature before")
+		return bodyError(ErrChunkSignature, "", "the signature must cover the chunk's data and the previous "+
+			"signature")
 	}
 	return nil
 }
@@ -247,7 +248,8 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 	name, value, ok := strings.Cut(string(line), ":")
 	name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
 	if !ok || name == "" || c.trailerSigned {
-		return bodyError(ErrMalformedTrailer, "trailer line", "write name:value, the signature last")
+		return bodyError(ErrMalformedTrailer, "trailer line", "each line must be name:value, with the signature "+
+			"last")
 	}
 	if name == "x-amz-trailer-signature" && c.chain != nil {
 		c.trailerSigned = true
@@ -264,11 +266,11 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 func (c *ChunkParser) checkTrailer(value string) error {
 	var want [32]byte
 	if !decodeHash(&want, value) {
-		return bodyError(ErrMalformedTrailer, "x-amz-trailer-signature", "write 64 hexadecimal digits")
+		return bodyError(ErrMalformedTrailer, "x-amz-trailer-signature", "must be 64 hexadecimal digits")
 	}
 	got := c.chain.signTrailer(sha256.Sum256(appendTrailer(nil, c.trailer)))
 	if !constantTimeEqual(&got, &want) {
-		return bodyError(ErrTrailerSignature, "", "sign name:value with LF behind each, in the order sent")
+		return bodyError(ErrTrailerSignature, "", "sign the name:value lines in the order sent, each followed by LF")
 	}
 	return nil
 }
@@ -302,7 +304,7 @@ func (c *ChunkParser) endTrailer() error {
 // checkDeclared verifies that the trailer has exactly the fields declared in x-amz-trailer.
 func (c *ChunkParser) checkDeclared() error {
 	if len(c.trailer) != len(c.declared) {
-		return bodyError(ErrMalformedTrailer, "", "send exactly the fields that x-amz-trailer names")
+		return bodyError(ErrMalformedTrailer, "", "send exactly the fields listed in x-amz-trailer")
 	}
 	for _, name := range c.declared {
 		found := false
@@ -310,7 +312,7 @@ func (c *ChunkParser) checkDeclared() error {
 			found = found || f.Name == name
 		}
 		if !found {
-			return bodyError(ErrMalformedTrailer, name, "x-amz-trailer names it, the trailer lacks it")
+			return bodyError(ErrMalformedTrailer, name, "listed in x-amz-trailer but missing from the trailer")
 		}
 	}
 	return nil

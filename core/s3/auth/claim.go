@@ -89,18 +89,18 @@ func (c *authClaim) setCredential(s string) error {
 	for i := range parts {
 		j := strings.LastIndexByte(rest, '/')
 		if j < 0 {
-			return c.malformedError("Credential", "write KEY/YYYYMMDD/REGION/SERVICE/aws4_request")
+			return c.malformedError("Credential", "must have the form KEY/YYYYMMDD/REGION/SERVICE/aws4_request")
 		}
 		parts[i], rest = rest[j+1:], rest[:j]
 	}
 	if parts[0] != scopeTerminator {
-		return c.malformedError("Credential", "end it with aws4_request")
+		return c.malformedError("Credential", "must end with aws4_request")
 	}
 	if rest == "" || len(rest) > keyIDMax || !isPrintable(rest) {
 		return c.malformedError("Credential", "the access key id is empty, too long or not printable")
 	}
 	if len(parts[3]) != len(dayLayout) {
-		return c.malformedError("Credential", "write the date as YYYYMMDD")
+		return c.malformedError("Credential", "the date must have the form YYYYMMDD")
 	}
 	c.key = KeyID(rest)
 	c.scope = credentialScope{day: parts[3], region: parts[2], service: parts[1]}
@@ -126,7 +126,7 @@ func (c *authClaim) setSignedHeaders(s string) error {
 	c.signedHeaders = strings.Split(s, ";")
 	for _, name := range c.signedHeaders {
 		if !isLowerToken(name) {
-			return c.malformedError("SignedHeaders", "write lower-case names with ; between them")
+			return c.malformedError("SignedHeaders", "must be lower-case header names separated by semicolons")
 		}
 	}
 	if !slices.IsSorted(c.signedHeaders) {
@@ -134,7 +134,7 @@ func (c *authClaim) setSignedHeaders(s string) error {
 	}
 	for i := 1; i < len(c.signedHeaders); i++ {
 		if c.signedHeaders[i] == c.signedHeaders[i-1] {
-			return c.malformedError("SignedHeaders", "name every header once")
+			return c.malformedError("SignedHeaders", "must not list a header twice")
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func isLowerToken(s string) bool {
 // setSignature parses a signature of 64 hexadecimal digits.
 func (c *authClaim) setSignature(s string) error {
 	if !decodeHash(&c.signature, s) {
-		return c.malformedError("Signature", "write 64 hexadecimal digits")
+		return c.malformedError("Signature", "must be 64 hexadecimal digits")
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (c *authClaim) setSignature(s string) error {
 func (c *authClaim) setAmzDate(s string) error {
 	at, ok := parseAmzDate(s)
 	if !ok {
-		e := verifyError(ErrMalformedDate, "X-Amz-Date", "write YYYYMMDDTHHMMSSZ")
+		e := verifyError(ErrMalformedDate, "X-Amz-Date", "must have the form YYYYMMDDTHHMMSSZ")
 		e.Mechanism = c.mechanism
 		return e
 	}
@@ -207,7 +207,8 @@ func parseAuthorization(value string) (authClaim, error) {
 		name, v, _ := strings.Cut(strings.TrimSpace(field), "=")
 		i := slices.Index([]string{"Credential", "SignedHeaders", "Signature"}, name)
 		if i < 0 || seen[i] {
-			return c, c.malformedError("Authorization", "give Credential, SignedHeaders and Signature once each")
+			return c, c.malformedError("Authorization", "must contain Credential, SignedHeaders and Signature "+
+				"once each")
 		}
 		seen[i] = true
 		var err error
@@ -224,7 +225,7 @@ func parseAuthorization(value string) (authClaim, error) {
 		}
 	}
 	if seen != [3]bool{true, true, true} {
-		return c, c.malformedError("Authorization", "give Credential, SignedHeaders and Signature")
+		return c, c.malformedError("Authorization", "must contain Credential, SignedHeaders and Signature")
 	}
 	return c, nil
 }

@@ -55,7 +55,8 @@ func (f crcField) shiftFactor(n uint64) uint64 {
 // Source: the linearity of CRCs over GF(2); their initial and final inversions cancel out.
 func Combine(a, b Checksum, lengthB int64) (Checksum, error) {
 	if a.Algorithm != b.Algorithm || a.Algorithm < CRC32 || a.Algorithm > CRC64NVME || lengthB < 0 {
-		return Checksum{}, checksumError(ErrUnknownAlgorithm, "combine", "CRCs of one kind combine, nothing else")
+		return Checksum{}, checksumError(ErrUnknownAlgorithm, "combine",
+			"only CRCs of the same algorithm can be combined")
 	}
 	f := crcFields[a.Algorithm]
 	out := Checksum{Algorithm: a.Algorithm}
@@ -83,11 +84,12 @@ type PartSum struct {
 // Errors: ErrUnknownAlgorithm if there are no parts or they do not all use the same CRC.
 func FullObjectSum(parts []PartSum) (Checksum, error) {
 	if len(parts) == 0 {
-		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum", "there is no part")
+		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum", "there are no parts")
 	}
 	sum := parts[0].Checksum
 	if sum.Algorithm < CRC32 || sum.Algorithm > CRC64NVME {
-		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum", "only CRCs have one")
+		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum",
+			"supported only for CRC algorithms")
 	}
 	for _, p := range parts[1:] {
 		var err error

@@ -56,7 +56,7 @@ func parsePayload(value string) (Payload, error) {
 	p := Payload{Mode: Hashed}
 	if !decodeHash(&p.SHA256, value) {
 		return Payload{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
-			"give UNSIGNED-PAYLOAD, a STREAMING- value or 64 hexadecimal digits")
+			"must be UNSIGNED-PAYLOAD, a STREAMING- value or 64 hexadecimal digits")
 	}
 	return p, nil
 }

@@ -46,7 +46,7 @@ func ParsePolicy(document string) (Policy, error) {
 		return p, e
 	}
 	if p.Expiration, err = time.Parse(time.RFC3339, doc.Expiration); err != nil {
-		return p, policyError("expiration", "write YYYY-MM-DDTHH:MM:SSZ")
+		return p, policyError("expiration", "must have the form YYYY-MM-DDTHH:MM:SSZ")
 	}
 	if len(doc.Conditions) > policyConditionsMax {
 		return p, policyError("conditions", "at most 256")
@@ -71,7 +71,7 @@ func decodeJSON(raw []byte, to any) error {
 		return err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return policyError("policy", "one JSON object")
+		return policyError("policy", "must be a single JSON object")
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (p *Policy) addCondition(raw json.RawMessage) *Error {
 	}
 	var list []any
 	if err := decodeJSON(raw, &list); err != nil || len(list) != 3 {
-		return policyError("", "a condition is an object of one field or a list of three")
+		return policyError("", "a condition must be an object with one field or a list of three elements")
 	}
 	op, _ := list[0].(string)
 	switch strings.ToLower(op) {
@@ -106,12 +106,12 @@ func (p *Policy) addCondition(raw json.RawMessage) *Error {
 func (p *Policy) addObject(raw json.RawMessage) *Error {
 	var object map[string]any
 	if err := decodeJSON(raw, &object); err != nil || len(object) != 1 {
-		return policyError("", "an object has one field")
+		return policyError("", "the object must have exactly one field")
 	}
 	for field, v := range object { //det:ok exactly one entry
 		value, ok := jsonScalar(v)
 		if !ok || field == "" {
-			return policyError("", "the value is a string")
+			return policyError("", "the value must be a string")
 		}
 		p.conditions = append(p.conditions, condition{false, strings.ToLower(field), value})
 	}
@@ -151,7 +151,7 @@ func jsonScalar(v any) (string, bool) {
 // Errors: ErrExpired; ErrPolicyViolated, naming the condition or field.
 func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
 	if !now.Before(p.Expiration) {
-		return verifyError(ErrExpired, "policy", "it ended at "+p.Expiration.UTC().Format(time.RFC3339))
+		return verifyError(ErrExpired, "policy", "expired at "+p.Expiration.UTC().Format(time.RFC3339))
 	}
 	named := make(map[string]bool, len(p.conditions))
 	for _, c := range p.conditions {
@@ -170,11 +170,11 @@ func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
 	}
 	for _, field := range f {
 		if name := strings.ToLower(field.Name); !isExemptField(name) && !named[name] {
-			return verifyError(ErrPolicyViolated, field.Name, "name the field in a condition of the policy")
+			return verifyError(ErrPolicyViolated, field.Name, "add a condition for this field to the policy")
 		}
 	}
 	if !named["bucket"] || !named["key"] {
-		return verifyError(ErrPolicyViolated, "bucket and key", "name both in conditions of the policy")
+		return verifyError(ErrPolicyViolated, "bucket and key", "the policy must have conditions for both")
 	}
 	return nil
 }

@@ -92,11 +92,11 @@ func (v *Verifier) verifyForm(f Form, lookup Lookup) (Verified, string, error) {
 func checkFields(f Form) error {
 	for i, field := range f {
 		if strings.ContainsFunc(field.Name, func(r rune) bool { return r > unicode.MaxASCII }) {
-			return verifyError(ErrMalformedPolicy, field.Name, "name fields in ASCII")
+			return verifyError(ErrMalformedPolicy, field.Name, "field names must be ASCII")
 		}
 		for _, before := range f[:i] {
 			if strings.EqualFold(before.Name, field.Name) {
-				return verifyError(ErrMalformedPolicy, field.Name, "give every field once")
+				return verifyError(ErrMalformedPolicy, field.Name, "the field must not be repeated")
 			}
 		}
 		if strings.EqualFold(field.Name, "x-amz-security-token") {
@@ -134,7 +134,7 @@ func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
 		return c, "", err
 	}
 	if c.scope.day != c.amzDate[:len(dayLayout)] {
-		return c, "", c.malformedError("x-amz-credential", "its date differs from x-amz-date")
+		return c, "", c.malformedError("x-amz-credential", "the credential's date differs from x-amz-date")
 	}
 	return c, values[0], c.setSignature(values[4])
 }

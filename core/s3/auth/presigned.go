@@ -65,7 +65,7 @@ func parsePresigned(params []queryParam) (authClaim, error) {
 	}
 	seconds, err := strconv.ParseUint(values[paramExpires], 10, 32)
 	if err != nil || seconds < 1 || seconds > uint64(ExpiresMax/time.Second) {
-		return c, c.malformedError("X-Amz-Expires", "give 1 to 604800 seconds")
+		return c, c.malformedError("X-Amz-Expires", "must be between 1 and 604800 seconds")
 	}
 	c.expires = time.Duration(seconds) * time.Second
 	c.payloadHash = values[paramContentSHA256]
@@ -84,7 +84,7 @@ func (c *authClaim) presignedValues(params []queryParam) (values [paramsKnown]st
 			continue
 		}
 		if seen[i] {
-			return values, c.malformedError(p.name, "give the parameter once")
+			return values, c.malformedError(p.name, "the parameter must not be repeated")
 		}
 		seen[i] = true
 		values[i] = unescapeComponent(p.value)

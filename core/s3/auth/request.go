@@ -43,7 +43,7 @@ func (r *Request) firstHeader(name string) (value string, n int) {
 func (r *Request) singleHeader(name string) (string, error) {
 	value, n := r.firstHeader(name)
 	if n > 1 {
-		return "", verifyError(ErrMalformedAuthorization, name, "send the header once")
+		return "", verifyError(ErrMalformedAuthorization, name, "the header must not be repeated")
 	}
 	return value, nil
 }

@@ -70,7 +70,7 @@ func (s *Signer) Presign(r *Request, now time.Time, lifetime time.Duration) (str
 	c := s.newClaim(now, modeNames[Unsigned])
 	c.mechanism = ByQuery
 	if lifetime < time.Second || lifetime > ExpiresMax {
-		return "", c.malformedError("X-Amz-Expires", "give 1 to 604800 seconds")
+		return "", c.malformedError("X-Amz-Expires", "must be between 1 and 604800 seconds")
 	}
 	c.signedHeaders = headersToSign(r)
 	var err error

@@ -118,14 +118,15 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 		switch p.name {
 		case "AWSAccessKeyId", "Signature", "Expires":
 			if _, twice := values[p.name]; twice {
-				return c, c.malformedError(p.name, "give the parameter once")
+				return c, c.malformedError(p.name, "the parameter must not be repeated")
 			}
 			values[p.name] = unescapeComponent(p.value)
 		}
 	}
 	switch {
 	case n > 1 || n == 1 && len(values) > 0:
-		return c, verifyError(ErrTwoMechanisms, "Authorization", "sign by one header or by the query")
+		return c, verifyError(ErrTwoMechanisms, "Authorization",
+			"use either one Authorization header or query parameters")
 	case n == 1:
 		key, signature, _ = strings.Cut(strings.TrimPrefix(authorization, "AWS "), ":")
 		if err := c.readDate(r); err != nil {
@@ -151,7 +152,7 @@ func (c *authClaimV2) setKey(key, signature string) error {
 		return c.malformedError("AWSAccessKeyId", "the access key id is empty, too long or not printable")
 	}
 	if c.key = KeyID(key); !decodeBase64(c.signature[:], signature) {
-		return c.malformedError("Signature", "give the base64 of 20 bytes")
+		return c.malformedError("Signature", "must be 20 bytes in base64")
 	}
 	return nil
 }
@@ -169,14 +170,14 @@ func (c *authClaimV2) readDate(r *Request) error {
 		}
 		var ok bool
 		if c.signedAt, ok = parseDate(value); !ok {
-			return verifyError(ErrMalformedDate, name, "send it as Mon, 02 Jan 2006 15:04:05 GMT")
+			return verifyError(ErrMalformedDate, name, "must have the form Mon, 02 Jan 2006 15:04:05 GMT")
 		}
 		if name == "Date" {
 			c.date = value
 		}
 		return nil
 	}
-	return verifyError(ErrMissingDate, "Date", "send it as Mon, 02 Jan 2006 15:04:05 GMT")
+	return verifyError(ErrMissingDate, "Date", "must have the form Mon, 02 Jan 2006 15:04:05 GMT")
 }
 
 // checkTime checks the signing time, or the expiration of a presigned URL, against now.
@@ -186,13 +187,13 @@ func (c *authClaimV2) checkTime(now time.Time) error {
 	}
 	seconds, err := strconv.ParseInt(c.date, 10, 64)
 	if err != nil || seconds < 0 {
-		return c.malformedError("Expires", "give the seconds from 1970 to the end")
+		return c.malformedError("Expires", "must be the expiration time in seconds since 1970")
 	}
 	if seconds > now.Add(ExpiresMax).Unix() {
 		return c.malformedError("Expires", "a presigned URL may be valid for at most 7 days (604800 seconds)")
 	}
 	if end := time.Unix(seconds, 0).UTC(); now.After(end) {
-		return verifyError(ErrExpired, "presigned URL", "it ended at "+end.Format(time.RFC3339))
+		return verifyError(ErrExpired, "presigned URL", "expired at "+end.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -292,7 +293,7 @@ func headersV2(r *Request, params []queryParam) ([]queryParam, error) {
 		}
 		h := queryParam{strings.ToLower(unescapeComponent(p.name)), strings.TrimSpace(unescapeComponent(p.value))}
 		if !isLowerToken(h.name) || strings.ContainsAny(h.name, ":") || strings.ContainsAny(h.value, "\r\n") {
-			return nil, verifyError(ErrMalformedURI, "query", "a header among the parameters is malformed")
+			return nil, verifyError(ErrMalformedURI, "query", "an x-amz-* query parameter is malformed")
 		}
 		if !slices.Contains(out, h) {
 			out = append(out, h)
@@ -304,7 +305,8 @@ func headersV2(r *Request, params []queryParam) ([]queryParam, error) {
 		case h.name == "x-amz-security-token":
 			return nil, verifyError(ErrSessionToken, h.name, "use a permanent access key")
 		case i > 0 && out[i-1].name == h.name:
-			return nil, verifyError(ErrMalformedURI, h.name, "header and parameter differ: send one of them")
+			return nil, verifyError(ErrMalformedURI, h.name, "the header and the query parameter differ; send "+
+				"only one")
 		}
 	}
 	return out, nil
@@ -342,7 +344,8 @@ func (v *Verifier) verifyFormV2(f Form, lookup Lookup) (Verified, string, error)
 	signature, _ := f.get("signature")
 	document, n := f.get("policy")
 	if n == 0 || len(document) > PolicyMax {
-		return Verified{}, "", verifyError(ErrMalformedPolicy, "policy", "send the field, of at most 20 KiB")
+		return Verified{}, "", verifyError(ErrMalformedPolicy, "policy",
+			"the field is required and must be at most 20 KiB")
 	}
 	c := authClaimV2{mechanism: ByForm}
 	if err := c.setKey(key, signature); err != nil {

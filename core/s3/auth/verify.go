@@ -148,7 +148,8 @@ func parseClaim(r *Request, params []queryParam) (c authClaim, err error) {
 	authorization, n := r.firstHeader("Authorization")
 	switch {
 	case n > 1 || n == 1 && inQuery == ByQuery:
-		return authClaim{}, verifyError(ErrTwoMechanisms, "Authorization", "sign by one header or by the query")
+		return authClaim{}, verifyError(ErrTwoMechanisms, "Authorization",
+			"use either one Authorization header or query parameters")
 	case n == 1:
 		c, err = parseAuthorization(authorization)
 	case inQuery == ByQuery:
@@ -171,7 +172,7 @@ func verifyAnonymous(r *Request) (Verified, error) {
 	}
 	if p.Mode.hasSignedChunks() {
 		return Verified{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
-			"signed chunks need a request signed by Version 4")
+			"signed chunks require Signature Version 4")
 	}
 	return Verified{Payload: p}, nil
 }
@@ -249,14 +250,14 @@ func parseDate(value string) (time.Time, bool) {
 // checkTime checks that the credential's date matches the signing time, and that the request is valid at now.
 func (c *authClaim) checkTime(now time.Time) error {
 	if c.scope.day != c.amzDate[:len(dayLayout)] {
-		return c.malformedError("Credential", "its date differs from that of the request")
+		return c.malformedError("Credential", "the credential's date differs from the request date")
 	}
 	ahead := c.signedAt.Sub(now)
 	switch {
 	case c.mechanism == ByQuery && ahead > SkewMax:
 		return verifyError(ErrNotYetValid, "X-Amz-Date="+c.amzDate, "")
 	case c.mechanism == ByQuery && -ahead > c.expires:
-		return verifyError(ErrExpired, "presigned URL", "it ended at "+c.signedAt.Add(c.expires).Format(time.RFC3339))
+		return verifyError(ErrExpired, "presigned URL", "expired at "+c.signedAt.Add(c.expires).Format(time.RFC3339))
 	case c.mechanism == ByHeader:
 		return checkSkew(c.signedAt, now)
 	}
@@ -269,7 +270,7 @@ func checkSkew(at, now time.Time) error {
 		return nil
 	}
 	return verifyError(ErrSkew, "X-Amz-Date="+at.Format(amzLayout),
-		"the server's time is "+now.UTC().Format(time.RFC3339)+"; at most 15 minutes may lie between")
+		"the server's time is "+now.UTC().Format(time.RFC3339)+"; the difference must be at most 15 minutes")
 }
 
 // checkSignedHeaders rejects a request unless Host and all of its x-amz-* headers are signed.

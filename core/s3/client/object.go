@@ -20,7 +20,7 @@ import (
 )
 
 // ErrUnconfirmed means that the response to an upload has no digest matching the data sent.
-var ErrUnconfirmed = errors.New("the answer has neither the MD5 nor the CRC-64/NVME of what was sent")
+var ErrUnconfirmed = errors.New("the response matches neither the MD5 nor the CRC-64/NVME of the uploaded data")
 
 // PutResult identifies the object version that an upload created.
 type PutResult struct {
@@ -90,7 +90,7 @@ func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (
 }
 
 // ErrLength means that the length of a response differs from the length requested.
-var ErrLength = errors.New("the answer has another length")
+var ErrLength = errors.New("unexpected response length")
 
 // Get passes a reader of n bytes of v, starting at off, to use. If v has no version ID, it reads the current
 // object, conditional on v.ETag if that is set. The reader is valid until use returns.
@@ -200,7 +200,7 @@ func (b *Bucket) CreateUpload(ctx context.Context, key string, h http.Header) (u
 	err = b.doRequest(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h},
 		func(answer *http.Response) error { return decodeXML(answer, &doc) })
 	if err == nil && doc.UploadId == "" {
-		err = fmt.Errorf("POST %q: the answer has no id of an upload", key)
+		err = fmt.Errorf("POST %q: the response has no upload ID", key)
 	}
 	return doc.UploadId, err
 }

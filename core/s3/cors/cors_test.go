@@ -170,7 +170,7 @@ func TestCheck(t *testing.T) {
 		{"all at once", "no AllowedOrigin; rule 1: AllowedMethod", with(func(r *Rule) {
 			r.Origins, r.Methods = nil, []string{"PATCH"}
 		})},
-		{"too many to tell", "and 2 more faults", with(func(r *Rule) { r.Methods = make([]string, 12) })},
+		{"too many to tell", "and 2 more problems", with(func(r *Rule) { r.Methods = make([]string, 12) })},
 	}
 	for _, tt := range tests {
 		err := tt.rules.Check()

@@ -95,7 +95,7 @@ func (f *validator) err() error {
 	}
 	text := strings.Join(f.problems, "; ")
 	if more := f.count - len(f.problems); more > 0 {
-		text += fmt.Sprintf("; and %d more faults", more)
+		text += fmt.Sprintf("; and %d more problems", more)
 	}
 	return fmt.Errorf("%w: %s", ErrInvalid, text)
 }
@@ -135,7 +135,7 @@ func (f *validator) checkRule(r Rule) {
 		}
 	}
 	if r.MaxAge != nil && *r.MaxAge < 0 {
-		f.addProblem("MaxAgeSeconds %d: want a number from 0", *r.MaxAge)
+		f.addProblem("MaxAgeSeconds %d: must not be negative", *r.MaxAge)
 	}
 }
 

@@ -158,12 +158,13 @@ func TestCheck(t *testing.T) {
 		{"at midnight", Rules{{Date: at(1, 1).Unix()}}},
 		{"one of Days, Date", Rules{{Days: 1, Date: at(1, 0).Unix()}}},
 		{"one of Days, Date", Rules{{Days: 1, Markers: true}}},
-		{"delete markers have no tags", Rules{{Markers: true, Filter: Filter{SizeMin: 1}}}},
-		{"uploads have no tags", Rules{{UploadDays: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}}}}}},
+		{"ExpiredObjectDeleteMarker cannot", Rules{{Markers: true, Filter: Filter{SizeMin: 1}}}},
+		{"AbortIncompleteMultipartUpload cannot",
+			Rules{{UploadDays: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}}}}}},
 		{"want 1 to 100", Rules{{NoncurrentKept: 1, Days: 1}}},
 		{"want 1 to 100", Rules{{NoncurrentKept: 101, NoncurrentDays: 1}}},
-		{"no object has", Rules{{Days: 1, Filter: Filter{SizeMin: 2, SizeMax: 1}}}},
-		{"is there twice", Rules{{Days: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}, {Key: "a"}}}}}},
+		{"the size range", Rules{{Days: 1, Filter: Filter{SizeMin: 2, SizeMax: 1}}}},
+		{"is duplicated", Rules{{Days: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}, {Key: "a"}}}}}},
 	} {
 		err := tt.rules.Check()
 		if (err == nil) != (tt.fault == "") || err != nil && (!errors.Is(err, ErrInvalid) ||
@@ -180,7 +181,7 @@ func TestCheck(t *testing.T) {
 func TestString(t *testing.T) {
 	r := Rule{Days: 1, NoncurrentDays: 30, NoncurrentKept: 3, UploadDays: 2,
 		Filter: Filter{Prefix: "log/", Tags: tagging.Set{{Key: "a", Value: "b"}}, SizeMin: 5}}
-	const does = "objects expire after 1 day; replaced versions go after 30 days, but for the newest 3; " +
+	const does = "objects expire after 1 day; noncurrent versions expire after 30 days, except the newest 3; " +
 		"uploads are aborted after 2 days"
 	if r.String() != does || r.Filter.String() != "log/*, a=b, at least 5 bytes" {
 		t.Errorf("%v: %v", r.Filter, r)

@@ -117,20 +117,22 @@ func (r *Rule) validate() error {
 	case len(r.ID) > IDMax:
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
 	case r.Days == 0 && r.Date == 0 && !r.Markers && r.NoncurrentDays == 0 && r.UploadDays == 0:
-		return errors.New("it has no action")
+		return errors.New("the rule has no action")
 	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")
 	case r.Days != 0 && r.Date != 0 || r.Markers && (r.Days != 0 || r.Date != 0):
-		return errors.New("an Expiration has one of Days, Date and ExpiredObjectDeleteMarker")
+		return errors.New("an Expiration must have only one of Days, Date and ExpiredObjectDeleteMarker")
 	case r.Markers && !r.isPrefixOnly():
-		return errors.New("delete markers have no tags and sizes: filter them by prefix alone")
+		return errors.New("ExpiredObjectDeleteMarker cannot be combined with a tag or size filter: filter by " +
+			"prefix only")
 	case r.UploadDays != 0 && !r.isPrefixOnly():
-		return errors.New("uploads have no tags and sizes: filter them by prefix alone")
+		return errors.New("AbortIncompleteMultipartUpload cannot be combined with a tag or size filter: filter " +
+			"by prefix only")
 	case r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax || r.NoncurrentKept > 0 && r.NoncurrentDays == 0:
 		return fmt.Errorf("NewerNoncurrentVersions %d: want 1 to %d, with NoncurrentDays", r.NoncurrentKept,
 			NoncurrentKeptMax)
 	case r.SizeMin < 0 || r.SizeMax < 0 || r.SizeMax != 0 && r.SizeMin > r.SizeMax:
-		return fmt.Errorf("no object has %d to %d bytes", r.SizeMin, r.SizeMax)
+		return fmt.Errorf("the size range of %d to %d bytes is invalid", r.SizeMin, r.SizeMax)
 	}
 	return r.Tags.Check()
 }
@@ -145,10 +147,10 @@ func (r Rule) String() string {
 	}
 	add(r.Days > 0, "objects expire after %s", formatDays(r.Days))
 	add(r.Date != 0, "objects expire from %s on", time.Unix(r.Date, 0).UTC().Format(time.DateOnly))
-	add(r.Markers, "delete markers go when no older version is left")
-	add(r.NoncurrentDays > 0 && r.NoncurrentKept == 0, "replaced versions go after %s",
+	add(r.Markers, "expired delete markers are removed")
+	add(r.NoncurrentDays > 0 && r.NoncurrentKept == 0, "noncurrent versions expire after %s",
 		formatDays(r.NoncurrentDays))
-	add(r.NoncurrentKept > 0, "replaced versions go after %s, but for the newest %d", formatDays(r.NoncurrentDays),
+	add(r.NoncurrentKept > 0, "noncurrent versions expire after %s, except the newest %d", formatDays(r.NoncurrentDays),
 		r.NoncurrentKept)
 	add(r.UploadDays > 0, "uploads are aborted after %s", formatDays(r.UploadDays))
 	return strings.Join(actions, "; ")

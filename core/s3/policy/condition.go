@@ -75,7 +75,7 @@ const (
 )
 
 // typeNames holds the descriptions of the value types for error messages.
-var typeNames = [...]string{stringType: "a text", numberType: "a number", boolType: "true and false",
+var typeNames = [...]string{stringType: "a string", numberType: "a number", boolType: "a Boolean",
 	addressType: "an address", dateType: "a time"}
 
 // contextKey is a condition key: a property of a request that conditions can test.

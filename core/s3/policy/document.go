@@ -30,7 +30,7 @@ func readJSON(document []byte) (jsonObject, error) {
 		return nil, fmt.Errorf("not JSON: %w", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("something follows the document")
+		return nil, errors.New("unexpected data after the document")
 	}
 	o, ok := v.(jsonObject)
 	if !ok {
@@ -46,7 +46,7 @@ func readValue(d *json.Decoder, depth int) (any, error) {
 		return nil, err
 	}
 	if depth == depthMax {
-		return nil, errors.New("it nests too deep")
+		return nil, errors.New("nested too deeply")
 	}
 	switch t {
 	case json.Delim('['):

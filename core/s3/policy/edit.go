@@ -135,7 +135,7 @@ func (p *Policy) editStatements(bucket string, add []Statement, drop func(*state
 	if p != nil {
 		if err := json.Unmarshal([]byte(p.document), &d); err != nil ||
 			len(d.Statement) != len(p.statements) {
-			return nil, fmt.Errorf("%w: this node does not understand the one that there is", ErrMalformed)
+			return nil, fmt.Errorf("%w: this node cannot parse the existing policy", ErrMalformed)
 		}
 	}
 	kept := d.Statement[:0]

@@ -65,7 +65,8 @@ func (r *parser) parseConditions(v any) (list []condition) {
 				continue
 			}
 			if several := c.key.values != nil; at >= 0 && several != (all || any) {
-				r.addProblem("Condition %s: %s and %s are for keys with several values, and these need one",
+				r.addProblem("Condition %s: %s or %s is required for multivalued keys, and not allowed for "+
+					"other keys",
 					c.key.name, forAllValuesPrefix, forAnyValuePrefix)
 			}
 			list = append(list, c)
@@ -85,7 +86,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 	if c.op != nil {
 		typ = c.op.typ
 		if typ != c.key.typ {
-			r.addProblem("Condition %s: %s does not go with %s", c.key.name, c.op.name, typeNames[c.key.typ])
+			r.addProblem("Condition %s: %s cannot be applied to %s", c.key.name, c.op.name, typeNames[c.key.typ])
 			return false
 		}
 	}
@@ -128,7 +129,7 @@ func (r *parser) checkResources(s *statement) {
 		if fits[0].kind == onBucket {
 			what, resource = "the bucket", arnPrefix+r.bucket
 		}
-		r.addProblem("the Action %s is about %s, and no Resource is: add %s", fits[0].name, what, resource)
+		r.addProblem("the Action %s applies to %s, which no Resource covers: add %s", fits[0].name, what, resource)
 	}
 }
 
@@ -141,7 +142,7 @@ func (r *parser) checkListing(s *statement) {
 	}
 	for _, action := range s.actions.patterns {
 		if !strings.Contains(action, "*") && !strings.HasPrefix(action, "s3:listbucket") {
-			r.addProblem("Condition %s: only listings have it: put %s into a statement of its own",
+			r.addProblem("Condition %s: applies only to listings: move %s to a separate statement",
 				s.conditions[at].key.name, action)
 		}
 	}

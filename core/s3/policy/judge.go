@@ -57,7 +57,7 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 		return None, ""
 	}
 	if p.unparsable {
-		return Deny, "the policy as a whole, which this node does not understand,"
+		return Deny, "the policy as a whole, which this node cannot parse,"
 	}
 	action, resource := strings.ToLower(string(r.Action)), arnPrefix+r.Bucket
 	if r.Object != "" {

@@ -145,7 +145,8 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 		}
 	}
 	if s.principals.negated && !s.deny {
-		r.addProblem("NotPrincipal would allow it to everybody else: it goes with Deny only")
+		r.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
+			"everyone else")
 	}
 	r.checkResources(&s)
 	r.checkListing(&s)
@@ -163,7 +164,7 @@ func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
 	}
 	for _, by := range o {
 		if by.name != "AWS" && by.name != "CanonicalUser" {
-			r.addProblem("%s: %.40q is not supported: name access keys by AWS", m.name, by.name)
+			r.addProblem("%s: %.40q is not supported: list access keys under AWS", m.name, by.name)
 			continue
 		}
 		for _, name := range r.parseStrings(by) {

@@ -32,7 +32,7 @@ const (
 )
 
 // ErrOpen means that a message was modified, or was sealed with a different key or context.
-var ErrOpen = errors.New("encrypted content does not open: another key, or changed")
+var ErrOpen = errors.New("decryption failed: wrong key or modified content")
 
 // Key is a customer-provided encryption key. It prints as a placeholder, so that it cannot leak into logs.
 type Key struct{ secret [KeySize]byte }

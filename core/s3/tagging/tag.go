@@ -94,7 +94,7 @@ func (s Set) Check() error {
 				ErrInvalid, t.Key, ValueMax)
 		}
 		if _, twice := s[:i].Get(t.Key); twice {
-			return fmt.Errorf("%w: the key %.40q is there twice", ErrInvalid, t.Key)
+			return fmt.Errorf("%w: the key %.40q is duplicated", ErrInvalid, t.Key)
 		}
 	}
 	return nil

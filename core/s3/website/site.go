@@ -142,7 +142,7 @@ func (s *Config) Check() error {
 	var f validator
 	if s.All != nil {
 		f.addIf(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
-			"RedirectAllRequestsTo goes with no other element")
+			"RedirectAllRequestsTo cannot be combined with any other element")
 		f.addIf(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
 		f.checkTarget("RedirectAllRequestsTo", s.All)
 	} else {
@@ -217,6 +217,6 @@ func CheckLocation(location string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: a redirect location begins with /, http:// or https:// and has at most %d bytes",
+	return fmt.Errorf("%w: a redirect location must begin with /, http:// or https:// and have at most %d bytes",
 		ErrInvalid, locationMax)
 }

@@ -72,7 +72,7 @@ func TestCheck(t *testing.T) {
 		{Config{All: &Target{Host: "a", Protocol: "https"}}, ""},
 		{Config{}, "IndexDocument"},
 		{Config{Index: "a/b"}, "IndexDocument"},
-		{Config{All: &Target{Host: "a"}, Index: "b"}, "no other element"},
+		{Config{All: &Target{Host: "a"}, Index: "b"}, "any other element"},
 		{Config{All: &Target{}}, "HostName"},
 		{Config{All: &Target{Host: "a/b"}}, "HostName"},
 		{Config{All: &Target{Host: "a", Protocol: "ftp"}}, "Protocol"},

@@ -89,7 +89,7 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	return &Worker{Config: c, job: c.Jobs.New(Job, "buckets walked"), done: map[bucket.BucketID]bool{}}
+	return &Worker{Config: c, job: c.Jobs.New(Job, "buckets scanned"), done: map[bucket.BucketID]bool{}}
 }
 
 // Start runs the job in group g.

@@ -65,7 +65,7 @@ func (m *Monitor) runSampler(ctx context.Context) error {
 			m.counted.Store(err == nil)
 		}
 		if err != nil && ctx.Err() == nil {
-			m.Env.Warn("the use of this node's space could not be measured", "err", err)
+			m.Env.Warn("failed to measure the used space of this node", "err", err)
 		}
 		m.growth.Store(h.dailyGrowth())
 		if m.Env.Sleep(ctx, sampleInterval) != nil {

@@ -219,7 +219,7 @@ func (m *Monitor) collectReports(nodes []membership.NodeStatus) map[rt.NodeID]no
 		return nil
 	})
 	if err != nil {
-		m.Env.Debug("a node did not tell how full it is", "err", err)
+		m.Env.Debug("a node did not report its used space", "err", err)
 	}
 	return reports
 }

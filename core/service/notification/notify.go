@@ -283,7 +283,7 @@ func (w *Worker) dropChanges(ctx context.Context, b *bucket.Bucket, page []objec
 	}
 	p.dropped += int64(len(page))
 	w.Env.Count("notifications_dropped_total", float64(len(page)))
-	w.Env.Warn("changes were dropped, since the webhook of their bucket does not take them", "bucket", b.Name,
+	w.Env.Warn("dropped event notifications that the bucket's webhook did not accept in time", "bucket", b.Name,
 		"changes", len(page), "until", page[len(page)-1].At)
 	return nil
 }
@@ -358,7 +358,7 @@ func (w *Worker) postMessage(ctx context.Context, n *bucket.Notification, body [
 		return err
 	}
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+		return fmt.Errorf("webhook returned status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	return nil
 }

@@ -307,7 +307,7 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 	w.change(docs, object.Created, "c.jpg")
 	w.run(2 * pollInterval)
 	w.expect("docs", "c.jpg Created:Put")
-	want := DeliveryStatus{Backlog: 2, Oldest: began, Error: "it answers 301 Moved Permanently"}
+	want := DeliveryStatus{Backlog: 2, Oldest: began, Error: "webhook returned status 301 Moved Permanently"}
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -13,7 +13,7 @@ import (
 
 // ErrBusy means that a source has no free transfer slot. The caller should try another source first, and this
 // one again later.
-var ErrBusy = rpc.RegisterError("transition.busy", errors.New("the source serves others"))
+var ErrBusy = rpc.RegisterError("transition.busy", errors.New("the source has no free transfer slot"))
 
 const (
 	// leaseTTL is how long a source keeps a slot for a node that has stopped renewing it, and may be dead or

@@ -140,8 +140,8 @@ func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWor
 	}
 	if wait := m.started + replacementDelay - m.Env.Now(); pending.Lost && wait > 0 {
 		m.Env.Sometimes("lost store waits before it syncs", true)
-		m.job.SetError(fmt.Errorf("a replacement store copies from others %v after its start, when all that "+
-			"counted an answer of the lost store is decided", replacementDelay))
+		m.job.SetError(fmt.Errorf("a replacement store starts copying %v after startup, when all operations "+
+			"that involved the lost store have been decided", replacementDelay))
 		if err := m.Env.Sleep(ctx, wait); err != nil {
 			return err
 		}
@@ -155,7 +155,7 @@ func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWor
 	if err := m.checkBlocksArrived(); err != nil {
 		return err
 	}
-	m.Env.Info("this node holds all data that the layout gives it", "version", pending.Version)
+	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
 	return m.Cluster.SetSynced(ctx, pending.Version)
@@ -362,7 +362,7 @@ func (m *Mover) checkBlocksArrived() error {
 		missing += n
 	}
 	if missing > 0 {
-		return fmt.Errorf("%d blocks are not here yet", missing)
+		return fmt.Errorf("%d blocks have not been copied yet", missing)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (c *bucketReplicator) cleanUp(ctx context.Context) {
 		return
 	}
 	if err := errors.Join(c.ackCompleted(ctx), c.abortAll(ctx, c.dest)); err != nil {
-		c.w.Env.Warn("the end of a copy left something behind", "bucket", c.name, "err", err)
+		c.w.Env.Warn("failed to clean up after bucket replication ended", "bucket", c.name, "err", err)
 	}
 }
 
@@ -237,7 +237,7 @@ func (c *bucketReplicator) checkStalled() error {
 		return nil
 	}
 	c.failureStreak = keysPerBucketMax - 1
-	return fmt.Errorf("the last %d tries have failed: %w", keysPerBucketMax, c.lastErr)
+	return fmt.Errorf("the last %d attempts failed: %w", keysPerBucketMax, c.lastErr)
 }
 
 // groupByKey groups a page of changes by key, skipping keys that are in progress or backing off.
@@ -340,10 +340,10 @@ func (c *bucketReplicator) jobError() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.err != nil {
-		return fmt.Errorf("bucket %q: its replication has stopped: see granary bucket copy-to %[1]s", c.name)
+		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", c.name)
 	}
 	if n := len(c.failed); n > 0 {
-		return fmt.Errorf("bucket %q: %d of its keys cannot be copied: see granary bucket copy-to %[1]s",
+		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s",
 			c.name, n)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // versionsMax is the maximum number of source versions read for one key.
 const versionsMax = 100_000
 
-var errTooManyVersions = errors.New("the key has more than 100,000 versions that are not copied")
+var errTooManyVersions = errors.New("the key has more than 100,000 versions that have not been replicated")
 
 // sourceHistory is the list of a key's versions in the source bucket, newest first. It is read lazily, page
 // by page.

@@ -179,7 +179,7 @@ func (r *Report) Signer() (id rt.NodeID) {
 }
 
 // ErrSignature means that a report's signature does not match its content.
-var ErrSignature = errors.New("the signature does not match: the report was changed, or had not ended")
+var ErrSignature = errors.New("the signature does not match: the report was modified or is unfinished")
 
 // Parse decodes a JSON report and verifies that it was signed by its Signer.
 //
@@ -188,7 +188,7 @@ func Parse(raw []byte) (*Report, error) {
 	d, r := json.NewDecoder(bytes.NewReader(raw)), &Report{}
 	d.DisallowUnknownFields()
 	if err := d.Decode(r); err != nil {
-		return nil, fmt.Errorf("no report of a verification: %w", err)
+		return nil, fmt.Errorf("not a verification report: %w", err)
 	}
 	message, err := r.signedBytes()
 	if err != nil || d.More() || len(r.Key) != ed25519.PublicKeySize ||

@@ -196,7 +196,7 @@ func (w *verification) inspectReplicas(ctx context.Context, requests map[rt.Node
 		return err
 	})
 	if err != nil {
-		w.Env.Warn("a node did not read its copies for a verification", "err", err)
+		w.Env.Warn("a node failed to read its copies for a verification", "err", err)
 	}
 	return all
 }

@@ -148,7 +148,7 @@ func (r *runner) publishAndEnd(ctx context.Context, w *verification) error {
 	if _, err := r.ifCurrent(ctx, w, func() error { r.latest.Store(w.Report); return nil }); err != nil {
 		return err
 	}
-	return fmt.Errorf("the other nodes do not have the report yet: %w", failed)
+	return fmt.Errorf("failed to publish the report to the other nodes: %w", failed)
 }
 
 // saveProgress persists the progress of a full verification. The caller must hold r.mu.

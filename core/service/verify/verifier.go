@@ -75,7 +75,7 @@ func New(c Config) *Verifier {
 // Start starts the jobs, and resumes a full verification that a restart interrupted.
 func (v *Verifier) Start(g *rt.Group) {
 	if err := v.fullRunner.resumeSaved(); err != nil {
-		v.Env.Error("a verification cannot go on: begin another with granary verify --full", "err", err)
+		v.Env.Error("cannot resume the verification: start another with granary verify --full", "err", err)
 	}
 	v.spotRunner.job.Start(g, v.spotRunner.runStep)
 	v.fullRunner.job.Start(g, v.fullRunner.runStep)
@@ -122,7 +122,7 @@ func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) int64 
 			return object.Usage{Objects: max(u.Objects, u.Versions)}, err
 		})
 	if err != nil {
-		v.Env.Info("a verification will take longer than its job says: not all buckets were counted")
+		v.Env.Info("not all buckets could be counted: the verification will take longer than its job estimates")
 	}
 	return sum.Objects
 }

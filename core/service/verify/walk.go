@@ -104,7 +104,7 @@ func (w *verification) randomKey(ctx context.Context) string {
 	defer cancel()
 	resp, err := methodKey.Call(ctx, w.Endpoint, node, &keyRequest{w.At.ID, w.Env.Rand("verify").Uint64()})
 	if err != nil {
-		w.Env.Warn("a spot check begins at the first key, not at a random one",
+		w.Env.Warn("failed to pick a random key: the spot check starts at the first key",
 			"bucket", w.At.Name, "err", err)
 		return ""
 	}

@@ -136,7 +136,7 @@ func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return nil, fmt.Errorf("no memory for another block (%s) within %v: %w", p.name, bufferTimeout,
+	return nil, fmt.Errorf("no block buffer became available in the %s pool within %v: %w", p.name, bufferTimeout,
 		rpc.ErrOverloaded)
 }
 

@@ -23,7 +23,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return false, nil
 	}
 	if len(h) != len(Hash{}) || len(value) != 8 {
-		return true, fmt.Errorf("a hash of %d bytes with a size of %d", len(h), len(value))
+		return true, fmt.Errorf("malformed presence record: hash of %d bytes, size field of %d bytes", len(h),
+			len(value))
 	}
 	return true, nil
 }
@@ -82,7 +83,7 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 	c.Rows.refs.Each(c.KV, func(at replica.Address, v refRow) bool {
 		h := Hash(at.PK)
 		if v.isLive() && c.Owned != nil && !c.Owned(v.toRef(at.Sort)) {
-			c.Fault("block %v: its owner %x is gone, of object %q", h, at.Sort, v.Key)
+			c.Fault("block %v: owner %x of object %q no longer exists", h, at.Sort, v.Key)
 		}
 		if !v.isLive() || h == last {
 			return true
@@ -95,7 +96,7 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 		if queued := c.KV.Get(repairKey(h)); len(queued) != 2 {
 			c.Fault("block %v: referenced, not present, and not in the repair queue", h)
 		} else if c.KV.Get(rankKey(repairRank(queued[0]), h)) == nil {
-			c.Fault("block %v: in the repair queue without its rank", h)
+			c.Fault("block %v: in the repair queue, but missing from the rank index", h)
 		}
 		return true
 	})

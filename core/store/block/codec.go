@@ -110,7 +110,7 @@ func (f *codecs) decodeStored(ctx context.Context, stored []byte, h Hash, dst []
 
 func (f *codecs) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
 	if len(stored) == 0 || len(stored) > SizeMax+trailerLen {
-		return nil, fmt.Errorf("block %v: %d bytes stored: %w", h, len(stored), ErrCorrupt)
+		return nil, fmt.Errorf("block %v: invalid stored size of %d bytes: %w", h, len(stored), ErrCorrupt)
 	}
 	body := stored[:len(stored)-trailerLen]
 	switch form := stored[len(body)]; form {
@@ -118,7 +118,7 @@ func (f *codecs) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst
 		return body, f.checkHash(body, h)
 	case formZstd:
 	default:
-		return nil, fmt.Errorf("block %v: form %d: %w", h, form, ErrCorrupt)
+		return nil, fmt.Errorf("block %v: unknown encoding %d: %w", h, form, ErrCorrupt)
 	}
 	d, err := f.decoders.acquire(ctx)
 	if err != nil {

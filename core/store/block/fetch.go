@@ -128,7 +128,7 @@ func (s *Store) fetchInto(ctx context.Context, h Hash, from rt.NodeID, size int6
 		buf.Data, err = s.codecs.decodeStored(ctx, stored, h, buf.mem)
 	}
 	if errors.Is(err, ErrCorrupt) {
-		s.env.Error("a replica delivered a damaged block", "node", s.topology.Describe(from), "err", err)
+		s.env.Error("a replica returned a corrupt block", "node", s.topology.Describe(from), "err", err)
 		s.env.Count("block_damaged_total", 1)
 		s.env.Sometimes("replica delivered a damaged block", true)
 	}

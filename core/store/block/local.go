@@ -23,7 +23,7 @@ func presentKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...
 
 // ErrNeedBody means that a replica received a reference without the block's content, and does not have the
 // block.
-var ErrNeedBody = rpc.RegisterError("block.need_body", errors.New("the block is not here"))
+var ErrNeedBody = rpc.RegisterError("block.need_body", errors.New("the replica does not have the block"))
 
 // hashLock serializes all local operations on one hash.
 type hashLock struct {
@@ -182,7 +182,7 @@ func (s *Store) isIntact(ctx context.Context, h Hash) (bool, error) {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk):
-		s.env.Warn("a stored block is damaged and will be written again", "block", h, "err", err)
+		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
 		s.env.Count("block_damaged_total", 1)
 		s.env.Sometimes("stored block found damaged before a write", true)
 		return false, nil

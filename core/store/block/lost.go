@@ -27,7 +27,7 @@ const (
 var ErrLost = rpc.RegisterError("block.lost", errors.New("the block is marked lost: no node has it"))
 
 // errBlockPresent means that a block cannot be marked lost because a replica has it.
-var errBlockPresent = rpc.RegisterError("block.here", errors.New("the block is not lost: it is here"))
+var errBlockPresent = rpc.RegisterError("block.here", errors.New("the block is not lost: this node has a copy"))
 
 // LostBlock is a block that has live references on this node but no copy on any reachable replica.
 type LostBlock struct {
@@ -111,7 +111,7 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 			return nil, err
 		}
 		if len(lost) == 0 {
-			rejections[i] = errors.New("this node has no reference to it")
+			rejections[i] = errors.New("this node has no reference to the block")
 		}
 		for _, row := range lost {
 			rowHashes, rows = append(rowHashes, h), append(rows, row)
@@ -162,7 +162,7 @@ func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, e
 			err = rpc.ErrMalformed
 		}
 		if err != nil {
-			failed[i] = fmt.Errorf("%s has not told what it holds: %w", s.topology.Describe(members[i]), err)
+			failed[i] = fmt.Errorf("%s did not report which blocks it holds: %w", s.topology.Describe(members[i]), err)
 		}
 		have[i] = resp
 		return nil
@@ -174,7 +174,7 @@ func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, e
 	for i, resp := range have {
 		for n, has := range resp.Have {
 			if has != 0 {
-				rejections[n] = fmt.Errorf("%s has it", s.topology.Describe(members[i]))
+				rejections[n] = fmt.Errorf("%s has a copy", s.topology.Describe(members[i]))
 			}
 		}
 	}

@@ -144,7 +144,7 @@ func checkQueues(key, value []byte) (known bool, err error) {
 			continue
 		}
 		if len(rest) != q.key+len(Hash{}) || len(value) != q.values {
-			return true, fmt.Errorf("%d bytes of key with %d of value, want %d with %d", len(rest),
+			return true, fmt.Errorf("queue record has a key of %d bytes and a value of %d, want %d and %d", len(rest),
 				len(value), q.key+len(Hash{}), q.values)
 		}
 		return true, nil

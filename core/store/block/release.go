@@ -130,7 +130,7 @@ func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequ
 		return nil, err
 	}
 	if req.Owner == (Owner{}) || req.At == 0 {
-		return nil, fmt.Errorf("release of no owner, or at no time: %w", rpc.ErrMalformed)
+		return nil, fmt.Errorf("release request has no owner or no timestamp: %w", rpc.ErrMalformed)
 	}
 	row, err := s.rows.tombstoneRow(req.Owner, req.At)
 	if err != nil {

@@ -118,13 +118,13 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 // stalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
 func stalledError(lost, noSpace, markedLost int64) error {
 	if lost > 0 {
-		return fmt.Errorf("%d blocks are on no replica that answers; granary block lost lists them",
+		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them",
 			lost)
 	}
 	if noSpace > 0 {
-		return fmt.Errorf("%d blocks do not fit into the capacity of the node: see granary usage", noSpace)
+		return fmt.Errorf("%d blocks do not fit within the capacity of the node: see granary usage", noSpace)
 	}
-	return fmt.Errorf("%d blocks are marked lost; a copy that turns up is fetched", markedLost)
+	return fmt.Errorf("%d blocks are marked lost; they will be fetched if a copy reappears", markedLost)
 }
 
 // resetStalledRanks resets blocks that no replica held, or that did not fit, to rankUnknown so that they are
@@ -222,7 +222,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 			return ctx.Err()
 		}
 		if !errors.Is(err, ErrNotFound) {
-			s.env.Debug("a replica did not deliver a missing block", "block", h,
+			s.env.Debug("failed to fetch a missing block from a replica", "block", h,
 				"node", s.topology.Describe(from), "err", err)
 		}
 	}

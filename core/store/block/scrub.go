@@ -362,7 +362,7 @@ func (c *scrubJob) confirmMissing(ctx context.Context, h Hash) error {
 // recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
 // live reference. The caller must hold the hash lock.
 func (s *Store) recordMissing(ctx context.Context, h Hash) error {
-	s.env.Warn("a block is damaged or missing and will be fetched again", "block", h)
+	s.env.Warn("a block is corrupt or missing and will be fetched again", "block", h)
 	s.env.Count("block_damaged_total", 1)
 	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])

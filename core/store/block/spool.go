@@ -107,7 +107,7 @@ func (f *spoolStream) loadChunk() error {
 		f.rest, err = f.aead.Open(sealed[:0], nonce, sealed, nil)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: a spool file has changed: %w", ErrDisk, err)
+		return fmt.Errorf("%w: spool file is corrupt: %w", ErrDisk, err)
 	}
 	f.next += n
 	return nil
@@ -214,7 +214,7 @@ func (s *Store) awaitFillSlot(ctx context.Context, cause error) error {
 	defer cancel()
 	err := s.filling.Acquire(wait, limit.ClientFrom(ctx))
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return fmt.Errorf("%w: slow uploads use the memory, and no spool file can be made: %w",
+		return fmt.Errorf("%w: slow uploads hold all upload buffers, and no spool file can be created: %w",
 			rpc.ErrOverloaded, cause)
 	}
 	return err
@@ -260,7 +260,7 @@ func (s *Store) Deliver(b *Buffer, data []byte) (r io.ReadCloser, busy bool) {
 	s.env.Sometimes("a download was spooled", true)
 	f, err := s.spoolAll("read", data)
 	if err != nil {
-		s.env.Warn("a download stays in memory: no spool file", "error", err)
+		s.env.Warn("cannot create a spool file; serving the download from memory", "error", err)
 		return &bufferReader{rest: data, release: b.Release, hold: s.newBufferHold(b.pool.limit, b.client)}, true
 	}
 	b.Release()
@@ -347,8 +347,8 @@ func (t *bufferHold) checkFairShare() error {
 	}
 	t.env.Sometimes("a slow client was ended", true)
 	t.env.Count("block_slow_clients_ended_total", 1)
-	return fmt.Errorf("%w: the client was slow while others waited for memory, and there is no room for a "+
-		"spool file", rpc.ErrOverloaded)
+	return fmt.Errorf("%w: the client was too slow while others waited for memory, and there is no free space "+
+		"for a spool file", rpc.ErrOverloaded)
 }
 
 // uploadReader reads a client's upload into a buffer until its bufferHold expires or the content is moved to

@@ -130,7 +130,8 @@ func (r *stripeRequest) validate() error {
 	if r.Size <= 0 || r.Size > SizeMax+trailerLen || r.Offset < 0 || r.Offset%stripeBytes != 0 ||
 		r.Offset >= r.Size || len(r.Data) != min(stripeBytes, r.Size-r.Offset) ||
 		(r.Ref != nil) != (r.Offset == 0) {
-		return fmt.Errorf("stripe at %d of %d bytes, %d long: %w", r.Offset, r.Size, len(r.Data),
+		return fmt.Errorf("invalid stripe at offset %d of a block of %d bytes, with length %d: %w", r.Offset,
+			r.Size, len(r.Data),
 			rpc.ErrMalformed)
 	}
 	return nil
@@ -161,7 +162,7 @@ func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *stripeRequest) (las
 	}
 	s.lock.Unlock()
 	if bad {
-		return false, fmt.Errorf("stripe at %d came twice, or with another block: %w", req.Offset,
+		return false, fmt.Errorf("stripe at offset %d is a duplicate or belongs to another block: %w", req.Offset,
 			rpc.ErrMalformed)
 	}
 	copy(buf.Data[req.Offset:t.size], req.Data)

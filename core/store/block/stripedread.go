@@ -44,7 +44,8 @@ func (s *Store) handleReadStripe(ctx context.Context, from rt.NodeID,
 	req *readStripeRequest) (*readStripeResponse, error) {
 	if req.Offset < 0 || req.Offset%stripeBytes != 0 || req.Offset > SizeMax || req.Stripes < 1 ||
 		req.Stripes > stripeCount(SizeMax+trailerLen) {
-		return nil, fmt.Errorf("stripe at %d of %d: %w", req.Offset, req.Stripes, rpc.ErrMalformed)
+		return nil, fmt.Errorf("invalid request for the stripe at offset %d of %d stripes: %w", req.Offset,
+			req.Stripes, rpc.ErrMalformed)
 	}
 	l := s.beginStripedRead(transferID{from, req.Transfer}, req)
 	buf, err := l.stored.Get(ctx)
@@ -53,7 +54,7 @@ func (s *Store) handleReadStripe(ctx context.Context, from rt.NodeID,
 		return nil, err
 	}
 	if !s.countStripe(l, buf) {
-		return nil, fmt.Errorf("block %v: stripe at %d asked for too late: %w", req.Hash, req.Offset,
+		return nil, fmt.Errorf("block %v: the stripe at offset %d was requested too late: %w", req.Hash, req.Offset,
 			ErrNotFound)
 	}
 	defer buf.Release()
@@ -160,7 +161,8 @@ func (s *Store) receiveStripes(ctx context.Context, h Hash, from rt.NodeID, maxL
 		off := i * stripeBytes
 		if resp.Size != size || size > min(maxLen, cap(dst)) ||
 			len(resp.Data) != max(min(stripeBytes, size-off), 0) {
-			return false, fmt.Errorf("block %v: stripe at %d of %d bytes, %d long: %w", h, off, resp.Size,
+			return false, fmt.Errorf("block %v: invalid stripe at offset %d of %d bytes, with length %d: %w", h,
+				off, resp.Size,
 				len(resp.Data), ErrCorrupt)
 		}
 		copy(dst[off:cap(dst)], resp.Data)

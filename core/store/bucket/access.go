@@ -19,12 +19,12 @@ type Decision struct {
 func (b *Bucket) Decide(r policy.Request) Decision {
 	r.Bucket = b.Name
 	if r.Action.Permissions() == 0 {
-		return Decision{false, string(r.Action) + " is no action on a bucket or an object"}
+		return Decision{false, string(r.Action) + " is not a bucket or object action"}
 	}
 	g, _ := b.Grant(KeyID(r.Key))
 	has := policy.Permission(g.permissionBits()) & r.Action.Permissions()
 	if has != 0 && isPolicyAction(r.Action) {
-		return Decision{true, "the owner permission: no policy takes it away for the policy itself"}
+		return Decision{true, "the owner permission, which always allows managing the policy"}
 	}
 	effect, by := b.Policy.Evaluate(&r)
 	switch {

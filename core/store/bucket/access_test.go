@@ -107,11 +107,11 @@ func TestDecide(t *testing.T) {
 		{"GK1", "s3:DeleteBucket", denial,
 			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK1", "s3:PutBucketPolicy", denial, bucket.Decision{Allowed: true,
-			Rule: "the owner permission: no policy takes it away for the policy itself"}},
+			Rule: "the owner permission, which always allows managing the policy"}},
 		{"GK2", "s3:PutBucketPolicy", denial,
 			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK1", "s3:CreateBucket", nil,
-			bucket.Decision{Rule: "s3:CreateBucket is no action on a bucket or an object"}},
+			bucket.Decision{Rule: "s3:CreateBucket is not a bucket or object action"}},
 	} {
 		b.Policy = tt.policy
 		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action, Object: "a"}); got != tt.want {

@@ -117,6 +117,6 @@ var (
 	ErrDenied             = errors.New("access denied")
 	ErrInvalidQuota       = errors.New("invalid quota")
 	ErrInvalidVersioning  = errors.New("invalid versioning")
-	ErrInvalidReplication = errors.New("invalid copy")
+	ErrInvalidReplication = errors.New("invalid replication target")
 	ErrPublicBlocked      = errors.New("the public access block (BlockPublicPolicy) refuses a public policy")
 )

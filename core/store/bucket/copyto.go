@@ -38,16 +38,17 @@ func (c *ReplicationTarget) validate(bucket string) error {
 	case err != nil:
 		return fmt.Errorf("%w: endpoint: %w", ErrInvalidReplication, err)
 	case u.RawQuery != "":
-		return fmt.Errorf("%w: the endpoint %s has a query", ErrInvalidReplication, c.Endpoint)
+		return fmt.Errorf("%w: the endpoint %s must not have a query string", ErrInvalidReplication, c.Endpoint)
 	case c.Bucket == "" || len(c.Bucket) > 255:
-		return fmt.Errorf("%w: want the name of the other bucket", ErrInvalidReplication)
+		return fmt.Errorf("%w: the remote bucket name is missing or too long", ErrInvalidReplication)
 	case c.Key == "" || c.Secret == "" || len(c.Key)+len(c.Secret)+len(c.Region) > 4096:
-		return fmt.Errorf("%w: want an access key of the other store, with its secret", ErrInvalidReplication)
+		return fmt.Errorf("%w: the access key or secret for the remote store is missing or too long",
+			ErrInvalidReplication)
 	case len(c.Prefix) > 512:
-		return fmt.Errorf("%w: a prefix of %d bytes, at most 512", ErrInvalidReplication, len(c.Prefix))
+		return fmt.Errorf("%w: the prefix has %d bytes, the maximum is 512", ErrInvalidReplication, len(c.Prefix))
 	case c.Prefix != "" && c.Bucket == bucket:
-		return fmt.Errorf("%w: with a prefix, the other bucket needs another name: if it is this one, each "+
-			"copy is copied again", ErrInvalidReplication)
+		return fmt.Errorf("%w: with a prefix, the destination bucket must have a different name, to prevent a "+
+			"replication loop", ErrInvalidReplication)
 	}
 	return nil
 }

@@ -212,7 +212,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hl
 // ErrRotating rejects a rotation with an overlap while the overlap of a previous rotation is still in effect.
 // Such a rotation would invalidate the oldest secret, which clients may still be using, for example if the
 // response to the first rotation was lost.
-var ErrRotating = errors.New("its former secret is still valid")
+var ErrRotating = errors.New("its previous secret is still valid")
 
 // RotateKey gives an access key a new secret. The previous secret stays valid for overlap. A zero overlap
 // also invalidates the secret left from an earlier rotation. Only one of two concurrent rotations takes

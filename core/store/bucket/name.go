@@ -63,10 +63,10 @@ func (k Key) Validate() error {
 		}
 	}
 	check(isPrintable(string(k.ID)) && !strings.ContainsAny(string(k.ID), "/,= ") && len(k.ID) <= KeyIDMax,
-		"the id must have letters, digits and signs, not / , or =, 1 to", KeyIDMax)
+		"the ID must be printable ASCII without spaces, '/', ',' or '=', with a length of 1 to", KeyIDMax)
 	check(isPrintable(k.Secret) && len(k.Secret) <= KeySecretMax,
-		"the secret must have printable characters, 1 to", KeySecretMax)
-	check(len(k.Name) <= KeyNameMax, "the bytes of the name must be at most", KeyNameMax)
+		"the secret must be printable ASCII, with a length of 1 to", KeySecretMax)
+	check(len(k.Name) <= KeyNameMax, "the length of the name in bytes must be at most", KeyNameMax)
 	return errors.Join(faults...)
 }
 

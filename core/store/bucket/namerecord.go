@@ -167,7 +167,7 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	}
 	s.group.Go("publish bucket", func(ctx context.Context) error {
 		if err := s.writeGlobal(ctx, name, row); err != nil {
-			s.env.Debug("a bucket's name is not published yet", "bucket", name, "err", err)
+			s.env.Debug("failed to publish a bucket name; the sweep will retry", "bucket", name, "err", err)
 		}
 		return nil
 	})
@@ -185,10 +185,10 @@ func (s *Store) Start() {
 				return nil
 			}
 			if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("names of buckets could not be published", "err", err)
+				s.env.Warn("failed to publish bucket names", "err", err)
 			}
 			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("a bucket whose deletion was interrupted stays locked", "err", err)
+				s.env.Warn("failed to release the write lock left by an interrupted bucket deletion", "err", err)
 			}
 		}
 	})

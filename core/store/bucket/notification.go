@@ -71,12 +71,13 @@ func (n *Notification) normalize() error {
 		return fmt.Errorf("%w: %w", ErrInvalidNotification, err)
 	}
 	if len(n.Events) > len(events) || len(n.Prefix) > keyMax || len(n.Suffix) > keyMax {
-		return fmt.Errorf("%w: want at most %d events, and %d bytes of a key", ErrInvalidNotification,
+		return fmt.Errorf("%w: at most %d events are allowed, and a prefix or suffix of at most %d bytes",
+			ErrInvalidNotification,
 			len(events), keyMax)
 	}
 	for _, pattern := range n.Events {
 		if !slices.ContainsFunc(events, func(event string) bool { return matchesEvent(pattern, event) }) {
-			return fmt.Errorf("%w: no event is named %.80q: want some of %s, or the first part and *",
+			return fmt.Errorf("%w: unknown event %.80q: use one of %s, or a prefix followed by *",
 				ErrInvalidNotification, pattern, strings.Join(events, ", "))
 		}
 	}

@@ -51,7 +51,7 @@ type ObjectLock struct {
 func (l ObjectLock) Until(now time.Time) time.Time { return now.AddDate(l.Years, 0, l.Days) }
 
 // ErrVersioningRequired means that an operation would leave a bucket with object lock but without versioning.
-var ErrVersioningRequired = errors.New("object lock needs versions")
+var ErrVersioningRequired = errors.New("object lock requires versioning")
 
 // SetObjectLock permanently enables object lock on a bucket and replaces its default retention. Concurrent
 // updates of the default retention are resolved by last writer wins.
@@ -66,7 +66,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 	if b.ObjectLock == nil {
 		n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {
-				return fmt.Errorf("bucket %q: %w: enable them first", b.Name, ErrVersioningRequired)
+				return fmt.Errorf("bucket %q: %w: enable versioning first", b.Name, ErrVersioningRequired)
 			}
 			now.ObjectLock = true
 			return nil

@@ -7,7 +7,7 @@ import (
 
 func (q Quota) validate() error {
 	if q.Bytes < 0 || q.Objects < 0 {
-		return fmt.Errorf("%w: %d bytes and %d objects, want no negative numbers", ErrInvalidQuota, q.Bytes,
+		return fmt.Errorf("%w: %d bytes and %d objects: limits must not be negative", ErrInvalidQuota, q.Bytes,
 			q.Objects)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 const revocationCheckInterval = time.Second
 
 // ErrRevoked means that a request was aborted because its authorization was revoked.
-var ErrRevoked = errors.New("what allowed the request was revoked while it ran")
+var ErrRevoked = errors.New("authorization was revoked while the request was running")
 
 // Authorization records the credentials and the bucket under which a running request was allowed.
 type Authorization struct {

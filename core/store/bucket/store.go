@@ -254,7 +254,7 @@ func (s *Store) limitConfirmation(ctx context.Context, kind, name string) error 
 		return nil
 	}
 	s.env.Count("confirmations_refused_total", 1)
-	return fmt.Errorf("%s %.40q: %w: too many requests for unknown ones, try again in a second", kind, name,
+	return fmt.Errorf("%s %.40q: %w: too many requests for unknown names, try again in a second", kind, name,
 		quorum.ErrUnavailable)
 }
 
@@ -336,7 +336,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	s.group.Go("record deleted bucket", func(ctx context.Context) error {
 		if err := s.setWriteLock(ctx, b.ID, writeLockRow{Count: count, State: bucketDeleted,
 			Name: b.Name}); err != nil {
-			s.env.Debug("the deletion of a bucket is not recorded yet", "bucket", b.Name, "err", err)
+			s.env.Debug("failed to record a bucket deletion; the sweep will retry", "bucket", b.Name, "err", err)
 		}
 		return nil
 	})
@@ -347,7 +347,8 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 // warning and leaves the lock to the sweep.
 func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 	if err := s.unlockWrites(ctx, b.Name, b.ID, count); err != nil {
-		s.env.Warn("a bucket that was not deleted stays locked for some minutes", "bucket", b.Name,
+		s.env.Warn("failed to unlock a bucket after a failed deletion; it will refuse writes for a few minutes",
+			"bucket", b.Name,
 			"err", err)
 	}
 }

@@ -29,7 +29,7 @@ const tokenPrefix = "granary-admin-"
 // Errors related to admin tokens.
 var (
 	ErrNoSuchToken  = errors.New("no such token")
-	ErrTokenExists  = errors.New("a token of this name exists")
+	ErrTokenExists  = errors.New("a token with this name already exists")
 	ErrInvalidToken = errors.New("invalid token")
 )
 
@@ -94,7 +94,7 @@ func (s *Store) CreateToken(ctx context.Context, t Token) (created Token, secret
 		}
 	}
 	if len(all) >= TokensMax {
-		return t, "", fmt.Errorf("token %q: %w: there are %d already", t.Name, ErrInvalidToken, len(all))
+		return t, "", fmt.Errorf("token %q: %w: the limit of %d tokens is reached", t.Name, ErrInvalidToken, len(all))
 	}
 	secret = tokenPrefix + base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
 	stamp, err := s.clock.Now(ctx)

@@ -42,7 +42,7 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	}
 	n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
 		if now.ObjectLock && v != Versioned {
-			return fmt.Errorf("bucket %q: %w: they cannot be suspended", b.Name, ErrVersioningRequired)
+			return fmt.Errorf("bucket %q: %w: versioning cannot be suspended", b.Name, ErrVersioningRequired)
 		}
 		now.Versioning = v
 		return nil

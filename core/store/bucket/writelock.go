@@ -52,7 +52,8 @@ func (g writeLockRow) Join(o writeLockRow) writeLockRow {
 // unlocked.
 var ErrClosed = rpc.RegisterError("bucket.closed", errClosed)
 
-var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket takes no writes: it is being deleted"}
+var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket is being deleted and does not accept " +
+	"writes"}
 
 // Admit refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
 // transaction of the write.
@@ -75,7 +76,7 @@ func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) er
 		return errClosed
 	case g.Versioning != as:
 		return &replica.Refusal{Code: refusedVersioning + g.Versioning.String(),
-			Msg: "the versioning of the bucket has just changed: try again"}
+			Msg: "the bucket's versioning state has just changed: retry the request"}
 	}
 	return nil
 }

@@ -89,18 +89,18 @@ func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 // verifyItem checks the invariants of a stored item.
 func verifyItem(_ *replica.Reader, at replica.Address, r itemRow) error {
 	if sum := blake3.Sum256([]byte(r.PK)); !bytes.HasSuffix(at.PK, sum[:]) && !(r.PK == "" && r.isEmpty()) {
-		return fmt.Errorf("its partition key %.80q is not the one it lies under", r.PK)
+		return fmt.Errorf("partition key %.80q does not match the hash under which the item is stored", r.PK)
 	}
 	last := crdt.Dot{}
 	for i, d := range r.State.Context() {
 		if i > 0 && d.Node <= last.Node {
-			return fmt.Errorf("node %x comes after node %x", d.Node, last.Node)
+			return fmt.Errorf("causal context out of order: node %x follows node %x", d.Node, last.Node)
 		}
 		last = d
 	}
 	for node, v := range r.State.Dots {
 		if v.Time > r.State.Context().At(node) {
-			return fmt.Errorf("a value of node %x at %d, which wrote until %d", node, v.Time,
+			return fmt.Errorf("value of node %x has time %d, beyond the node's last write at %d", node, v.Time,
 				r.State.Context().At(node))
 		}
 	}

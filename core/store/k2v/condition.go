@@ -68,7 +68,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 		return nil, err
 	}
 	if n := len(w.Value.Bytes); n > ConditionalMax {
-		return nil, invalidf("value of %v: %d bytes; at most %d under a condition", w.Key, n, ConditionalMax)
+		return nil, invalidf("value of %v: %d bytes; at most %d in a conditional write", w.Key, n, ConditionalMax)
 	}
 	if c.Request == (crdt.WriteID{}) {
 		c.Request = crdt.WriteID(s.env.Secret(len(c.Request)))

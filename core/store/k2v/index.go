@@ -315,7 +315,7 @@ const (
 func (s *Store) runIndex(ctx context.Context) error {
 	for s.env.Sleep(ctx, indexFlushInterval) == nil {
 		if err := s.FlushIndex(ctx); err != nil {
-			s.env.Debug("the k2v index is not updated yet", "err", err)
+			s.env.Debug("failed to update the k2v index; will retry", "err", err)
 		}
 	}
 	return nil

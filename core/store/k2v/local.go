@@ -236,7 +236,7 @@ func checkToken(token, item crdt.Context, latest uint64) error {
 		known := slices.ContainsFunc(item, func(o crdt.Dot) bool { return o.Node == d.Node })
 		if !known && d.Time > item.At(d.Node) {
 			if nodes++; nodes > nodesMax {
-				return invalidf("causality token: with it more than %d nodes have written the item", nodesMax)
+				return invalidf("causality token: it would give the item more than %d writer nodes", nodesMax)
 			}
 		}
 		if d.Time > max(latest, item.At(d.Node)) {

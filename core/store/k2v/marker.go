@@ -120,8 +120,7 @@ func (m marker) encode() (string, error) {
 		return "", err
 	}
 	if len(b) > MarkerMax {
-		return "", invalidf("the range holds more than a marker can name (%d bytes, at most %d): "+
-			"poll narrower ranges",
+		return "", invalidf("the marker for this range is too large (%d bytes, at most %d): poll narrower ranges",
 			len(b), MarkerMax)
 	}
 	return base64.RawURLEncoding.EncodeToString(b), nil

@@ -216,7 +216,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) 
 	found, expired, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
 	cursors := m.Cursors
 	anyNew := func() bool { return len(found) > 0 }
-	err = askReplicas(ctx, s, view, anyNew, fmt.Sprintf("news of partition %x", pk),
+	err = askReplicas(ctx, s, view, anyNew, fmt.Sprintf("changes of partition %x", pk),
 		func(ctx context.Context, to rt.NodeID) (*changesResponse, error) {
 			return methodChanges.Call(ctx, s.endpoint, to, req)
 		}, func(_ rt.NodeID, resp *changesResponse) error {

@@ -133,7 +133,7 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 			}
 		}
 		if open = rest; left < AnswerMax-AnswerLimit {
-			return nil, invalidf("searches: they find more than %d bytes; make fewer at a time", AnswerLimit)
+			return nil, invalidf("searches: the results exceed %d bytes; send fewer searches per request", AnswerLimit)
 		}
 		if reserve, ok := ctx.Value(reserveKey{}).(func(int) error); ok {
 			if err := reserve(AnswerMax - left); err != nil {

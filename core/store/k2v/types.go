@@ -51,9 +51,10 @@ var (
 	ErrNoChanges = errors.New("nothing new")
 	// ErrMarkerExpired means that tombstones newer than a PollRange marker may have been purged. The client
 	// must read the range again without a marker.
-	ErrMarkerExpired = errors.New("deletions since the marker may have been forgotten: begin again without it")
+	ErrMarkerExpired = errors.New("the marker has expired because deletions after it may have been purged: poll " +
+		"again without a marker")
 	// ErrTooManyPolls means that PollsMax polls are already waiting on this node.
-	ErrTooManyPolls = errors.New("too many polls wait at this node")
+	ErrTooManyPolls = errors.New("too many polls are waiting on this node")
 )
 
 // Value is one of the concurrent values of an item. Bytes is nil if Deleted.

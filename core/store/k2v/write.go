@@ -65,7 +65,8 @@ var errNoReplica = rpc.RegisterError("k2v.no_replica", errors.New("not a replica
 // errClockAhead is returned by a node whose next dot would be too far in the future for the other replicas to
 // accept.
 var errClockAhead = rpc.RegisterError("k2v.ahead", errors.New(
-	"the clock of K2V is many days ahead: over 1,000 writes a second have put it there, or the item's times"))
+	"the K2V clock is many days ahead, because of a sustained rate above 1,000 writes per second or future "+
+		"times in the item"))
 
 // chunkMax limits the total size of the writes or rows in one message, in bytes. A single larger write or row
 // is still sent.

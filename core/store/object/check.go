@@ -17,7 +17,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 	case 0:
 		return nil // the row holds no version
 	default:
-		return fmt.Errorf("its version %v is in state %d", v.ID, v.State)
+		return fmt.Errorf("version %v has invalid state %d", v.ID, v.State)
 	}
 	if !v.exists() {
 		return nil
@@ -25,7 +25,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 	if v.Inline {
 		p, ok, err := r.contents.Get(reader, contentSort(key, block.Owner(v.ID), 0))
 		if err == nil && ok && int64(len(p.Data)) != v.Size+v.cipherOverhead() {
-			err = fmt.Errorf("version %v is of %d bytes, its payload of %d", v.ID, v.Size, len(p.Data))
+			err = fmt.Errorf("version %v has %d bytes, but its inline payload has %d", v.ID, v.Size, len(p.Data))
 		}
 		return err
 	}
@@ -35,7 +35,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 			sum += p.Size
 		}
 		if sum != v.Size {
-			return fmt.Errorf("version %v is of %d bytes, its parts of %d", v.ID, v.Size, sum)
+			return fmt.Errorf("version %v has %d bytes, but its parts total %d", v.ID, v.Size, sum)
 		}
 	}
 	return nil
@@ -44,7 +44,8 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 // verifyContent checks that a stored content row has a valid sort key and a well-formed list of block hashes.
 func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 	if _, ok := ownerOf(at.Sort); !ok || len(c.Hashes)%hashLen != 0 || len(c.Hashes) > segmentBlocks*hashLen {
-		return fmt.Errorf("a key of %d bytes, %d bytes of hashes", len(at.Sort), len(c.Hashes))
+		return fmt.Errorf("malformed content row: sort key of %d bytes, %d bytes of hashes", len(at.Sort),
+			len(c.Hashes))
 	}
 	return nil
 }

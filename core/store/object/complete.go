@@ -168,11 +168,13 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 	for i, ref := range o.Parts {
 		a, ok := findAttempt(attempts, ref)
 		if !ok {
-			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: not uploaded, or other content",
+			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: the part was not uploaded or its content "+
+				"differs",
 				ref.Number, ref.ETag, ErrInvalidPart)
 		}
 		if a.Size < PartSizeMin && i < len(o.Parts)-1 {
-			return v, nil, fmt.Errorf("part %d has %d bytes: %w: all but the last need %d", ref.Number,
+			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
+				ref.Number,
 				a.Size, ErrPartTooSmall, PartSizeMin)
 		}
 		p := objectPart{Number: a.Number, Owner: a.owner, Size: a.Size}
@@ -190,7 +192,7 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 		return v, nil, fmt.Errorf("object of %d bytes: %w: at most %d", v.Size, ErrTooLarge, int64(ObjectMax))
 	}
 	if o.Size >= 0 && o.Size != v.Size {
-		return v, nil, fmt.Errorf("the parts have %d bytes together, the request says %d: %w", v.Size, o.Size,
+		return v, nil, fmt.Errorf("the parts total %d bytes, but the request declares %d: %w", v.Size, o.Size,
 			ErrInvalidPart)
 	}
 	return v, infos, nil

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrPrecondition means that the current object does not satisfy the condition of a write.
-var ErrPrecondition = errors.New("the precondition does not hold")
+var ErrPrecondition = errors.New("precondition failed")
 
 // ErrConflict means that a conditional write lost to concurrent conditional writes of the same object. The
 // write definitely did not take effect and may be retried.

@@ -15,10 +15,10 @@ import (
 
 // Errors for SSE-C (server-side encryption with customer-provided keys), for use with errors.Is.
 var (
-	ErrEncrypted    = errors.New("the content is encrypted: the customer's key is needed")
-	ErrNotEncrypted = errors.New("the content is not encrypted, but a customer's key was sent")
-	ErrWrongKey     = errors.New("the content is encrypted under another customer's key")
-	ErrUploadKey    = errors.New("the upload was begun with another customer's key")
+	ErrEncrypted    = errors.New("the object is encrypted with SSE-C: provide the customer key")
+	ErrNotEncrypted = errors.New("the object is not encrypted, but an SSE-C key was provided")
+	ErrWrongKey     = errors.New("the SSE-C key does not match the key used to encrypt the object")
+	ErrUploadKey    = errors.New("the SSE-C key does not match the key used to create the upload")
 )
 
 // cipherScope binds an encrypted message to the object or part it belongs to. The message cannot be decrypted
@@ -139,7 +139,8 @@ func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err
 			last = p.Number
 		}
 		if last == 0 || len(v.Upload) != len(UploadID{}) {
-			return fmt.Errorf("object %s: no parts of an upload: %w", quoteKey(k), block.ErrCorrupt)
+			return fmt.Errorf("object %s: multipart object has no parts or no upload ID: %w", quoteKey(k),
+				block.ErrCorrupt)
 		}
 	}
 	v.Checksums, err = decryptSums(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)

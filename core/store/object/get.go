@@ -388,13 +388,13 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.Fetched, opts G
 		if !f.AwaitReply(ctx) {
 			return &quorum.Error{Op: "read", Subject: "content of object " + quoteKey(o.key), Need: 1, Got: 0,
 				Of:     f.ReplicaCount(),
-				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errContentMissing}}}
+				Causes: []quorum.Cause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 		o.s.env.Sometimes("winner's content came from a later reply", true)
 	}
 }
 
-var errContentMissing = errors.New("has the object's row but not its content")
+var errContentMissing = errors.New("the object row is present but its content is missing")
 
 // loadFirstContent loads the first content row of the read from the replies received so far, and reports
 // whether it was found.

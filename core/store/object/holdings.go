@@ -93,7 +93,8 @@ func (h *holdings) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 		}
 	}
 	if len(hashes) < blocks {
-		h.addOrphan("owner %x of key %s, of whose %d blocks %d are listed here", owner, quoteKey(key), blocks,
+		h.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner, quoteKey(key),
+			blocks,
 			len(hashes))
 	}
 	h.Needs[owner] = hashes

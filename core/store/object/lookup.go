@@ -33,7 +33,7 @@ type orphanScanner struct {
 }
 
 func newOrphanScanner(s *Store, jobs *job.Registry) *orphanScanner {
-	return &orphanScanner{s: s, job: jobs.New(ReferencesJob, "references looked up")}
+	return &orphanScanner{s: s, job: jobs.New(ReferencesJob, "block references checked")}
 }
 
 // ownerRefs is an owner and the blocks it references on this node, within one page of the scan.
@@ -114,7 +114,7 @@ func (l *orphanScanner) releaseOrphans(ctx context.Context, b bucket.BucketID, a
 			defer cancel()
 			resp, err := methodLookUp.Call(ctx, l.s.endpoint, set.Nodes[i], req)
 			if err != nil {
-				return fmt.Errorf("every replica must agree before blocks go: %s: %w",
+				return fmt.Errorf("cannot release orphaned blocks without a response from every replica: %s: %w",
 					l.s.topology.Describe(set.Nodes[i]), err)
 			}
 			lock.Lock()
@@ -158,7 +158,8 @@ var methodLookUp = rpc.NewMethod[lookUpRequest, lookUpResponse]("object.look_up"
 
 func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpRequest) (*lookUpResponse, error) {
 	if len(req.Owners) > lookUpOwnersMax {
-		return nil, fmt.Errorf("%d owners looked up at once, at most %d: %w", len(req.Owners), lookUpOwnersMax,
+		return nil, fmt.Errorf("look-up request has %d owners, at most %d are allowed: %w", len(req.Owners),
+			lookUpOwnersMax,
 			replica.ErrMalformedRow)
 	}
 	resp := &lookUpResponse{Orphaned: make([]bool, len(req.Owners))}

@@ -60,7 +60,7 @@ func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error)
 		return len(rows) <= maxRows
 	})
 	if len(rows) > maxRows {
-		return nil, fmt.Errorf("upload %v has more than %d attempts at its parts %d to %d: abort it", id,
+		return nil, fmt.Errorf("upload %v has more than %d attempts for parts %d to %d: abort the upload", id,
 			partsPerFetch*partAttemptsMax, args.First, args.Last)
 	}
 	return rows, err

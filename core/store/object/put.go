@@ -72,7 +72,7 @@ func readSmall(body io.Reader, size int) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("body longer than the %d bytes announced: %w", size, ErrTooLarge)
+	return nil, fmt.Errorf("body is longer than the declared %d bytes: %w", size, ErrTooLarge)
 }
 
 func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []byte, body Body) (Info, error) {

@@ -22,7 +22,7 @@ const (
 )
 
 // errFetchAborted is the result of a fetch task that panicked before producing a result.
-var errFetchAborted = errors.New("the fetch of a block was lost")
+var errFetchAborted = errors.New("block fetch ended without a result")
 
 // pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
 type pendingBlock struct {
@@ -130,7 +130,7 @@ func (s *Store) fetchHashes(ctx context.Context, o *Object, id segmentID) ([]byt
 		if !f.AwaitReply(ctx) {
 			return nil, &quorum.Error{Op: "read", Subject: "block list of object " + quoteKey(o.key), Need: 1,
 				Of:     f.ReplicaCount(),
-				Causes: []quorum.Cause{{Node: "every replica that answered", Err: errContentMissing}}}
+				Causes: []quorum.Cause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 	}
 }
@@ -307,7 +307,7 @@ func (r *blockReader) loadNextBlock() error {
 	}
 	if head.to > int64(len(content)) {
 		buf.Release()
-		return fmt.Errorf("object %s: a block of %d bytes where %d are needed: %w", quoteKey(r.o.key),
+		return fmt.Errorf("object %s: block has %d bytes, but %d are needed: %w", quoteKey(r.o.key),
 			len(content), head.to, block.ErrCorrupt)
 	}
 	var memoryLow bool

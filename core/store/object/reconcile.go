@@ -15,7 +15,7 @@ import (
 )
 
 // errStateChanged means that a key's state has changed since it was read.
-var errStateChanged = errors.New("another state has replaced it")
+var errStateChanged = errors.New("the object changed concurrently")
 
 // versionSnapshot is a version together with the content rows that must accompany any write of it.
 type versionSnapshot struct {
@@ -129,7 +129,7 @@ func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, 
 	}
 	if err := s.reconcileObject(ctx, b, k, seen); err != nil {
 		return &quorum.Error{Op: "read", Subject: "version of object " + quoteKey(k),
-			Causes: []quorum.Cause{{Node: "finishing its last change", Err: err}}}
+			Causes: []quorum.Cause{{Node: "finishing a pending version change", Err: err}}}
 	}
 	return nil
 }

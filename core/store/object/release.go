@@ -36,7 +36,7 @@ type releaseQueue struct {
 }
 
 func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
-	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.New(ReclaimJob, "owners whose blocks went")}
+	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.New(ReclaimJob, "block owners released")}
 }
 
 // add queues a freed owner. Every replica of the bucket frees the owner, but only one of them, chosen by the

@@ -218,7 +218,7 @@ var (
 	ErrPartTooSmall   = errors.New("part too small")
 	ErrTooLarge       = errors.New("entity too large")
 	ErrInvalidRange   = errors.New("range not satisfiable")
-	ErrUploadConflict = errors.New("the upload was completed differently")
+	ErrUploadConflict = errors.New("the upload was already completed with different parts")
 	ErrTooSlow        = errors.New("the request took too long")
 	ErrBadKey         = errors.New("invalid object key")
 	ErrBadToken       = errors.New("malformed continuation token")

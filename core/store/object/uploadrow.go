@@ -218,7 +218,7 @@ func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) err
 	})
 	if attempts >= partAttemptsMax {
 		return &replica.Refusal{Code: refusedAttempts,
-			Msg: fmt.Sprintf("the part was uploaded %d times already: abort the upload", attempts)}
+			Msg: fmt.Sprintf("the part has already been uploaded %d times: abort the upload", attempts)}
 	}
 	return err
 }
@@ -240,7 +240,8 @@ func (r *Rows) admitRecompletion(tx *replica.Tx, at replica.Address, done versio
 		ok && head.Stamp == done.Stamp {
 		return err
 	}
-	return &replica.Refusal{Code: refusedOverwritten, Msg: "the upload was completed, and its object replaced"}
+	return &replica.Refusal{Code: refusedOverwritten, Msg: "the upload was completed and its object has since " +
+		"been overwritten"}
 }
 
 // prefixEnd returns the smallest sort key greater than every key with prefix p. p must not consist only of

@@ -293,7 +293,7 @@ func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
 // none was declared.
 func checkContentLength(size, got int64) error {
 	if size >= 0 && got != size {
-		return fmt.Errorf("body of %d bytes where %d were announced: %w", got, size, io.ErrUnexpectedEOF)
+		return fmt.Errorf("body has %d bytes, but %d were declared: %w", got, size, io.ErrUnexpectedEOF)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (s *Store) decideEdit(ctx context.Context, e *versionEdit, change func(*ver
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.version), err)
 	}
 	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedVersionChange {
-		err = fmt.Errorf("%w, say replicas: %s", ErrLocked, r.Msg)
+		err = fmt.Errorf("%w: refused by replicas: %s", ErrLocked, r.Msg)
 	}
 	return err
 }
@@ -181,7 +181,7 @@ func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
 	s.group.Go("clear pending versions", func(ctx context.Context) error {
 		for batch := range slices.Chunk(edits, versionDeletesMax) {
 			if err := s.clearPending(ctx, b, batch); err != nil {
-				s.env.Debug("changes of versions stay pending", "err", err)
+				s.env.Debug("failed to clear pending version changes", "err", err)
 				break
 			}
 		}

@@ -69,7 +69,7 @@ type versionJob struct {
 }
 
 func newVersionJob(s *Store, jobs *job.Registry) *versionJob {
-	return &versionJob{s: s, job: jobs.New(VersionJob, "changes of versions that were finished")}
+	return &versionJob{s: s, job: jobs.New(VersionJob, "version changes finished")}
 }
 
 func (j *versionJob) nextInterval() time.Duration {

@@ -32,12 +32,12 @@ type Conditional struct {
 
 // ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
 // its deadline expired. The write definitely had no effect.
-var ErrConflict = errors.New("other conditional writes were faster")
+var ErrConflict = errors.New("conditional write conflict: retry the request")
 
 // ErrOverwritten is the cause of an unknown outcome when later writes have erased the evidence of whether a
 // conditional write took effect. The row is definitely no longer in the state that Conditional.Check
 // accepted.
-var ErrOverwritten = errors.New("later writes have replaced the row")
+var ErrOverwritten = errors.New("the row was overwritten by later writes")
 
 // conflictBackoff is the mean delay before a conditional write that lost to a concurrent one is retried.
 var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}

@@ -38,7 +38,7 @@ func (c Consistency) String() string {
 	if int(c) < len(consistencyNames) {
 		return consistencyNames[c]
 	}
-	return fmt.Sprintf("consistency %d of a later version", c)
+	return fmt.Sprintf("unknown consistency level %d", c)
 }
 
 // ErrBadConsistency means that the name of a consistency level is not recognized.
@@ -165,7 +165,7 @@ func (f *Fetched) spreadDecided() error {
 		t.group.Go("bring decided row", func(ctx context.Context) error {
 			defer t.backgroundReads.Release(1)
 			if err := t.offerReplies(ctx, pk, replies, reply.Node); err != nil {
-				t.env.Debug("a replica did not pull a decided row", "err", err)
+				t.env.Debug("replica failed to pull a decided row", "err", err)
 			}
 			return nil
 		})

@@ -16,7 +16,7 @@ import (
 
 // errPreempted means that a Paxos round failed because replicas have promised a higher ballot or hold a newer
 // state.
-var errPreempted = errors.New("a newer attempt was faster")
+var errPreempted = errors.New("preempted by a newer ballot")
 
 // paxosClient runs the Paxos phases for one row. It determines the row's decided state, completing any
 // pending conditional write.

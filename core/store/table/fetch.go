@@ -105,7 +105,7 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 func (t *Tables) runQuery(r *replica.Reader, q replica.Query) ([]replica.Row, error) {
 	f := t.fetchers[q.Name]
 	if f == nil {
-		return nil, fmt.Errorf("fetch %q: unknown", q.Name)
+		return nil, fmt.Errorf("fetch %q: not registered", q.Name)
 	}
 	rows, err := f(r, q.Args)
 	return cloneRows(rows), err

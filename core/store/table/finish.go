@@ -37,7 +37,7 @@ type recoveryJob struct {
 }
 
 func newRecoveryJob(t *Tables, jobs *job.Registry) *recoveryJob {
-	return &recoveryJob{t: t, job: jobs.New(ConditionalJob, "rows whose conditional writes were finished")}
+	return &recoveryJob{t: t, job: jobs.New(ConditionalJob, "conditional writes recovered")}
 }
 
 func (f *recoveryJob) nextInterval() time.Duration {
@@ -92,7 +92,7 @@ func (t *Tables) resolveRows(ctx context.Context, rows []replica.RowQuery, done 
 		func(ctx context.Context, i int) error {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
-			d := &paxosClient{Tables: t, row: rows[i], subject: "open row"}
+			d := &paxosClient{Tables: t, row: rows[i], subject: "row with a pending conditional write"}
 			f, err := d.retryPreempted(ctx, d.resolvePending)
 			if err == nil {
 				f.Close()
@@ -114,7 +114,7 @@ type settleResponse struct{}
 var methodSettle = rpc.NewMethod[settleRequest, settleResponse]("table.settle", rpc.Bulk)
 
 // errMorePending means that a replica has more pending conditional writes than one request can resolve.
-var errMorePending = errors.New("more conditional writes are open: ask again")
+var errMorePending = errors.New("more conditional writes are pending: retry the request")
 
 func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleRequest) (*settleResponse, error) {
 	var rows []replica.RowQuery
@@ -152,7 +152,7 @@ func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.R
 	pace repair.Pace) (repair.Stats, error) {
 	req := &settleRequest{Ranges: ranges, Source: source}
 	if _, err := methodSettle.Call(ctx, t.endpoint, peer, req); err != nil {
-		return repair.Stats{}, fmt.Errorf("finish conditional writes: %w", err)
+		return repair.Stats{}, fmt.Errorf("resolve pending conditional writes: %w", err)
 	}
 	return t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
 }

@@ -111,7 +111,7 @@ func (t *Tables) Heartbeat() []byte {
 	}
 	raw, err := codec.Marshal(p)
 	if err != nil {
-		rt.Break("a heartbeat cannot be encoded: %v", err)
+		rt.Break("cannot encode heartbeat: %v", err)
 	}
 	return raw
 }
@@ -321,7 +321,7 @@ func (l *lease) run(ctx context.Context) error {
 			func(ctx context.Context, i int) error {
 				err := l.catchUp(ctx, voters[i])
 				if err != nil && ctx.Err() == nil {
-					l.t.env.Debug("a voter's buckets and keys could not be compared", "voter",
+					l.t.env.Debug("failed to sync buckets and access keys with a voter", "voter",
 						l.t.topology.Describe(voters[i]), "err", err)
 				}
 				return err

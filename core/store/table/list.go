@@ -248,7 +248,7 @@ func (r *pageResponse) unpackAnswers(asks []pageQuery) ([]replicaPage, error) {
 		return nil, fmt.Errorf("%d answers to %d ranges: %w", len(r.Answers), len(asks), replica.ErrMalformedRow)
 	}
 	if a := &r.Answers[0]; !a.Whole && a.End == nil && a.Count == 0 {
-		return nil, fmt.Errorf("nothing examined: %w", replica.ErrMalformedRow)
+		return nil, fmt.Errorf("replica examined no rows: %w", replica.ErrMalformedRow)
 	}
 	answers := make([]replicaPage, len(asks))
 	for i := range asks {

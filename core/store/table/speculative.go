@@ -15,7 +15,8 @@ import (
 
 // ErrPrecondition means that a replica did not apply a speculative write and never will, because it could not
 // confirm in time that the referenced blocks are durable.
-var ErrPrecondition = rpc.RegisterError("table.unmet", errors.New("what the write needs is not durable yet"))
+var ErrPrecondition = rpc.RegisterError("table.unmet",
+	errors.New("the blocks referenced by the write are not durable yet"))
 
 const (
 	// speculativeWait is how long a replica waits for the preconditions of a speculative write. It exceeds

@@ -426,7 +426,7 @@ func answerOf(reply quorum.Reply[*writeResponse], n int) quorum.Answer {
 		return quorum.Answer{Vote: quorum.Failed, Err: reply.Err}
 	}
 	if n >= len(reply.Value.Answers) {
-		return quorum.Answer{Vote: quorum.Failed, Err: fmt.Errorf("answer lacks item %d: %w", n,
+		return quorum.Answer{Vote: quorum.Failed, Err: fmt.Errorf("response has no answer for item %d: %w", n,
 			replica.ErrMalformedRow)}
 	}
 	a := reply.Value.Answers[n]

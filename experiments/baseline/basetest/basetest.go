@@ -116,7 +116,7 @@ func CheckRoundTrips(t *testing.T, open site.Open, zone int, want RoundTrips) {
 		}
 		off := w.Sched.Now() - start - time.Duration(rounds)*100*time.Millisecond
 		if measured && off.Abs() > time.Millisecond {
-			t.Errorf("%s of a client at site %d took %v more than %d rounds", what, zone, off, rounds)
+			t.Errorf("%s from zone %d took %v more than %d round trips", what, zone, off, rounds)
 		}
 	}
 	checkValue := func(what string, got []byte) {

@@ -50,7 +50,7 @@ func (n *Node) Self() int {
 			return i
 		}
 	}
-	rt.Break("node %s is no member", n.Name)
+	rt.Break("node %s is not a member", n.Name)
 	return -1
 }
 

@@ -138,7 +138,7 @@ func (w *World) Crash(i int) {
 func (w *World) IsDown(i int) bool { return w.Hosts[i].store == nil }
 
 // ErrDown is returned by RunOnNode when the zone's node is down.
-var ErrDown = errors.New("the site's node is down")
+var ErrDown = errors.New("the zone's node is down")
 
 // RunOnNode runs f on the node in zone i, on behalf of a client that waits up to timeout.
 //

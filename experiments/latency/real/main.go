@@ -53,18 +53,20 @@ func realMain() (err error) {
 	r := &run{}
 	flag.StringVar(&r.granary, "granary", "bin/granary", "path of the `binary`")
 	flag.StringVar(&r.wan, "wan", "bin/wan", "path of the `binary`")
-	flag.IntVar(&r.count, "n", 100, "requests of each operation")
-	flag.IntVar(&r.idleCount, "rest-n", 5, "requests of each operation after a rest")
-	flag.IntVar(&r.bigCount, "big-n", 5, "requests of each operation on objects of 64 MiB")
-	flag.DurationVar(&r.idle, "rest", 10*time.Second, "before each of those")
-	flag.IntVar(&r.attempts, "attempts", 3, "attempts at a measurement, if the network is not exact")
+	flag.IntVar(&r.count, "n", 100, "requests per operation")
+	flag.IntVar(&r.idleCount, "rest-n", 5, "requests per operation in the measurements with idle periods")
+	flag.IntVar(&r.bigCount, "big-n", 5, "requests per operation on 64 MiB objects")
+	flag.DurationVar(&r.idle, "rest", 10*time.Second, "idle period before each request counted by -rest-n")
+	flag.IntVar(&r.attempts, "attempts", 3, "maximum attempts per measurement when the network emulation is "+
+		"inaccurate")
 	flag.StringVar(&r.congestion, "congestion", "",
-		"TCP congestion control `name`, which a namespace must be allowed to choose: rows apart")
-	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "longest wait for a link")
-	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "limit of a resync in MiB/s; more needs more data")
-	flag.StringVar(&r.only, "only", "", "make only the measurements whose names contain this")
-	flag.BoolVar(&r.keep, "keep", false, "keep data folders and logs")
-	out := flag.String("out", "experiments/latency", "the `folder` of the experiment; empty: only print")
+		"`name` of a TCP congestion control that namespaces may select; its results are stored in separate rows")
+	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "maximum queueing delay of a link")
+	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "resync rate limit in MiB/s; a higher limit needs more test data")
+	flag.StringVar(&r.only, "only", "", "run only the measurements whose names contain this text")
+	flag.BoolVar(&r.keep, "keep", false, "keep data directories and logs")
+	out := flag.String("out", "experiments/latency", "`directory` of the experiment; if empty, results are only "+
+		"printed")
 	flag.Parse()
 	if err := wan.CheckPrivileges(); err != nil {
 		return err
@@ -83,8 +85,8 @@ func realMain() (err error) {
 		err = errors.Join(err, r.publishResults(*out))
 	}
 	if len(r.discarded) > 0 {
-		err = errors.Join(err, fmt.Errorf("left out, for the network was not exact because the machine is "+
-			"too busy: %s", strings.Join(r.discarded, "; ")))
+		err = errors.Join(err, fmt.Errorf("measurements discarded because the machine was too busy to emulate "+
+			"the network accurately: %s", strings.Join(r.discarded, "; ")))
 	}
 	return err
 }

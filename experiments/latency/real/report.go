@@ -57,7 +57,7 @@ func replaceTable(text, table string) (string, error) {
 	head, rest, found := strings.Cut(text, tableBegins)
 	_, tail, ended := strings.Cut(rest, tableEnds)
 	if !found || !ended {
-		return "", fmt.Errorf("no lines %q and %q", strings.TrimSpace(tableBegins),
+		return "", fmt.Errorf("marker lines %q and %q not found", strings.TrimSpace(tableBegins),
 			strings.TrimSpace(tableEnds))
 	}
 	return head + tableBegins + table + tableEnds + tail, nil

@@ -98,7 +98,8 @@ func awaitNextBlock(ctx context.Context, n *cluster.Node) (now int64, err error)
 	defer cancel()
 	err = cluster.Poll(ctx, 250*time.Millisecond, func() (err error) {
 		if now, err = n.BlocksResynced(ctx); err == nil && now == before {
-			err = fmt.Errorf("no resync runs at %s after %d blocks: measure on a quiet machine", n.Name, now)
+			err = fmt.Errorf("resync on %s stopped after %d blocks: repeat the measurement on an idle machine",
+				n.Name, now)
 		}
 		return err
 	})

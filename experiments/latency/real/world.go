@@ -133,7 +133,7 @@ func (r *run) measureWithRetries(ctx context.Context, w *world, m measurement) e
 			r.rows = append(r.rows, rows...)
 			return nil
 		}
-		fmt.Println("The machine was too busy: this does not count.")
+		fmt.Println("Measurement discarded: the machine was too busy.")
 	}
 	r.discarded = append(r.discarded, name)
 	return nil

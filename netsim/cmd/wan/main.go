@@ -66,13 +66,13 @@ func run(verb string, args []string) error {
 	var c command
 	flags := flag.NewFlagSet("wan "+verb, flag.ExitOnError)
 	flags.StringVar(&c.name, "name", os.Getenv("WAN_NAME"),
-		"`name` of the network (WAN_NAME, else that of the topology, else the only one that is up)")
+		"`name` of the network (default: WAN_NAME, the topology's name, or the only running network)")
 	switch verb {
 	case "up":
 		flags.DurationVar(&c.queue, "queue", 100*time.Millisecond,
-			"longest wait for a link, beyond which packets are dropped")
+			"maximum queueing delay; packets that would wait longer are dropped")
 		flags.Uint64Var(&c.seed, "seed", 1, "`seed` of jitter and losses")
-		flags.Func("sysctl", "kernel `setting=value` of every namespace, as often as you like",
+		flags.Func("sysctl", "kernel `setting=value` for every namespace (repeatable)",
 			func(s string) error {
 				c.sysctl = append(c.sysctl, s)
 				return nil
@@ -136,7 +136,7 @@ func (c *command) startNetwork() error {
 // startInBackground re-executes this program with -wait, and returns once the network is up.
 func (c *command) startInBackground() error {
 	if _, err := wan.Connect(c.name); err == nil {
-		return fmt.Errorf("%s: %w: end it with wan down", c.name, wan.ErrUp)
+		return fmt.Errorf("%s: %w: stop it with wan down", c.name, wan.ErrUp)
 	}
 	self, err := os.Executable()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 func main() {
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: plots FOLDER...")
+		fmt.Fprintln(os.Stderr, "usage: plots DIRECTORY...")
 		os.Exit(2)
 	}
 	for _, folder := range os.Args[1:] {

@@ -1,4 +1,4 @@
-# The image has the program, and nothing else. To build it, here for the processor of this machine:
+# The image contains only the granary binary. To build it for this machine's architecture:
 #   make package && docker build -t granary -f prod/package/container/Dockerfile bin/release
 FROM scratch
 ARG TARGETARCH

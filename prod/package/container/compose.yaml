@@ -1,4 +1,4 @@
-# Three nodes on one machine, to try a cluster. The image granary must exist: see the Dockerfile.
+# A three-node test cluster on one machine. Build the granary image first; see the Dockerfile.
 #   docker compose up -d
 #   docker compose exec paris granary init --replicas 3     # prints two tokens
 #   docker compose exec lyon granary join TOKEN1
@@ -12,7 +12,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
 x-s3: &s3
   GRANARY_S3_LISTEN: 0.0.0.0:3900
-  GRANARY_S3_PLAIN_HTTP: "true" # for this machine alone: the ports below are published on loopback
+  GRANARY_S3_PLAIN_HTTP: "true" # local use only: the ports below are published on loopback
 
 services:
   paris:

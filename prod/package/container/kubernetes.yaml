@@ -1,9 +1,9 @@
-# Three nodes on three machines of Kubernetes. Name your image, the class of the disks and their size.
+# A three-node cluster on three Kubernetes nodes. Set the image, the storage class and the volume size.
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec granary-0 -- granary init --replicas 3     # prints two tokens
 #   kubectl exec granary-1 -- granary join TOKEN1
 #   kubectl exec granary-2 -- granary join TOKEN2
-# Programs in the cluster then find S3 at http://granary:3900. Beyond it, put an ingress with TLS in front.
+# Pods then reach S3 at http://granary:3900. For external access, add an ingress with TLS.
 apiVersion: v1
 kind: Service
 metadata: {name: granary}
@@ -16,7 +16,7 @@ kind: Service
 metadata: {name: granary-nodes}
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # nodes must find each other before they serve
+  publishNotReadyAddresses: true # nodes must resolve each other before they become ready
   selector: {app: granary}
   ports: [{name: nodes, port: 3901}]
 ---
@@ -38,7 +38,7 @@ spec:
   template:
     metadata: {labels: {app: granary}}
     spec:
-      enableServiceLinks: false # their variables look like settings of granary
+      enableServiceLinks: false # service variables would look like GRANARY_ settings
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
@@ -56,7 +56,7 @@ spec:
           image: granary
           env:
             - {name: GRANARY_NODE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: GRANARY_NODE_ZONE, value: $(GRANARY_NODE_NAME)} # a zone for each machine
+            - {name: GRANARY_NODE_ZONE, value: $(GRANARY_NODE_NAME)} # one zone per machine
             - {name: GRANARY_PEERS_ADVERTISE, value: "$(GRANARY_NODE_NAME).granary-nodes:3901"}
             - {name: GRANARY_S3_LISTEN, value: "0.0.0.0:3900"}
             - {name: GRANARY_S3_PLAIN_HTTP, value: "true"}

@@ -31,7 +31,7 @@ const (
 )
 
 func main() {
-	only := flag.Bool("build", false, "write the overlay, and run no test")
+	only := flag.Bool("build", false, "write the overlay without running tests")
 	flag.Parse()
 	if err := run(*only); err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
@@ -90,7 +90,7 @@ func buildOverlay() (names []string, overlay string, err error) {
 	apply := []string{"apply", "-C1", "--whitespace=nowarn", "--directory", overlayDir}
 	out, err := exec.Command("git", append(apply, files...)...).CombinedOutput()
 	if err != nil {
-		return nil, "", fmt.Errorf("a patch does not fit its source any more; update it:\n%s%w", out, err)
+		return nil, "", fmt.Errorf("a patch no longer applies; update it:\n%s%w", out, err)
 	}
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {

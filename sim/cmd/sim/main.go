@@ -61,29 +61,29 @@ type flags struct {
 func parseFlags() (f flags) {
 	flag.Int64Var(&f.seed, "seed", -1, "replay this seed")
 	flag.StringVar(&f.plan, "plan", "", "replay the plan in this file")
-	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1: a random one")
+	flag.Int64Var(&f.first, "first", -1, "first seed of a campaign; -1 picks a random seed")
 	flag.StringVar(&f.list, "list", "", "run the seeds in this file, one per line")
-	flag.StringVar(&f.cover, "cover", "", "write a few seeds that reach all rare states to this file")
+	flag.StringVar(&f.cover, "cover", "", "write a small set of seeds that reaches all rare states to this file")
 	flag.Uint64Var(&f.seeds, "seeds", 100, "number of seeds of a campaign")
-	flag.StringVar(&f.shard, "shard", "1/1", "part i of n of the campaign's seeds, as i/n")
+	flag.StringVar(&f.shard, "shard", "1/1", "run shard i of n of the campaign's seeds, written as i/n")
 	flag.BoolVar(&f.verbose, "v", false, "print the nodes' log lines (with -seed or -plan)")
-	flag.BoolVar(&f.shrink, "shrink", false, "make a failing plan smaller, and print it")
-	flag.IntVar(&f.runs, "runs", 400, "with -shrink: simulations that may be run for it")
-	flag.StringVar(&f.out, "out", "", "write full reports of failures into this folder")
-	flag.StringVar(&f.corpus, "corpus", "", "run the plans of this folder first")
-	flag.BoolVar(&f.rare, "rare", false, "fail if a rare state on the list was never reached")
+	flag.BoolVar(&f.shrink, "shrink", false, "minimize a failing plan and print it")
+	flag.IntVar(&f.runs, "runs", 400, "maximum number of simulations for -shrink")
+	flag.StringVar(&f.out, "out", "", "write full failure reports to this directory")
+	flag.StringVar(&f.corpus, "corpus", "", "run the regression plans in this directory first")
+	flag.BoolVar(&f.rare, "rare", false, "fail if a required rare state is never reached")
 	flag.StringVar(&f.mutant, "mutant", "",
-		"break these protocol steps, comma-separated; see sim/cmd/mutants")
-	flag.IntVar(&f.workers, "workers", runtime.NumCPU(), "seeds run at once")
-	flag.BoolVar(&f.calm, "calm", false, "no faults")
-	flag.BoolVar(&f.items, "items", false, "only K2V clients, and more of them")
-	flag.BoolVar(&f.versions, "versions", false, "buckets keep versions")
-	flag.BoolVar(&f.locks, "locks", false, "buckets keep versions, and some are locked")
-	flag.BoolVar(&f.background, "background", false, "a webhook, and a bucket with lifecycle rules")
-	flag.BoolVar(&f.mail, "mail", false, "only mail servers and their clients")
-	flag.BoolVar(&f.resting, "resting", false, "no anti-entropy until all is healed")
-	flag.BoolVar(&f.collect, "collect", false, "collect tombstones soon")
-	flag.StringVar(&f.always, "always", "", "kinds of faults that every seed has, comma-separated")
+		"comma-separated mutants to enable; see sim/cmd/mutants")
+	flag.IntVar(&f.workers, "workers", runtime.NumCPU(), "number of seeds to run in parallel")
+	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
+	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
+	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
+	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
+	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
+	flag.BoolVar(&f.mail, "mail", false, "run only mail servers and their clients")
+	flag.BoolVar(&f.resting, "resting", false, "pause anti-entropy until all faults are healed")
+	flag.BoolVar(&f.collect, "collect", false, "collect tombstones early in every seed")
+	flag.StringVar(&f.always, "always", "", "comma-separated fault kinds to enable in every seed")
 	flag.Parse()
 	return f
 }
@@ -108,7 +108,7 @@ func main() {
 	var err error
 	switch {
 	case f.mutant != "" && !sched.Mutated:
-		err = errors.New("this binary has no mutants; sim/cmd/mutants says how to build one that has")
+		err = errors.New("this binary was built without mutants; see sim/cmd/mutants for how to build with them")
 	case f.plan != "":
 		var p *campaign.Plan
 		if p, err = loadPlan(f.plan); err == nil {

@@ -60,7 +60,7 @@ func runCampaign(f flags) error {
 	if s.lastErr != nil {
 		return s.lastErr
 	}
-	fmt.Printf("rare states, and in how many seeds:\n%s", s.summary.Reached())
+	fmt.Printf("rare states, with the number of seeds that reached each:\n%s", s.summary.Reached())
 	if len(seeds) > 0 {
 		if err := checkDeterminism(f, seeds[0]); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (s *campaignRun) runCorpus() error {
 			return fmt.Errorf("%s fails again: %w", file, errFailed)
 		}
 	}
-	fmt.Printf("%d plans that once failed pass\n", len(files))
+	fmt.Printf("%d regression plans passed\n", len(files))
 	return nil
 }
 
@@ -157,7 +157,7 @@ func checkDeterminism(f flags, seed uint64) error {
 	_ = cmd.Run() // a failing seed exits with 1, and prints its hash too
 	want := fmt.Sprintf("trace-hash %016x", campaign.RunSeed(seed, f.campaignOptions()).Hash)
 	if !strings.Contains(out.String(), want) {
-		return fmt.Errorf("seed %d: another process has not %s", seed, want)
+		return fmt.Errorf("seed %d is not deterministic: another process did not print %s", seed, want)
 	}
 	fmt.Printf("seed %d has the same trace hash in another process\n", seed)
 	return nil

@@ -22,7 +22,7 @@ func (f *flags) selectSeeds() (seeds []uint64, err error) {
 	var all []uint64
 	switch {
 	case f.list != "" && f.first >= 0:
-		return nil, errors.New("-list and -first exclude each other")
+		return nil, errors.New("-list and -first are mutually exclusive")
 	case f.list != "":
 		if all, err = readSeeds(f.list); err != nil {
 			return nil, err

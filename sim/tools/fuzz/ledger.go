@@ -37,9 +37,10 @@ func readLedger(path string, targets []*target) error {
 // writeLedger saves the accumulated CPU time of all targets as a Markdown table.
 func writeLedger(path string, targets []*target) error {
 	var b strings.Builder
-	b.WriteString("# Fuzzing\n\nWritten by `make fuzz`, which goes on from here. The time is that of the " +
-		"CPU. Parsers of what strangers\nsend, before a signature is checked, have a longer goal.\n\n" +
-		"| target | time | goal | parses bytes of |\n| --- | --- | --- | --- |\n")
+	b.WriteString("# Fuzzing\n\n`make fuzz` writes this file and resumes from the CPU times recorded in it. " +
+		"Parsers of unauthenticated input\n(`strangers`), which run before any signature check, have a " +
+		"longer goal than the rest (`others`).\n\n| target | time | goal | input from |\n| --- | --- | " +
+		"--- | --- |\n")
 	for _, t := range targets {
 		fmt.Fprintf(&b, "| %s | %v | %v | %s |\n", t, t.spent.Round(time.Second), t.timeGoal(), t.source)
 	}

@@ -46,10 +46,10 @@ type campaign struct {
 }
 
 func run() error {
-	only := flag.String("only", "", "names of targets or folders, separated by commas; empty: all")
+	only := flag.String("only", "", "comma-separated names of targets or directories to fuzz; empty means all")
 	c := &campaign{}
-	flag.IntVar(&c.multiplier, "times", 1, "multiplies the goals")
-	flag.DurationVar(&c.timeSlice, "turn", 5*time.Minute, "how long a target runs before the next")
+	flag.IntVar(&c.multiplier, "times", 1, "multiply the time goals by this factor")
+	flag.DurationVar(&c.timeSlice, "turn", 5*time.Minute, "maximum time one target runs before the next is chosen")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -93,7 +93,7 @@ func (c *campaign) loadTargets(ctx context.Context, only string) (err error) {
 		}
 	}
 	if len(c.chosen) == 0 {
-		return fmt.Errorf("no target has a name with %q", only)
+		return fmt.Errorf("no fuzz target matches %q", only)
 	}
 	cache, err := newCommand(ctx, ".", "go", "env", "GOCACHE").Output()
 	if err != nil {

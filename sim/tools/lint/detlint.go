@@ -18,8 +18,9 @@ import (
 // []Suppression. It skips packages for which [Checked] is false.
 var Analyzer = &analysis.Analyzer{
 	Name: "detlint",
-	Doc: "find goroutines, channels, clocks, global randomness, locks, map order in deterministic code\n\n" +
-		"core, netsim and sim reach the world through core/rt only. //det:ok reason excuses a line.",
+	Doc: "find goroutines, channels, clocks, global randomness, locks and map order in deterministic " +
+		"code\n\ncore, netsim and sim reach the outside world only through core/rt. //det:ok reason " +
+		"suppresses a finding.",
 	ResultType: reflect.TypeFor[[]Suppression](),
 	Run:        run,
 }

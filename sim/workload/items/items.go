@@ -312,7 +312,7 @@ func (r *runner) checkIndex() (found []check.Violation, err error) {
 	}
 	if !slices.Equal(got.Partitions, want) {
 		found = append(found, check.Violation{Kind: check.IndexWrong, Key: "index", Op: -1, By: -1,
-			Text: strings.ReplaceAll(fmt.Sprintf("it says %+v, the items are %+v", got.Partitions, want),
+			Text: strings.ReplaceAll(fmt.Sprintf("the index has %+v, the items add up to %+v", got.Partitions, want),
 				"\n", " ")})
 	}
 	return found, nil

@@ -67,7 +67,7 @@ type Error struct {
 
 // Error describes the error.
 func (e *Error) Error() string {
-	return fmt.Sprintf("wire: no whole answer (request sent whole: %v): %v", e.RequestSent, e.Err)
+	return fmt.Sprintf("wire: no complete response (request fully sent: %v): %v", e.RequestSent, e.Err)
 }
 
 // Unwrap returns the cause.

@@ -139,7 +139,7 @@ func (s session) resync() {
 	check(json.Unmarshal(must(os.ReadFile("cache.json")), &before))
 	now := s.selectInbox()
 	if now.UIDValidity != before.UIDValidity || now.HighestModSeq <= before.HighestModSeq {
-		log.Panicf("SELECT said %+v, and now says %+v", before, now)
+		log.Panicf("SELECT returned %+v before, and %+v now", before, now)
 	}
 	printSection("counts", now.NumMessages, now.UIDNext)
 	options := &imap.FetchOptions{Flags: true, ChangedSince: before.HighestModSeq}
@@ -158,7 +158,7 @@ func (s session) idle() {
 	case count := <-s.exists:
 		printSection("told during IDLE", count)
 	case <-ctx.Done():
-		log.Panic("IDLE told nothing")
+		log.Panic("no notification during IDLE")
 	}
 	check(idle.Close())
 	check(idle.Wait())

@@ -66,7 +66,7 @@ func (e *Error) Error() string { return fmt.Sprintf("k2v: %s (%d): %s", e.Code, 
 // Sentinel errors, for use with errors.Is.
 var (
 	ErrNoSuchItem  = errors.New("no such item")
-	ErrNotModified = errors.New("nothing new")
+	ErrNotModified = errors.New("not modified")
 	// ErrMarkerExpired means that deletions since the marker may have been garbage-collected. Read the range
 	// again without a marker.
 	ErrMarkerExpired = errors.New("marker expired")
@@ -119,7 +119,7 @@ func (c *Client) Raw(ctx context.Context, method, target string, header http.Hea
 	defer resp.Body.Close()
 	a := Response{Status: resp.StatusCode, Header: resp.Header}
 	if a.Body, err = io.ReadAll(io.LimitReader(resp.Body, responseMax)); err != nil {
-		return a, fmt.Errorf("k2v: read the answer: %w", err)
+		return a, fmt.Errorf("k2v: read response: %w", err)
 	}
 	return a, nil
 }
@@ -167,7 +167,7 @@ func (c *Client) doJSON(ctx context.Context, method, pk string, query url.Values
 		return err
 	}
 	if err := json.Unmarshal(a.Body, out); err != nil {
-		return fmt.Errorf("k2v: the answer is not understood (another version?): %w", err)
+		return fmt.Errorf("k2v: cannot decode the response (is the server another version?): %w", err)
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (c *Client) getItem(ctx context.Context, pk string, query url.Values) (Item
 	}
 	item := Item{SortKey: query.Get("sort_key"), Token: Token(a.Header.Get(k2v.TokenHeader))}
 	if err := json.Unmarshal(a.Body, &item.Values); err != nil {
-		return item, fmt.Errorf("k2v: the answer is not understood (another version?): %w", err)
+		return item, fmt.Errorf("k2v: cannot decode the response (is the server another version?): %w", err)
 	}
 	return item, nil
 }

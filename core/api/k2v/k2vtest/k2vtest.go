@@ -90,8 +90,8 @@ func Run(t *testing.T, w World) string {
 	for block := range strings.SplitSeq(strings.TrimSpace(story), "\n\n") {
 		got := s.runBlock(block)
 		if transcript = append(transcript, got); got != block {
-			t.Errorf("%s\n\ndiffers from the story, which has\n\n%s\n\nThe flag -update of the test in "+
-				"sim/world rewrites it.", got, block)
+			t.Errorf("%s\n\ndiffers from the script, which has\n\n%s\n\nRun the test in sim/world with -update "+
+				"to rewrite it.", got, block)
 		}
 	}
 	for _, scene := range []func(*runner){checkKeyLimits, checkValueLimits, checkBatchLimits, checkPagination,

@@ -100,12 +100,12 @@ func checkValueLimits(s *runner) {
 	_, err = c.InsertIf(ctx, "limits", "if", client.Condition{Absent: true}, over[:128<<10])
 	s.expectSuccess("a value of 128 KiB under a condition", err)
 	s.coverage.markCovered("limit/condition")
-	s.expectError("another beside it", 409, "ItemFull", "causality token", insert("", most))
+	s.expectError("a concurrent value of 1 MiB", 409, "ItemFull", "causality token", insert("", most))
 	item, err := c.Read(ctx, "limits", "big")
 	if err != nil || len(item.Values) != 1 || len(item.Values[0]) != 1<<20 {
 		s.t.Errorf("the full item has %d values, %v", len(item.Values), err)
 	}
-	s.expectSuccess("another in its place", insert(item.Token, most))
+	s.expectSuccess("a superseding value of 1 MiB", insert(item.Token, most))
 	s.coverage.markCovered("limit/full-bytes")
 	again := make([]client.Search, 65)
 	for i := range again {
@@ -142,7 +142,7 @@ func checkBatchLimits(s *runner) {
 	s.expectError("a DeleteBatch of 10,001", 400, "InvalidRequest", "more than 10000 searches", err)
 	found, err := c.ReadBatch(ctx, searches[:1])
 	if err != nil || len(found[0].Items) > 0 {
-		s.t.Errorf("after a batch that was refused: %+v, %v", found, err)
+		s.t.Errorf("after a rejected batch: %+v, %v", found, err)
 	}
 	// The server responds before the body is sent.
 	header := http.Header{"Expect": {"100-continue"}}
@@ -162,7 +162,7 @@ func checkPagination(s *runner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most, page = 10_000, 1500
 	before, err := c.PollRange(ctx, client.Search{PK: "pages"}, "", time.Second)
-	s.expectSuccess("a marker of nothing", err)
+	s.expectSuccess("a marker for an empty partition", err)
 	items, keys := make([]client.Insertion, most), make([]client.Insertion, page+1)
 	for i := range items {
 		items[i] = client.Insertion{PK: "pages", SK: fmt.Sprintf("%05d", i), Value: client.Value("x")}
@@ -195,7 +195,7 @@ func checkPagination(s *runner) {
 	for news := before; ; {
 		news, err = c.PollRange(ctx, client.Search{PK: "pages"}, news.Marker, time.Minute)
 		if err != nil {
-			s.t.Errorf("a client that was away: %v", err)
+			s.t.Errorf("a lagging poller: %v", err)
 			break
 		}
 		for _, item := range news.Items {
@@ -206,7 +206,7 @@ func checkPagination(s *runner) {
 		}
 	}
 	if len(received) != most {
-		s.t.Errorf("a client that was away was told of %d items of %d", len(received), most)
+		s.t.Errorf("a lagging poller received %d of %d items", len(received), most)
 	}
 	s.coverage.markCovered("range/lagging")
 }
@@ -292,7 +292,7 @@ func checkWithoutQuorum(s *runner) {
 		}
 		s.expectError(a.what+" without a quorum", 503, code, text, a.err)
 		if a.what == "InsertItem" && code != "OutcomeUnknown" {
-			s.t.Errorf("an InsertItem that one replica has: %v", a.err)
+			s.t.Errorf("an InsertItem that reached one replica: %v", a.err)
 		}
 		s.coverage.markCovered("error/quorum-" + a.row)
 	}

@@ -22,7 +22,7 @@ func newCoverage(t *testing.T) *coverage {
 	for line := range strings.Lines(rowsFile) {
 		if name, text, ok := strings.Cut(strings.TrimSpace(line), " "); ok && name != "#" {
 			if _, twice := r.covered[name]; twice || strings.TrimSpace(text) == "" {
-				t.Errorf("row %s is there twice, or says nothing", name)
+				t.Errorf("row %s is duplicated or has no description", name)
 			}
 			r.names, r.covered[name] = append(r.names, name), false
 		}

@@ -19,13 +19,13 @@ func (c *Committer) commitLoop(ctx context.Context) error {
 		}
 		if !more {
 			if c.wake.Park(ctx) != nil {
-				c.Fail(fmt.Errorf("%w: the node stops", kv.ErrClosed))
+				c.Fail(fmt.Errorf("%w: node is shutting down", kv.ErrClosed))
 			}
 			continue
 		}
 		if err := rt.Guard(c.env, "kv commit", func() error { return c.commitBatch(ctx) }); err != nil {
 			if ctx.Err() != nil {
-				err = fmt.Errorf("%w: the node stops: %w", kv.ErrClosed, err)
+				err = fmt.Errorf("%w: node is shutting down: %w", kv.ErrClosed, err)
 			}
 			c.Fail(err)
 		}

@@ -45,11 +45,11 @@ func Run(t *testing.T, open func(t T) Harness) {
 		{"writer keeps no reference to its arguments", testArgumentsNotRetained},
 		{"bounds of scans", testScanBounds},
 		{"an update reads its own writes", testReadsOwnWrites},
-		{"limits panic and spoil only their own update", testLimits},
-		{"errors and panics spoil only their own update", testFailedUpdateIsolation},
-		{"a view does not move", testSnapshotIsolation},
+		{"exceeding a limit fails only that update", testLimits},
+		{"errors and panics fail only their own update", testFailedUpdateIsolation},
+		{"a view is a stable snapshot", testSnapshotIsolation},
 		{"updates group into fewer commits", testGroupCommit},
-		{"an update whose caller has gone never runs", testCancelledUpdate},
+		{"a cancelled update never runs", testCancelledUpdate},
 		{"stats count", testStats},
 	}
 	for _, tt := range simple {
@@ -60,7 +60,7 @@ func Run(t *testing.T, open func(t T) Harness) {
 	t.Run("close", func(t *testing.T) { testClose(t, open(t)) })
 	t.Run("close commits what is queued", func(t *testing.T) { testCloseDrainsQueue(t, open(t)) })
 	t.Run("a model agrees", func(t *testing.T) { testAgainstReference(t, open) })
-	t.Run("a crash keeps what was answered", func(t *testing.T) { testCrashRecovery(t, open) })
+	t.Run("a crash keeps acknowledged updates", func(t *testing.T) { testCrashRecovery(t, open) })
 }
 
 var errRefused = errors.New("refused")

@@ -141,7 +141,7 @@ func testCloseDrainsQueue(t *testing.T, h Harness) {
 		mustView(t, s, func(r kv.Reader) {
 			for i, ok := range acked {
 				if got := r.Get([]byte{byte(i)}) != nil; got != ok {
-					t.Errorf("update %d: answered %v, stored %v", i, ok, got)
+					t.Errorf("update %d: acknowledged %v, stored %v", i, ok, got)
 				}
 			}
 		})
@@ -204,19 +204,19 @@ func writeUntilCrash(t T, h Crasher, tasks int, after time.Duration, acked *int)
 func checkPrefix(t T, r kv.Reader, acked int) int {
 	n := parseNumber(r.Get([]byte("n")))
 	if n < acked {
-		t.Errorf("update %d was answered, after the crash there are %d", acked, n)
+		t.Errorf("update %d was acknowledged, but only %d survived the crash", acked, n)
 	}
 	next := 1
 	r.Ascend([]byte("u"), []byte("v"), func(k, _ []byte) bool {
 		if string(k) != fmt.Sprintf("u%06d", next) {
-			t.Errorf("key %q at place %d", k, next)
+			t.Errorf("key %q at position %d", k, next)
 			return false
 		}
 		next++
 		return true
 	})
 	if next != n+1 {
-		t.Errorf("%d updates are there, the counter says %d", next-1, n)
+		t.Errorf("found %d updates, but the counter is %d", next-1, n)
 	}
 	return n
 }

@@ -122,7 +122,7 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st step) (diff string) {
 	switch {
 	case st.kind == "refuse" && errors.Is(err, errRefused), st.kind == "panic" && errors.As(err, &p):
 	case err != nil || st.kind == "refuse" || st.kind == "panic":
-		return fmt.Sprintf("%s answered %v", st.kind, err)
+		return fmt.Sprintf("%s returned %v", st.kind, err)
 	default:
 		clear(m)
 		maps.Copy(m, work)

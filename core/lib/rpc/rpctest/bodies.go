@@ -158,7 +158,7 @@ func testBodyReadError(e *testEnv) {
 		e.Errorf("Call with a broken body: %v", err)
 	}
 	if err, _ := seen.Get(e.ctx()); err == nil {
-		e.Errorf("the handler took a broken body for whole")
+		e.Errorf("the handler read a truncated body without an error")
 	}
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 2}, rpc.Body{})
 	if err != nil {

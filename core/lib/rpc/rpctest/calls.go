@@ -29,7 +29,7 @@ var (
 // errRegistered has a wire code; errUnregistered does not.
 var (
 	errRegistered   = rpc.RegisterError("rpctest.known", errors.New("a known error"))
-	errUnregistered = errors.New("an error of nobody")
+	errUnregistered = errors.New("an unregistered error")
 )
 
 func echo(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) { return req, nil }

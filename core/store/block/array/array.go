@@ -107,7 +107,7 @@ func (a *Array) Fail(id string, cause error) bool {
 	watch := a.onFailure
 	a.lock.Unlock()
 	if first {
-		a.env.Error("a disk is out of use until the node starts again", "disk", id, "at", a.names[i],
+		a.env.Error("a disk failed and is offline until the node restarts", "disk", id, "at", a.names[i],
 			"cause", cause)
 		a.env.Count("disk_failures_total", 1)
 		a.env.Sometimes("disk of several failed", true)
@@ -156,7 +156,7 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 }
 
 func (a *Array) noDiskError(op string, h block.Hash) error {
-	return fmt.Errorf("%s block %v: %w: every disk is out of use", op, h, block.ErrDisk)
+	return fmt.Errorf("%s block %v: %w: every disk is offline", op, h, block.ErrDisk)
 }
 
 // removeOthers removes a block from every disk except keep. Failures are only logged, since the block is
@@ -167,7 +167,7 @@ func (a *Array) removeOthers(ctx context.Context, h block.Hash, keep int) error 
 			continue
 		}
 		if err := a.disks[i].Remove(ctx, h); err != nil && ctx.Err() == nil {
-			a.env.Warn("an old copy of a block stays on another disk", "block", h, "at", a.names[i],
+			a.env.Warn("failed to remove an old copy of a block from another disk", "block", h, "at", a.names[i],
 				"err", err)
 		}
 	}

@@ -101,7 +101,7 @@ func (l *crashModel) runAndCrash(m Machine, n int, script []op) (bool, error) {
 	if failure != nil {
 		return interrupted, failure
 	}
-	failure = errors.New("the look at the disk did not end")
+	failure = errors.New("the check of the recovered disk did not finish")
 	m.Run(func(ctx context.Context, _ rt.Env, d block.Disk) { failure = l.checkRecovered(ctx, d) })
 	if failure != nil {
 		return interrupted, fmt.Errorf("after the crash at %d: %w", n, failure)
@@ -128,7 +128,7 @@ func testCrash(t *testing.T, m Machine) {
 		}
 	}
 	if n < len(script) || n == crashPointsMax {
-		t.Fatalf("%d instants of a script of %d calls", n, len(script))
+		t.Fatalf("implausible count of %d crash points for a script of %d calls", n, len(script))
 	}
 }
 

@@ -123,7 +123,7 @@ func wantFile(ctx context.Context, d block.Disk, h block.Hash, data []byte) erro
 	case err != nil:
 		return fmt.Errorf("read %s: %w", shortHash(h), err)
 	case string(got) != string(data):
-		return fmt.Errorf("read %s: another content of %d bytes, want %d", shortHash(h), len(got), len(data))
+		return fmt.Errorf("read %s: wrong content of %d bytes, want %d bytes", shortHash(h), len(got), len(data))
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (q *roundRequest) validate() error {
 
 // errRoundSuperseded means that a replica cannot complete a GC round, because another round has started there
 // or the replica has lost the closed timestamp.
-var errRoundSuperseded = errors.New("the replica has closed a timestamp for another GC round since")
+var errRoundSuperseded = errors.New("GC round superseded by another round on the replica")
 
 // handleClose raises this replica's closed timestamp and records the GC round that closed it.
 //
@@ -145,8 +145,8 @@ func (c *Collector) callAll(ctx context.Context, method rpc.Method[roundRequest,
 		ctx, cancel := c.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		if _, err := method.Call(ctx, c.Endpoint, g.Set.Nodes[i], req); err != nil {
-			return fmt.Errorf("every replica must agree before tombstones go; replace a node that "+
-				"does not come back: %s: %w", c.Topology.Describe(g.Set.Nodes[i]), err)
+			return fmt.Errorf("garbage collection requires every replica; replace the node if it is permanently "+
+				"offline: %s: %w", c.Topology.Describe(g.Set.Nodes[i]), err)
 		}
 		return nil
 	}

@@ -109,7 +109,7 @@ func Check(r kv.Reader, hash Hash) error {
 		}
 		if got := decode(raw); raw == nil || got != want {
 			missing = missing || got.Rows > want.Rows
-			fault("digest %x is of %v, should be of %v", record, got, want)
+			fault("digest %x has %v, want %v", record, got, want)
 		}
 	}}
 	c.addRows(r, []byte{rowkey.First}, -1)
@@ -120,12 +120,12 @@ func Check(r kv.Reader, hash Hash) error {
 		return true
 	})
 	if kept != right {
-		fault("%d digests of nothing", kept-right)
+		fault("%d digests without rows", kept-right)
 	}
 	if n == 0 {
 		return nil
 	}
-	err := fmt.Errorf("%d digests are not those of the rows: %s", n, strings.Join(faults, "; "))
+	err := fmt.Errorf("%d digests do not match the rows: %s", n, strings.Join(faults, "; "))
 	if missing || kept > right {
 		return fmt.Errorf("%w: %w", ErrRowsMissing, err)
 	}
@@ -142,12 +142,12 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return false, nil
 	case bytes.Equal(key, keyBuilt):
 		if !bytes.Equal(value, []byte{storedVersion}) {
-			err = fmt.Errorf("digests of version %x, this program knows %d", value, storedVersion)
+			err = fmt.Errorf("digest format version %x is not supported, want %d", value, storedVersion)
 		}
 	case len(key) < 1+rowkey.GroupLen || key[1] < levelRange || key[1] > levelGroup:
-		err = errors.New("not the key of a digest")
+		err = errors.New("invalid digest key")
 	case len(value) != storedLen || value[0] != storedVersion:
-		err = errors.New("a digest that cannot be read")
+		err = errors.New("malformed digest")
 	}
 	return true, err
 }

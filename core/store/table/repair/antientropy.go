@@ -30,7 +30,7 @@ var sessionBackoff = rt.Backoff{Min: 2 * time.Second, Max: 30 * time.Second}
 const AntiEntropyJob = "anti-entropy"
 
 // errSessionTimeLimit interrupts an anti-entropy session that has run for sessionTimeMax.
-var errSessionTimeLimit = errors.New("round over")
+var errSessionTimeLimit = errors.New("session time limit reached")
 
 // antiEntropy continuously syncs this node's rows with the other replicas, one peer at a time.
 // Source: Dynamo.

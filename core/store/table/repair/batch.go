@@ -100,7 +100,7 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, budget int) (b rowBatch, size int, err error) {
 	s, at, err := r.rows.Registry().Locate(key)
 	if err == nil && s.Derived() {
-		err = fmt.Errorf("row %x, which others bring: %w", key, replica.ErrMalformedRow)
+		err = fmt.Errorf("row %x is derived and cannot be pulled on its own: %w", key, replica.ErrMalformedRow)
 	}
 	if err != nil {
 		return b, 0, err
@@ -137,7 +137,7 @@ func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, budget int) (b ro
 
 // errClosedDuringPull means that this replica closed a timestamp while a pull was in flight, so the pull must
 // be repeated.
-var errClosedDuringPull = errors.New("a timestamp was closed since the rows were asked for")
+var errClosedDuringPull = errors.New("a timestamp was closed during the pull")
 
 // mergeBatches merges pulled rows in one transaction, without validation. The replica votes on each row as if
 // it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are

@@ -53,7 +53,7 @@ func (r *Repairer) readFromPeers(ctx context.Context, s replica.Schema, view mig
 		}
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		return nil, tally.QuorumError("it from others", r.topology.Describe, false)
+		return nil, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
 	}
 	return row, nil
 }

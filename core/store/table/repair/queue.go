@@ -44,7 +44,7 @@ type queuedRow struct {
 
 // NewQueue returns an empty queue.
 func NewQueue(env rt.Env, jobs *job.Registry) *Queue {
-	return &Queue{env: env, job: jobs.New(RowRepairJob, "rows that could not be read"), lock: env.NewLock()}
+	return &Queue{env: env, job: jobs.New(RowRepairJob, "unreadable rows"), lock: env.NewLock()}
 }
 
 // Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full.
@@ -60,7 +60,7 @@ func (q *Queue) Add(key []byte) {
 	if skip {
 		return
 	}
-	q.env.Error("a row cannot be read and will be repaired from other replicas; check the disk",
+	q.env.Error("a row is unreadable and will be repaired from other replicas; check the disk",
 		"key", fmt.Sprintf("%.80x", key))
 	q.env.Count("table_unreadable_total", 1)
 	q.env.Sometimes("unreadable row found", true)

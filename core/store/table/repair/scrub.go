@@ -61,7 +61,7 @@ type scrub struct {
 }
 
 func newScrub(r *Repairer, jobs *job.Registry) *scrub {
-	j := jobs.New(ScrubJob, "65,536ths of the keys whose rows were read")
+	j := jobs.New(ScrubJob, "hash prefixes scanned")
 	j.SetSpeed(scrubSpeed)
 	return &scrub{r: r, job: j, lock: r.env.NewLock()}
 }

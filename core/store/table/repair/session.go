@@ -164,12 +164,12 @@ func (x *session) refreshDigest(ask *rangeQuery) error {
 func (x *session) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 	all := at.SplitAt(a.Starts)
 	if len(a.Digests) != len(all) {
-		return fmt.Errorf("%d digests of %d parts: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
+		return fmt.Errorf("%d digests for %d subranges: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
 	}
 	return x.r.store.View(func(snap kv.Reader) error {
 		for i, part := range slices.Backward(all) {
 			if bytes.Compare(part.Lo, part.Hi) >= 0 {
-				return fmt.Errorf("part [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
+				return fmt.Errorf("invalid subrange [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
 			}
 			if mine := x.r.rows.Digests(snap).Digest(part); mine != a.Digests[i] {
 				x.stack = append(x.stack, rangeQuery{part, mine})

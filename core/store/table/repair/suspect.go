@@ -21,8 +21,8 @@ func (r *Repairer) ReportFutureStamp(member rt.NodeID, err error) error {
 	now, last := int64(r.env.Now()), r.lastClockWarning.Load()
 	if last == 0 || now-last >= int64(clockWarningInterval) {
 		r.lastClockWarning.Store(now)
-		r.env.Warn("a member sends timestamps from the future: check its clock and this one; if they are "+
-			"right, somebody else may control the member", "member", r.topology.Describe(member), "err", err)
+		r.env.Warn("a member is sending timestamps from the future: check the clocks of both nodes; if they are "+
+			"correct, the member may be compromised", "member", r.topology.Describe(member), "err", err)
 	}
 	return err
 }

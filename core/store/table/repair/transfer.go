@@ -104,7 +104,7 @@ func (x *session) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offe
 			return p, err
 		}
 		if len(got.Batches) == 0 || len(got.Batches) > len(keys) {
-			return p, fmt.Errorf("%d batches of %d: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
+			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 		origin := replica.AntiEntropy
 		if x.watermarks != nil {

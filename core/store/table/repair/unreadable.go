@@ -86,7 +86,7 @@ type brokenRow struct {
 
 // errChangedDuringRepair means that the local row changed while its replacement was being read from other
 // replicas.
-var errChangedDuringRepair = errors.New("changed while it was repaired")
+var errChangedDuringRepair = errors.New("row changed during repair")
 
 // findBrokenRow finds the local row that owns a lost part, and reads that row from the other replicas. It
 // returns nil if no row needs the part.

@@ -132,9 +132,9 @@ func checkAcceptor(key, value []byte) (known bool, err error) {
 	switch {
 	case err != nil:
 	case len(row) < rowkey.GroupLen || row[0] != rowkey.First:
-		err = errors.New("an acceptor where no row can be")
+		err = errors.New("acceptor record with an invalid row key")
 	case a.Accepted != nil && a.Promised.Compare(a.Accepted.Ballot) < 0:
-		err = errors.New("it has accepted a proposal above its promise")
+		err = errors.New("accepted ballot is higher than the promised ballot")
 	}
 	return true, err
 }

@@ -23,7 +23,7 @@ import (
 func Check(r kv.Reader, registry *Registry, fault func(format string, args ...any)) (rows [256]int64) {
 	r.Ascend([]byte{rowkey.First}, nil, func(key, stored []byte) bool {
 		if key[0] != rowkey.First || len(key) < rowkey.GroupLen {
-			fault("record %.80x: not the key of a row", key)
+			fault("record %.80x: not a row key", key)
 			return true
 		}
 		s, err := registry.Schema(ID(rowkey.Table(key)))
@@ -53,7 +53,7 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 	key = bytes.Clone(key)
 	at := Address{PK: key[rowkey.GroupLen : rowkey.GroupLen+n], Sort: key[rowkey.GroupLen+n:]}
 	if have, want := rowkey.Prefix(key), layout.PrefixOf(at.PK); have != want {
-		return fmt.Errorf("it lies under the prefix %04x, its partition key's is %04x", have, want)
+		return fmt.Errorf("stored under hash prefix %04x, but its partition key hashes to %04x", have, want)
 	}
 	if s.Global() && !bytes.Equal(at.PK, globalPK) {
 		return fmt.Errorf("partition key %x in a global table", at.PK)
@@ -74,23 +74,23 @@ func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	}
 	var faults []error
 	if len(rec.Votes) > 0 && t.def.Head == nil {
-		faults = append(faults, fmt.Errorf("%d votes in a table without", len(rec.Votes)))
+		faults = append(faults, fmt.Errorf("%d votes in an unvoted table", len(rec.Votes)))
 	}
 	for _, vote := range rec.Votes {
 		if t.def.Head != nil && vote.Compare(t.def.Head(v)) >= 0 {
-			faults = append(faults, fmt.Errorf("it voted for %v, which is not older than the row",
+			faults = append(faults, fmt.Errorf("remembered vote for %v is not older than the row",
 				vote.Stamp))
 		}
 	}
 	if t.def.Parts != nil && !rec.Incomplete {
 		whole, err := t.def.Parts(r, at, v, func(Row) {})
 		if err == nil && !whole {
-			err = errors.New("parts of it are missing now")
+			err = errors.New("row is marked complete, but parts are missing")
 		}
 		faults = append(faults, err)
 	}
 	if entry := t.tombstoneEntry(r.KeyOf(t.def.ID, at.Sort), v); entry != nil && r.kv.Get(entry) == nil {
-		faults = append(faults, errors.New("a tombstone that is not in their index"))
+		faults = append(faults, errors.New("tombstone is missing from the tombstone index"))
 	}
 	if t.def.Verify != nil {
 		faults = append(faults, t.def.Verify(r, at, v))
@@ -181,7 +181,7 @@ func checkTombstone(key, _ []byte) (known bool, err error) {
 		return false, nil
 	}
 	if len(key) < tombstoneLen+rowkey.GroupLen || key[tombstoneLen] != rowkey.First {
-		err = errors.New("a tombstone where no row can be")
+		err = errors.New("tombstone index entry with an invalid row key")
 	}
 	return true, err
 }

@@ -49,7 +49,7 @@ func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
 func checkFlag(key, _ []byte) (known bool, err error) {
 	rest, ok := bytes.CutPrefix(key, keyFlag)
 	if ok && (len(rest) <= rowkey.GroupLen || rest[1] != rowkey.First || rest[0] != rowkey.Table(rest[1:])) {
-		err = errors.New("a flag where no row can be")
+		err = errors.New("flag record with an invalid row key")
 	}
 	return ok, err
 }

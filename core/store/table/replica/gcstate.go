@@ -109,9 +109,10 @@ func checkGCState(key, value []byte) (known bool, err error) {
 	switch {
 	case err != nil:
 	case !bytes.Equal(key, gcStateKey(s.Prefix)):
-		err = fmt.Errorf("a GC state of prefix %04x at %x", s.Prefix, prefix)
+		err = fmt.Errorf("GC state of prefix %04x is stored under %x", s.Prefix, prefix)
 	case s.Purged > s.Watermark || s.Watermark > s.Closed:
-		err = fmt.Errorf("purge mark %v, GC watermark %v, closed timestamp %v", s.Purged, s.Watermark,
+		err = fmt.Errorf("GC state out of order: purge mark %v, GC watermark %v, closed timestamp %v", s.Purged,
+			s.Watermark,
 			s.Closed)
 	}
 	return true, err

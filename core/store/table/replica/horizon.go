@@ -45,7 +45,7 @@ func (t *Table[T]) checkStamp(clock *hlc.Clock, row []byte) error {
 // later writes could not exceed it.
 func checkHorizon(clock *hlc.Clock, subject string, at hlc.Stamp) error {
 	if limit := clock.Horizon(); at > limit {
-		return fmt.Errorf("%s: stamp %v, at most %v here: %w", subject, at, limit, hlc.ErrAhead)
+		return fmt.Errorf("%s: timestamp %v exceeds the local limit %v: %w", subject, at, limit, hlc.ErrAhead)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (s *Store) CheckBallot(b Ballot, p *Proposal) error {
 // its own clock.
 func (s *Store) checkGCStamp(at hlc.Stamp) error {
 	if limit := s.clock.Limit(); at > limit {
-		return fmt.Errorf("garbage collection up to %v, at most %v here: %w", at, limit, hlc.ErrAhead)
+		return fmt.Errorf("garbage collection timestamp %v exceeds the local limit %v: %w", at, limit, hlc.ErrAhead)
 	}
 	return nil
 }

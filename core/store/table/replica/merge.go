@@ -217,7 +217,8 @@ func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.Answer, error
 func (t *Table[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) error {
 	if t.def.Head != nil {
 		if s := t.def.Head(incoming).Stamp; s > tx.stampMax {
-			return fmt.Errorf("table %s: stamp %v, at most %v here: %w; check the clocks of both nodes",
+			return fmt.Errorf("table %s: timestamp %v exceeds the local limit %v: %w; check the clocks of both "+
+				"nodes",
 				t.def.Name, s,
 				tx.stampMax, hlc.ErrAhead)
 		}
@@ -229,7 +230,7 @@ func (t *Table[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) error {
 }
 
 // errMissingParts rejects a row if some of its parts are neither stored locally nor included in its batch.
-var errMissingParts = errors.New("row without its parts")
+var errMissingParts = errors.New("row is missing its parts")
 
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
 // stores the result, updates the Merkle tree and the tombstone index, and runs the OnMerge hook. in is the

@@ -26,7 +26,7 @@ const pickMax = 23
 func Pick(dst, encoded []byte, keep []Field) ([]byte, error) {
 	dst, rest, ok := pickStruct(dst, encoded, keep)
 	if !ok || len(rest) > 0 {
-		return dst, fmt.Errorf("pick %d fields of %d bytes, stopped %d before the end: %w",
+		return dst, fmt.Errorf("pick %d fields from %d bytes: stopped %d bytes before the end: %w",
 			len(keep), len(encoded), len(rest), ErrMalformedRow)
 	}
 	return dst, nil
@@ -79,7 +79,7 @@ func PickFields(fields [][]byte, encoded []byte) error {
 		}
 	}
 	if !ok {
-		return fmt.Errorf("fields of %d bytes, stopped %d before the end: %w", len(encoded), len(rest),
+		return fmt.Errorf("split %d bytes into fields: stopped %d bytes before the end: %w", len(encoded), len(rest),
 			ErrMalformedRow)
 	}
 	return nil

@@ -175,7 +175,7 @@ func (s *Store) Prepare(ctx context.Context) error {
 		return err
 	}
 	if err := merkle.Build(ctx, s.kv, s.registry.rowDigest); err != nil {
-		return fmt.Errorf("build the digests of the rows: %w", err)
+		return fmt.Errorf("build the Merkle tree of the rows: %w", err)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ type tooOldError struct {
 
 // Error implements error.
 func (o *tooOldError) Error() string {
-	return fmt.Sprintf("no newer than %v, which is too old", o.Head)
+	return fmt.Sprintf("row is too old: not newer than %v", o.Head)
 }
 
 // Unwrap returns quorum.ErrTooOld.
@@ -96,7 +96,7 @@ func (t *Table[T]) refuseOld(tx *Tx, g GCState, old []byte, incoming T, in []byt
 const RefusedLate = "late"
 
 var errLate = &Refusal{Code: RefusedLate,
-	Msg: "the request took too long, and its data may be deleted: begin again, in smaller parts"}
+	Msg: "the request took too long and its data may have been garbage collected: retry with smaller parts"}
 
 // checkBegan refuses a write whose request began at or before the closed timestamp.
 //
@@ -127,7 +127,7 @@ func (tx *Tx) atOrBelowMark(at hlc.Stamp, mark func(GCState) hlc.Stamp) (bool, e
 	}
 	g, err := tx.GCState()
 	if err == nil && at > mark(g) && at <= tx.unsyncedFloor {
-		err = fmt.Errorf("what ended since %v: %w", at, migration.ErrSyncing)
+		err = fmt.Errorf("garbage collection state for %v is unknown: %w", at, migration.ErrSyncing)
 	}
 	return err == nil && at <= mark(g), err
 }

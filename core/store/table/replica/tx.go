@@ -194,7 +194,7 @@ func (t *Table[T]) Merge(tx *Tx, sort []byte, v T) error {
 // because anti-entropy would restore any other row.
 func (t *Table[T]) Drop(tx *Tx, sort []byte) {
 	if !t.def.Derived {
-		rt.Break("table %s: drop of a row that other replicas would bring back", t.def.Name)
+		rt.Break("table %s: Drop on a table that is not derived", t.def.Name)
 	}
 	tx.w.Delete(tx.KeyOf(t.def.ID, sort))
 }
