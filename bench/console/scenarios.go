@@ -26,19 +26,19 @@ var scenes = map[string]func() *cluster{
 	"large":           largeCluster,
 }
 
-// formCluster creates a cluster with perSite nodes in each of the given zones.
-func formCluster(perSite int, capacity uint64, sites ...string) *cluster {
+// formCluster creates a cluster with perZone nodes in each of the given zones.
+func formCluster(perZone int, capacity uint64, zones ...string) *cluster {
 	t := netsim.Topology{Name: "console"}
-	for _, site := range sites {
-		t.Zones = append(t.Zones, netsim.Zone{Name: site})
+	for _, zone := range zones {
+		t.Zones = append(t.Zones, netsim.Zone{Name: zone})
 	}
-	for i := range perSite {
-		for _, site := range sites {
-			t.Nodes = append(t.Nodes, netsim.Node{Name: fmt.Sprint(site, "-", i+1), Zone: site})
+	for i := range perZone {
+		for _, zone := range zones {
+			t.Nodes = append(t.Nodes, netsim.Node{Name: fmt.Sprint(zone, "-", i+1), Zone: zone})
 		}
 	}
 	o := world.Default(1, t)
-	o.Capacity, o.Replicas = capacity, min(3, len(sites))
+	o.Capacity, o.Replicas = capacity, min(3, len(zones))
 	c := &cluster{World: must(world.New(o))}
 	fatalOnError(c.FormCluster())
 	return c
@@ -62,10 +62,10 @@ func smallCluster() *cluster {
 	return c
 }
 
-func zonesDown(sites ...string) *cluster {
+func zonesDown(zones ...string) *cluster {
 	c := smallCluster()
 	for _, m := range c.Machines {
-		if slices.Contains(sites, m.Zone) {
+		if slices.Contains(zones, m.Zone) {
 			c.Crash(m)
 		}
 	}

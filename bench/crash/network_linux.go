@@ -111,12 +111,12 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	nodes := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "network"),
 		Env: []string{"GRANARY_RECLAIM_REQUEST_MAX=1m"}}
 	topology := netsim.Regular("crash", 3, 1, healthyPath, netsim.Path{})
-	sites, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
+	wanCluster, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
 	if err != nil {
 		return err
 	}
-	r := &networkRun{Options: o, cluster: sites, webhook: newWebhook()}
-	defer func() { err = errors.Join(err, r.webhook.server.Close(), sites.Close()) }()
+	r := &networkRun{Options: o, cluster: wanCluster, webhook: newWebhook()}
+	defer func() { err = errors.Join(err, r.webhook.server.Close(), wanCluster.Close()) }()
 	if err := r.prepareLoads(ctx); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	if err := errors.Join(r.verify(ctx), checkStalls(stalls)); err != nil {
 		return err
 	}
-	return sites.Stop(ctx)
+	return wanCluster.Stop(ctx)
 }
 
 // prepareLoads creates the buckets, and a webhook at the loopback address of every node.

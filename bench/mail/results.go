@@ -31,8 +31,8 @@ const explanation = `# Mail
 Written by ` + "`go run ./bench mail`" + `. %s.
 
 The setups are Dovecot %s (sdbox, every write synced), one node of granary, three nodes on loopback, and
-three sites that are 100 ms apart (netsim/wan). All processes and the clients run on one machine; a client
-is at its node's site. IMAP has TLS. Messages have 16 KiB. Times are the median, and in parentheses the
+three zones that are 100 ms apart (netsim/wan). All processes and the clients run on one machine; a client
+is in its node's zone. IMAP has TLS. Messages have 16 KiB. Times are the median, and in parentheses the
 greatest, of %d samples.
 
 * *Cold* is the first command after a login at a node that was just restarted: %d samples.
@@ -42,7 +42,7 @@ greatest, of %d samples.
 * FETCH and IDLE are at another node than APPEND and LMTP, if there is one; else the first FETCH finds what
   APPEND left in memory. Dovecot delays IDLE's news on purpose.
 * Deliveries come over %d connections to one node, for %d users and %v. CPU is that of all server processes.
-  Between sites each connection waits for round trips, so their number limits the rate.
+  Between zones each connection waits for round trips, so their number limits the rate.
 * Memory is what each of %d connections adds: granary's heap and stacks without garbage, and the anonymous
   pages of Dovecot's processes, which do not hibernate. Kernel memory is not counted.
 

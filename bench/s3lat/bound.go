@@ -13,12 +13,12 @@ import (
 //
 // Errors: netsim.ErrTopology, netsim.ErrUnknownName.
 func NearestZoneRTT(t netsim.Topology, node string) (time.Duration, error) {
-	sites, err := remoteRoundTrips(t, node)
-	if err != nil || len(sites) == 0 {
+	trips, err := remoteRoundTrips(t, node)
+	if err != nil || len(trips) == 0 {
 		return 0, err
 	}
-	least := sites[0].mean
-	for _, s := range sites {
+	least := trips[0].mean
+	for _, s := range trips {
 		least = min(least, s.mean)
 	}
 	return time.Duration(math.Round(least)), nil
@@ -35,25 +35,25 @@ func NearestZoneRTT(t netsim.Topology, node string) (time.Duration, error) {
 // Errors: netsim.ErrTopology, netsim.ErrUnknownName, or an error if need is below 1 or exceeds the number of
 // zones.
 func QuorumBound(t netsim.Topology, node string, need int) (time.Duration, error) {
-	sites, err := remoteRoundTrips(t, node)
+	trips, err := remoteRoundTrips(t, node)
 	if err != nil {
 		return 0, err
 	}
-	if need < 1 || need > len(sites)+1 {
-		return 0, fmt.Errorf("cannot wait for %d zones: the topology has %d", need, len(sites)+1)
+	if need < 1 || need > len(trips)+1 {
+		return 0, fmt.Errorf("cannot wait for %d zones: the topology has %d", need, len(trips)+1)
 	}
 	if need == 1 {
 		return 0, nil
 	}
 	least, most := math.Inf(1), 0.0
-	for _, s := range sites {
+	for _, s := range trips {
 		least, most = min(least, s.mean-s.wide-s.narrow), max(most, s.mean+s.wide+s.narrow)
 	}
 	const steps = 20_000
 	width := (most - least) / steps
 	mean := least
 	for i := range steps {
-		mean += width * (1 - probAtLeast(need-1, sites, least+(float64(i)+0.5)*width))
+		mean += width * (1 - probAtLeast(need-1, trips, least+(float64(i)+0.5)*width))
 	}
 	return time.Duration(math.Round(mean)), nil
 }
@@ -97,11 +97,11 @@ func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
 			best[n.Zone] = r
 		}
 	}
-	var sites []roundTrip
+	var trips []roundTrip
 	for _, zone := range order {
-		sites = append(sites, best[zone])
+		trips = append(trips, best[zone])
 	}
-	return sites, nil
+	return trips, nil
 }
 
 // cdf returns the probability that the round trip takes at most x.
@@ -129,10 +129,10 @@ func (r roundTrip) cdf(x float64) float64 {
 }
 
 // probAtLeast returns the probability that k or more of the round trips take at most x.
-func probAtLeast(k int, sites []roundTrip, x float64) float64 {
-	exactly := make([]float64, len(sites)+1) // exactly[n] is the probability that exactly n round trips take at most x
+func probAtLeast(k int, trips []roundTrip, x float64) float64 {
+	exactly := make([]float64, len(trips)+1) // exactly[n] is the probability that exactly n round trips take at most x
 	exactly[0] = 1
-	for i, s := range sites {
+	for i, s := range trips {
 		p := s.cdf(x)
 		for n := i + 1; n > 0; n-- {
 			exactly[n] = exactly[n]*(1-p) + exactly[n-1]*p

@@ -36,7 +36,7 @@ func TestBoundIsTheMeanOfDraws(t *testing.T) {
 		}
 		want := drawnMean(t, tt.topo, tt.need)
 		if d := (got - want).Abs(); d > 100*time.Microsecond {
-			t.Errorf("%s, %d sites: %v, the mean of draws is %v", tt.topo.Name, tt.need, got, want)
+			t.Errorf("%s, %d zones: %v, the mean of draws is %v", tt.topo.Name, tt.need, got, want)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestBoundWithoutJitter(t *testing.T) {
 	}
 	for need, want := range map[int]time.Duration{1: 0, 2: 100e6, 3: 100e6} {
 		if got, err := QuorumBound(flat, "b2", need); err != nil || got != want {
-			t.Errorf("%d sites: %v, %v, want %v", need, got, err, want)
+			t.Errorf("%d zones: %v, %v, want %v", need, got, err, want)
 		}
 	}
 	if round, err := NearestZoneRTT(flat, "b2"); err != nil || round != 100e6 {
@@ -82,7 +82,7 @@ func TestBoundWithoutJitter(t *testing.T) {
 	}
 	for _, need := range []int{0, 4} {
 		if _, err := QuorumBound(flat, "b2", need); err == nil {
-			t.Errorf("%d sites of 3 have a bound", need)
+			t.Errorf("%d zones of 3 have a bound", need)
 		}
 	}
 	if _, err := QuorumBound(flat, "x", 2); !errors.Is(err, netsim.ErrUnknownName) {

@@ -25,7 +25,7 @@ func role(i int, zone string, capacity uint64) Role {
 	return Role{Node: node(i), Zone: ZoneName(zone), Capacity: capacity}
 }
 
-// talk is seven nodes at three sites: 20, 20+10+10 and 5+5+5 TB.
+// talk is seven nodes in three zones: 20, 20+10+10 and 5+5+5 TB.
 func talk() []Role {
 	return []Role{
 		role(1, "jupiter", 20*terabyte), role(2, "atuin", 20*terabyte), role(3, "atuin", 10*terabyte),

@@ -23,9 +23,9 @@ type doer func(*http.Request) (*http.Response, error)
 
 func (d doer) Do(r *http.Request) (*http.Response, error) { return d(r) }
 
-// faulty returns a server at a site whose requests to K2V pass a function first. Its answer, if any, counts.
-func (s *scene) faulty(site int, before func(r *http.Request) *http.Response) *mail.Store {
-	c := s.MailConfig(s.Env, site, s.Key)
+// faulty returns a server in a zone whose requests to K2V pass a function first. Its answer, if any, counts.
+func (s *scene) faulty(zone int, before func(r *http.Request) *http.Response) *mail.Store {
+	c := s.MailConfig(s.Env, zone, s.Key)
 	next := c.K2V.HTTP
 	c.K2V.HTTP = doer(func(r *http.Request) (*http.Response, error) {
 		if answer := before(r); answer != nil {
@@ -37,9 +37,9 @@ func (s *scene) faulty(site int, before func(r *http.Request) *http.Response) *m
 }
 
 // paused returns a server whose nth write of a row with a prefix waits until resume is called.
-func (s *scene) paused(site int, prefix string, nth int) (store *mail.Store, resume func()) {
+func (s *scene) paused(zone int, prefix string, nth int) (store *mail.Store, resume func()) {
 	goOn := rt.NewFuture[struct{}](s.Env)
-	return s.faulty(site, func(r *http.Request) *http.Response {
+	return s.faulty(zone, func(r *http.Request) *http.Response {
 		if r.Method == "PUT" && strings.Contains(r.URL.Path, "/box/") &&
 			strings.HasPrefix(r.URL.Query().Get("sort_key"), prefix) {
 			if nth--; nth == 0 {
@@ -253,7 +253,7 @@ func TestQuorumLossIsTransient(t *testing.T) {
 		err = s.tryLogin(s.Stores[1], world.MailAddress, world.MailPassword)
 		s.want("the login", err != nil && !errors.Is(err, mail.ErrPassword), true)
 		check(s.deliver(s.Stores[0], "elsewhere"))
-		s.want("the other sites", s.show(s.login(2), mail.Inbox), "1 elsewhere")
+		s.want("the other zones", s.show(s.login(2), mail.Inbox), "1 elsewhere")
 	})
 }
 

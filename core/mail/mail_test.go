@@ -20,7 +20,7 @@ import (
 
 const roundTrip = 100 * time.Millisecond
 
-// scene is three mail servers at three sites, in a task of the simulator. Its methods end the test after a
+// scene is three mail servers in three zones, in a task of the simulator. Its methods end the test after a
 // failure.
 type scene struct {
 	*world.Mail
@@ -72,8 +72,8 @@ func play(t *testing.T, story func(*scene)) {
 	}
 }
 
-func (s *scene) login(site int) *mail.Account {
-	return must(s.Stores[site].Login(s.ctx, world.MailAddress, world.MailPassword))
+func (s *scene) login(zone int) *mail.Account {
+	return must(s.Stores[zone].Login(s.ctx, world.MailAddress, world.MailPassword))
 }
 
 func (s *scene) open(a *mail.Account, name string) *mail.Mailbox {

@@ -44,8 +44,8 @@ func openGranary(r *run, t netsim.Topology) (*system, error) {
 		s.zones[at] = append(s.zones[at], i)
 	}
 	return &system{sched: w.Sched, env: w.Env, do: w.Do, acquire: s.acquireLock, release: s.releaseLock,
-		failZone: func(site int) {
-			for _, i := range s.zones[site] {
+		failZone: func(zone int) {
+			for _, i := range s.zones[zone] {
 				w.Crash(w.Machines[i])
 			}
 		}}, nil

@@ -55,7 +55,7 @@ type system struct {
 	sched    *sched.Sched
 	env      *sched.Env // the clients' environment
 	do       func(limit time.Duration, f func(context.Context) error) error
-	failZone func(site int)
+	failZone func(zone int)
 	// acquire tries to acquire a lock for a client. It returns the token to pass to release, or "" if another
 	// client holds the lock.
 	acquire func(c *client, lock string) (token string, err error)

@@ -56,11 +56,11 @@ func (p plan) lockLabel() string {
 }
 
 // zoneName returns the name of a zone of the topology, or "all" for -1.
-func zoneName(site int) string {
-	if site < 0 {
+func zoneName(zone int) string {
+	if zone < 0 {
 		return "all"
 	}
-	return string(rune('a' + site))
+	return string(rune('a' + zone))
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -29,7 +29,7 @@ func (c cell) mean() float64 { return float64(c.values) / float64(max(c.reads, 1
 
 // newCluster returns a simulated cluster with a bucket and three nodes in three zones, 100 ms of round-trip
 // time apart. It also returns a function that creates a K2V client in a given zone.
-func newCluster(seed uint64) (*world.World, func(site int) *client.Client, error) {
+func newCluster(seed uint64) (*world.World, func(zone int) *client.Client, error) {
 	topology, err := netsim.Preset("3dc-100ms-flat")
 	if err != nil {
 		return nil, nil, err
@@ -43,8 +43,8 @@ func newCluster(seed uint64) (*world.World, func(site int) *client.Client, error
 		return nil, nil, err
 	}
 	key, err := w.MakeBucket("bucket")
-	return w, func(site int) *client.Client {
-		return &client.Client{HTTP: w.K2VDoer(site % len(w.Machines)), Endpoint: "http://sim",
+	return w, func(zone int) *client.Client {
+		return &client.Client{HTTP: w.K2VDoer(zone % len(w.Machines)), Endpoint: "http://sim",
 			Bucket: "bucket",
 			Region: world.Region, Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
 	}, err

@@ -60,7 +60,7 @@ func socket(t *testing.T, n *Network, node string) *net.UDPConn {
 
 func at(n *Network, index int) netip.AddrPort { return netip.AddrPortFrom(addrOf(index), 7) }
 
-// two returns two sites of one node each, with that path between them.
+// two returns two zones of one node each, with that path between them.
 func two(p netsim.Path) netsim.Topology {
 	return netsim.Regular("two", 2, 1, p, netsim.Path{})
 }

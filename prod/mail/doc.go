@@ -1,17 +1,18 @@
-// Package mail puts the mail of core/mail on the network: IMAP, LMTP and submission, with TLS and real
-// cryptography. See docs/how-to/mail.md.
+// Package mail serves the mail store of core/mail over the network with IMAP, LMTP and SMTP submission, and
+// provides TLS and the production cryptography. docs/how-to/mail.md is the operator's guide.
 //
-// A [Server] serves listeners over a store. The store needs a [Vault], and on a node a [Gateway], which takes
-// its requests to the node's endpoints. [Importer] copies an account of another IMAP server.
+// A [Server] serves a store on a set of listeners. The store needs a [Vault] and, when it runs inside a node,
+// a [Gateway] that routes its requests to the node's endpoints. [Importer] copies an account from another
+// IMAP server.
 //
-// The rules, which the tests cite:
+// The tests refer to these rules by number:
 //
-//  1. A password is accepted only by TLS, or from this machine.
-//  2. An address may send ten wrong passwords, and then one a minute. An account takes fifty, and then
-//     one a minute, from addresses that have not logged in to it.
-//  3. LMTP accepts only clients on this machine, and in the networks that the operator names.
-//  4. A message is refused for good only if trying again cannot help. A message that was cut off is not
-//     delivered, unless its own author ends TLS in order within the last chunk of BDAT.
-//  5. Users send only in their own name.
-//  6. The memory for messages in hand and for stretching passwords is bounded.
+//  1. Passwords are accepted only over TLS or from the same machine.
+//  2. A client IP address may send ten wrong passwords, and then one per minute. An account tolerates fifty,
+//     and then one per minute, from IP addresses that have not logged in to it before.
+//  3. LMTP accepts only clients on the same machine or in the networks that the operator configures.
+//  4. A message is rejected permanently only if a retry cannot succeed. A truncated message is not delivered,
+//     unless its own sender closes TLS cleanly in the middle of the last BDAT chunk.
+//  5. Users can send mail only from their own addresses.
+//  6. The memory used for messages in transit and for password hashing is bounded.
 package mail

@@ -34,8 +34,8 @@ Depends: systemd
 Section: net
 Priority: optional
 Description: geo-distributed S3-compatible object store
- A single binary turns a few machines at several sites into one S3 endpoint
- that survives the loss of a site.
+ A single binary turns a few machines in several zones into one S3 endpoint
+ that survives the loss of a zone.
 `
 
 // writeDeb writes a Debian package that installs the listed files.

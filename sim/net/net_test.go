@@ -50,7 +50,7 @@ func newWorld(t testing.TB, topo netsim.Topology, so sched.Options, no Options) 
 	return w
 }
 
-// flatWorld returns a world with two sites of one node, 50 ms apart, and default options.
+// flatWorld returns a world with two zones of one node, 50 ms apart, and default options.
 func flatWorld(t *testing.T) *world {
 	topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
 	return newWorld(t, topo, sched.Options{Seed: 1}, DefaultOptions())

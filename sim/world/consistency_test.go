@@ -61,35 +61,35 @@ func TestMonotonicListing(t *testing.T) {
 		c.level("bucket", level)
 		c.must(200, 1, "PUT", "/bucket/known", content(10))
 		model := w.Net.Model()
-		site := func(i int) string { return w.Machines[i].Zone }
+		zone := func(i int) string { return w.Machines[i].Zone }
 		last := len(w.Machines) - 1
 		check := func(err error) {
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		// The write reaches only its own site.
-		check(model.Isolate(site(0)))
+		// The write reaches only its own zone.
+		check(model.Isolate(zone(0)))
 		if got := c.do("PUT", "/bucket/half/new", content(10)); got.Code != 503 {
 			t.Fatalf("a write of one replica: %d", got.Code)
 		}
-		// The site is connected to the second one again, which copies the missed write only after it is
+		// The zone is connected to the second one again, which copies the missed write only after it is
 		// asked.
-		check(model.Rejoin(site(0)))
-		check(model.Isolate(site(last)))
+		check(model.Rejoin(zone(0)))
+		check(model.Isolate(zone(last)))
 		list := func(at int) bool {
 			c.at = at
 			got := c.do("GET", "/bucket?list-type=2&delimiter=/", nil)
 			if got.Code != 200 {
-				t.Fatalf("listing at %s: %d %s", site(at), got.Code, got.Body)
+				t.Fatalf("listing at %s: %d %s", zone(at), got.Code, got.Body)
 			}
 			return strings.Contains(got.Body.String(), "<Prefix>half/</Prefix>")
 		}
 		if !list(0) {
-			t.Fatalf("%v: the site that stored it does not list it", level)
+			t.Fatalf("%v: the zone that stored it does not list it", level)
 		}
-		check(model.Rejoin(site(last)))
-		check(model.Isolate(site(0)))
+		check(model.Rejoin(zone(last)))
+		check(model.Isolate(zone(0)))
 		seen := list(last)
 		if level == table.Monotonic && !seen {
 			t.Error("a monotonic listing went back")

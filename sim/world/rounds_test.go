@@ -166,7 +166,7 @@ func TestRoundTripBudgets(t *testing.T) {
 		t.Error("small object came back changed")
 	}
 	c.must(200, 1, "HEAD", "/bucket/small", nil)
-	c.must(200, 1.08, "PUT", "/bucket/big", big) // not all blocks are sent to the same site first
+	c.must(200, 1.08, "PUT", "/bucket/big", big) // not all blocks are sent to the same zone first
 	got := c.must(200, 1, "GET", "/bucket/big", nil)
 	if sum := md5.Sum(big); !bytes.Equal(got.Body.Bytes(), big) ||
 		got.Header().Get("ETag") != `"`+hex.EncodeToString(sum[:])+`"` {

@@ -81,8 +81,8 @@ type fakeBuckets struct {
 	keys    []bucket.Key
 	tokens  []bucket.Token
 	secrets int   // that were drawn for notifications
-	stale   error // of Fresh
-	err     error // of everything else
+	stale   error // returned by AwaitLease
+	err     error // returned by all other methods
 }
 
 func (f *fakeBuckets) DelayedRequests() ([]bucket.DelayedRequest, error) { return nil, nil }

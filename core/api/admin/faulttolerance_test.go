@@ -76,8 +76,8 @@ func TestFaultTolerance(t *testing.T) {
 		change   func(*membership.NodeStatus) // of the second node
 		want     string
 	}{
-		{"three sites", 3, three, same, "any zone"},
-		{"one site", 3, []string{"paris", "paris", "paris"}, same,
+		{"three zones", 3, three, same, "any zone"},
+		{"one zone", 3, []string{"paris", "paris", "paris"}, same,
 			"any node; without zone paris, everything stops"},
 		{"a node down", 3, three, down, "nothing; without node lille-3 or paris-1, everything stops"},
 		{"a store copies", 3, three, syncing, "nothing; without node lille-3 or paris-1, everything stops"},

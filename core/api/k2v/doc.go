@@ -1,15 +1,16 @@
-// Package k2v answers the K2V API: items of concurrent values under a partition key and a sort key, by
-// HTTP and JSON, compatible with existing K2V clients. See docs/reference/k2v.md.
+// Package k2v implements the K2V HTTP API, which stores items of concurrent values under a partition key and
+// a sort key. It uses JSON and is compatible with existing K2V clients. docs/reference/k2v.md describes the
+// API for users.
 //
-// A request passes these gates, in order; the first that refuses it answers it:
+// Every request passes these checks in order, and the first failure determines the response:
 //
-//  1. the node is ready;
-//  2. the request is one of the API, by method, path and parameters; a browser's preflight ends here, with
-//     what the bucket's CORS rules say;
-//  3. its signature is good, for the service "k2v" and this region;
-//  4. the bucket exists, and the signer's key may read or write in it;
-//  5. the body is as long as it may be, matches what was signed, and parses.
+//  1. The node is ready.
+//  2. The method, path and parameters name a K2V operation. A CORS preflight request ends here, with a
+//     response from the bucket's rules.
+//  3. The signature is valid for the service "k2v" and this region.
+//  4. The bucket exists, and the access key has the required read or write permission.
+//  5. The body is within the size limit, matches the signature, and parses.
 //
-// Whatever is wrong is told as JSON, with a stable code and a text that names the field. A failed write says
-// whether it may have happened.
+// Errors are returned as JSON, with a stable code and a message that names the offending field. The error for
+// a failed write states whether the write may have taken effect.
 package k2v

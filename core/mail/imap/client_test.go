@@ -13,10 +13,10 @@ import (
 	"granary/sim/world"
 )
 
-// roundTrip is the time between two sites.
+// roundTrip is the time between two zones.
 const roundTrip = 100 * time.Millisecond
 
-// cluster is a simulated world with an IMAP server at each of its three sites.
+// cluster is a simulated world with an IMAP server in each of its three zones.
 type cluster struct {
 	*world.Mail
 	servers []*imap.Server
@@ -76,14 +76,14 @@ type client struct {
 	largestWrite   int
 }
 
-// connect returns a client of the server at a site, which has its greeting.
-func (c *cluster) connect(ctx context.Context, site int, secure bool) *client {
+// connect returns a client of the server in a zone, which has its greeting.
+func (c *cluster) connect(ctx context.Context, zone int, secure bool) *client {
 	cl := &client{env: c.Env, readable: c.Env.NewWaiter(), settled: c.Env.NewWaiter(), secure: secure,
 		canTLS: !secure}
 	ctx, cl.stop = c.Env.WithCancel(ctx)
 	c.clients = append(c.clients, cl)
 	c.Env.Go("session", func() {
-		cl.err, cl.ended = c.servers[site].Serve(ctx, cl), true
+		cl.err, cl.ended = c.servers[zone].Serve(ctx, cl), true
 		cl.settled.Unpark()
 	})
 	cl.send("")
@@ -91,8 +91,8 @@ func (c *cluster) connect(ctx context.Context, site int, secure bool) *client {
 }
 
 // login returns a client that is logged in.
-func (c *cluster) login(ctx context.Context, site int) *client {
-	cl := c.connect(ctx, site, true)
+func (c *cluster) login(ctx context.Context, zone int) *client {
+	cl := c.connect(ctx, zone, true)
 	cl.ask(`LOGIN ` + world.MailAddress + ` "` + world.MailPassword + `"`)
 	return cl
 }

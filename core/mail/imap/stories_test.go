@@ -94,13 +94,13 @@ func (s *story) setPassword(ctx context.Context, password string) error {
 }
 
 func (s *story) speak(ctx context.Context, who, text string) {
-	site := int(who[0]-'A') % len(s.servers)
+	zone := int(who[0]-'A') % len(s.servers)
 	if strings.HasPrefix(text, "connect") {
-		s.named[who] = s.connect(ctx, site, text == "connect")
+		s.named[who] = s.connect(ctx, zone, text == "connect")
 		return
 	}
 	if s.named[who] == nil {
-		s.named[who] = s.login(ctx, site)
+		s.named[who] = s.login(ctx, zone)
 	}
 	if line, raw := strings.CutPrefix(text, "raw"); raw {
 		s.named[who].send(s.expand(strings.TrimPrefix(line, " ")) + "\r\n")

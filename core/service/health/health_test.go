@@ -47,7 +47,7 @@ func TestSmallDisk(t *testing.T) {
 		c.want.Capacity, c.want.Used = 1000, c.used
 		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
 		if got := r.spaceUsage(1000); got != c.want || got.plus(got).Percent != got.Percent {
-			t.Errorf("%s: %+v, want %+v; a site of two: %+v", name, got, c.want, got.plus(got))
+			t.Errorf("%s: %+v, want %+v; a zone of two: %+v", name, got, c.want, got.plus(got))
 		}
 	}
 	got := nodeReport{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.spaceUsage(1000)

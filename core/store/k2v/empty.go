@@ -29,8 +29,8 @@ type hasItemsResponse struct {
 	Live bool `cbor:"1,keyasint,omitempty"`
 }
 
-// methodHasItems goes from the node that deletes a bucket to every node: it reports whether the node stores a
-// live item of the bucket.
+// methodHasItems asks a node whether it stores a live item of a bucket. It is sent to every node before the
+// bucket is deleted.
 var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.holds", rpc.Meta)
 
 // hasItemsPageSize is the number of items that handleHasItems reads per transaction.

@@ -32,7 +32,7 @@ type mergeResponse struct {
 	Syncing bool `cbor:"1,keyasint,omitempty"`
 }
 
-// methodMerge goes from a replica to a peer: it merges the items that the sender has written.
+// methodMerge sends newly written items from one replica to another, which merges them.
 var methodMerge = rpc.NewMethod[mergeRequest, mergeResponse]("k2v.merge", rpc.Meta)
 
 // replicateItems sends items that this node has written to a write quorum of each of their live replica sets.

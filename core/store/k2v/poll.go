@@ -118,8 +118,7 @@ type changesResponse struct {
 	Cursor cursor `cbor:"7,keyasint,omitzero"`
 }
 
-// methodChanges goes from the coordinator of a poll to a replica: it returns the items of a range that have
-// changed since a marker.
+// methodChanges asks a replica for the items of a range that have changed since a poll's marker.
 var methodChanges = rpc.NewMethod[changesRequest, changesResponse]("k2v.news", rpc.Meta)
 
 // handleChanges returns the local items of a range that have changed since the request's marker.

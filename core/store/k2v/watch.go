@@ -49,10 +49,9 @@ type notifyRequest struct {
 type notifyResponse struct{}
 
 var (
-	// methodWatch goes from the coordinator of a poll to a replica: it subscribes to the changes of a
-	// partition key.
+	// methodWatch subscribes the coordinator of a poll to a replica's changes under a partition key.
 	methodWatch = rpc.NewMethod[watchRequest, watchResponse]("k2v.watch", rpc.Meta)
-	// methodNotify goes from a replica to a subscribed node: it lists the items that have changed.
+	// methodNotify sends the list of changed items from a replica to a subscribed node.
 	methodNotify = rpc.NewMethod[notifyRequest, notifyResponse]("k2v.notify", rpc.Meta)
 )
 

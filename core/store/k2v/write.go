@@ -55,8 +55,7 @@ type writeResult struct {
 	Seen crdt.Context `cbor:"2,keyasint,omitempty"`
 }
 
-// methodStore goes from a coordinator to a replica: it writes items on that replica, which then replicates
-// them to a write quorum.
+// methodStore asks a replica to write items and then replicate them to a write quorum.
 var methodStore = rpc.NewMethod[storeRequest, storeResponse]("k2v.store", rpc.Meta)
 
 // errNoReplica is returned by a node that is not a replica of the partition.

@@ -68,7 +68,7 @@ func newTestCluster(t testing.TB, seed uint64, blockSize int64) *testCluster {
 	return newClusterOf(t, seed, blockSize, flat(), table.GC{})
 }
 
-// flat has three sites with a machine each, no jitter.
+// flat has three zones with a machine each, no jitter.
 func flat() netsim.Topology { return testcluster.Flat(3, roundTrip) }
 
 func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topology, gc table.GC,

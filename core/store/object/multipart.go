@@ -25,7 +25,7 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 
 // CreateUpload starts a multipart upload, in 1 round. algo and typ are its checksum algorithm and type, or
 // empty. key, if not nil, is the SSE-C key of all parts. asked is the lock of the resulting object; if it has
-// no retention mode, Complete applies the bucket's default retention.
+// no retention mode, CompleteUpload applies the bucket's default retention.
 //
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,

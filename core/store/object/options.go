@@ -7,7 +7,7 @@ import "granary/core/store/bucket"
 type WriteOptions struct {
 	// Condition must hold for the current object, or the write fails.
 	Condition Condition
-	// Lock is the retention and the legal hold of the new version; its Reading is ignored. If it has no
+	// Lock is the retention and legal hold of the new version; its ComplianceEnd is ignored. If it has no
 	// retention mode, the bucket's default retention applies.
 	Lock Lock
 }

@@ -191,7 +191,8 @@ type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
 	// Decided is the highest completed ballot; see replica.VoteHooks.
 	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
-	// Lasted is, in an object row, the position of the newest conditional write that created a version.
+	// Lasted is used in object rows. It is the position of the newest conditional write that created a
+	// version.
 	Lasted replica.Position `cbor:"4,keyasint,omitzero"`
 	// Applied is used in version rows. It is when Pending was last cleared, and makes that write newer than
 	// the closed timestamp regardless of the age of the change.

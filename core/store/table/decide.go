@@ -10,8 +10,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// methodDecide goes from a coordinator to a replica: it runs a Paxos phase (prepare, accept or learn) for a
-// row, and returns the row (conditional writes, CASPaxos).
+// methodDecide runs one Paxos phase (prepare, accept or learn) of a conditional write on a replica and
+// returns the row.
 var methodDecide = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.decide", rpc.Meta)
 
 func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*fetchResponse, error) {

@@ -55,8 +55,7 @@ type fetchResponse struct {
 	Msg  string `cbor:"5,keyasint,omitempty"`
 }
 
-// methodFetch goes from a coordinator to a replica: it returns the rows of one partition key that a named
-// query selects.
+// methodFetch asks a replica for the rows of one partition key that a named query selects.
 var methodFetch = rpc.NewMethod[fetchRequest, fetchResponse]("table.fetch", rpc.Meta)
 
 // RegisterFetch registers a Fetcher under a name for use with Fetch. It must be called before the node

@@ -71,8 +71,7 @@ type pageAnswer struct {
 	Whole bool   `cbor:"4,keyasint,omitempty"`
 }
 
-// methodPage goes from a coordinator to a replica: it returns one page of a listing, with common prefixes
-// folded.
+// methodPage asks a replica for one page of a listing, with common prefixes folded.
 var methodPage = rpc.NewMethod[pageRequest, pageResponse]("table.page", rpc.Meta)
 
 // pageLimits bounds the work that a replica does for one listing response.

@@ -77,7 +77,7 @@ type rangePart struct {
 	Purged hlc.Stamp `cbor:"3,keyasint,omitempty"`
 }
 
-// methodRanges goes from a coordinator to a replica: it returns the rows in several sort key ranges.
+// methodRanges asks a replica for the rows in several sort key ranges.
 var methodRanges = rpc.NewMethod[rangesRequest, rangesResponse]("table.ranges", rpc.Meta)
 
 const (

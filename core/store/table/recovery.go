@@ -109,8 +109,7 @@ type settleRequest struct {
 
 type settleResponse struct{}
 
-// methodSettle goes from a node that is about to copy rows to the source replica: it resolves the conditional
-// writes that are pending there (bootstrap).
+// methodSettle asks a replica to resolve its pending conditional writes before the sender copies its rows.
 var methodSettle = rpc.NewMethod[settleRequest, settleResponse]("table.settle", rpc.Bulk)
 
 // errMorePending means that a replica has more pending conditional writes than one request can resolve.

@@ -45,8 +45,8 @@ type speculativeRequest struct {
 	Preconditions []byte       `cbor:"2,keyasint"`
 }
 
-// methodSpeculative goes from a coordinator to a replica: it merges a batch of rows as soon as the referenced
-// blocks are durable (speculative commit).
+// methodSpeculative asks a replica to merge a batch of rows as soon as the referenced blocks are durable
+// (speculative commit).
 var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.ahead", rpc.Meta)
 
 // HandleSpeculative enables speculative writes on this node. wait must block until a write's preconditions

@@ -30,8 +30,7 @@ type usageResponse struct {
 	Usage []merkle.Usage `cbor:"1,keyasint"` // one entry per requested span
 }
 
-// methodUsage goes from a coordinator to a replica: it returns the item counts and sizes of a partition key's
-// rows.
+// methodUsage asks a replica for the item counts and sizes of a partition key's rows.
 var methodUsage = rpc.NewMethod[usageRequest, usageResponse]("table.usage", rpc.Meta)
 
 // spansMax limits the number of spans in one usage request.

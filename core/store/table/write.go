@@ -111,8 +111,8 @@ func (v wireVote) toVote() quorum.Vote {
 	return quorum.Failed
 }
 
-// methodWrite goes from a coordinator to a replica: it durably merges a batch of rows in one transaction, or
-// refuses it.
+// methodWrite asks a replica to durably merge a batch of rows in one transaction. The replica may refuse the
+// batch.
 var methodWrite = rpc.NewMethod[writeRequest, writeResponse]("table.write", rpc.Meta)
 
 // handleWrite applies a row batch in one local transaction.

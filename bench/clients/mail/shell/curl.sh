@@ -45,7 +45,7 @@ resync() {
 	show "Projects;UID=1"
 }
 
-# outage delivers as an MTA does: it tries again after a 4xx. The first try reaches a site that is cut off.
+# outage delivers as an MTA does: it tries again after a 4xx. The first try reaches a zone that is cut off.
 outage() {
 	deliver "Delivered after an outage" 2>swaks.log && return
 	grep '^<\*\* *451 ' swaks.log >&2 || { cat swaks.log >&2 && return 1; }

@@ -18,8 +18,8 @@ type expediteRequest struct{}
 
 type expediteResponse struct{}
 
-// methodExpedite goes from the node that received an operator's request to every node: it temporarily
-// shortens the garbage collection delay from hours to minutes.
+// methodExpedite asks a node to temporarily shorten the garbage collection delay from hours to minutes. It is
+// sent to every node at an operator's request.
 var methodExpedite = rpc.NewMethod[expediteRequest, expediteResponse]("table.hurry", rpc.Meta)
 
 // Expedite asks all nodes to collect garbage now. For the next 15 minutes, requests are limited to

@@ -29,11 +29,11 @@ type roundRequest struct {
 type roundResponse struct{}
 
 var (
-	// methodClose goes from the coordinator of a GC round to a replica: it closes a timestamp, after which
-	// older rows are accepted only by pulls from in-sync replicas.
+	// methodClose asks a replica to close a timestamp for a GC round, after which it accepts older rows only
+	// by pulling them from in-sync replicas.
 	methodClose = rpc.NewMethod[roundRequest, roundResponse]("table.close", rpc.Meta)
-	// methodRaise goes from the coordinator of a GC round to a replica: it raises the GC watermark to the
-	// closed timestamp, once all replicas have identical rows.
+	// methodRaise asks a replica to raise its GC watermark to the closed timestamp, once all replicas have
+	// identical rows.
 	methodRaise = rpc.NewMethod[roundRequest, roundResponse]("table.raise", rpc.Meta)
 )
 

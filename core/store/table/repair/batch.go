@@ -43,7 +43,7 @@ type pullResponse struct {
 	Batches []rowBatch `cbor:"1,keyasint,omitempty"`
 }
 
-// methodPull goes from a replica to a peer: it returns the requested rows with their parts (anti-entropy).
+// methodPull fetches rows and their parts from another replica during anti-entropy.
 var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk)
 
 // handlePull returns the requested rows with their parts.

@@ -48,8 +48,8 @@ type compareResponse struct {
 	Answers []rangeAnswer `cbor:"1,keyasint,omitempty"`
 }
 
-// methodCompare goes from a replica to a peer: it compares the digests of key ranges, one level at a time
-// (Merkle tree, anti-entropy).
+// methodCompare compares the Merkle tree digests of key ranges with another replica, one level at a time,
+// during anti-entropy.
 var methodCompare = rpc.NewMethod[compareRequest, compareResponse]("table.compare", rpc.Bulk)
 
 // handleCompare answers all range queries of a request from one snapshot.

@@ -20,8 +20,8 @@ type hintRequest struct {
 
 type hintResponse struct{}
 
-// methodHint goes from a coordinator to a replica: it requests an early anti-entropy session with a node that
-// missed a write (hinted handoff).
+// methodHint asks a replica to start an early anti-entropy session with a node that missed a write (hinted
+// handoff).
 var methodHint = rpc.NewMethod[hintRequest, hintResponse]("table.hint", rpc.Meta)
 
 func (r *Repairer) handleHint(_ context.Context, _ rt.NodeID, req *hintRequest) (*hintResponse, error) {

@@ -68,7 +68,7 @@ type rowResponse struct {
 	Value []byte `cbor:"1,keyasint,omitempty"` // nil if the row does not exist
 }
 
-// methodRow goes from a replica to a peer: it returns a single row, to replace an unreadable copy.
+// methodRow fetches a single row from another replica to replace an unreadable copy.
 var methodRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
 
 func (r *Repairer) handleRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {

@@ -32,8 +32,7 @@ type gcStateResponse struct {
 	More   bool              `cbor:"2,keyasint,omitempty"` // further states follow the last entry
 }
 
-// methodGCState goes from a new replica to the replica that it copies: it returns the closed timestamps and
-// GC watermarks.
+// methodGCState fetches the closed timestamps and GC watermarks of the replica that a new replica is copying.
 var methodGCState = rpc.NewMethod[gcStateRequest, gcStateResponse]("table.gc_state", rpc.Meta)
 
 func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse,

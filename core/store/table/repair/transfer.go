@@ -41,7 +41,7 @@ type purgeMark struct {
 	At     hlc.Stamp     `cbor:"2,keyasint"`
 }
 
-// methodOffer goes from a replica to a peer: it asks the peer to pull rows that differ (anti-entropy).
+// methodOffer asks another replica to pull the rows that anti-entropy found to differ.
 var methodOffer = rpc.NewMethod[offerRequest, offerResponse]("table.offer", rpc.Bulk)
 
 // transferRows exchanges the queued rows. It first pulls and merges the peer's rows, and then offers the rows

@@ -143,8 +143,8 @@ func checkAcceptor(key, value []byte) (known bool, err error) {
 type State struct {
 	Head    Head
 	Absent  bool   // tombstone, missing row or unvoted table: the successor may start from the purge mark
-	Decided Ballot // highest resolved ballot; see Def.Decided
-	// Lasted is the position of the newest decided lasting proposal; see Def.Lasted.
+	Decided Ballot // highest resolved ballot; see VoteHooks.Decided
+	// Lasted is the position of the newest decided lasting proposal; see VoteHooks.Lasted.
 	Lasted Position
 }
 

@@ -1,4 +1,4 @@
-// Package canary commits every sin that the analyzer knows, once each.
+// Package canary violates each of the analyzer's rules once.
 package canary
 
 import (

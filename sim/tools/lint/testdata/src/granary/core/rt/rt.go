@@ -1,4 +1,4 @@
-// Package rt stands in for the real one: the analyzer knows it by path and name.
+// Package rt is a stub of the real package, which the analyzer recognizes by path and name.
 package rt
 
 type Env interface {
