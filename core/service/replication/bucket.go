@@ -168,6 +168,13 @@ func (c *bucketReplicator) processPage(ctx context.Context, tasks *rt.Group, fro
 	if len(page) == 0 && from == nil && c.isIdle() {
 		return nil, true, c.abortAll(ctx, c.dest)
 	}
+	if len(page) > 0 {
+		// The page may hold changes made since the settings were read, for example just after versioning was
+		// enabled. They must not be replicated and acknowledged under the older settings.
+		if b, err := c.refreshSettings(ctx); b == nil || err != nil {
+			return from, false, err
+		}
+	}
 	items, began := c.groupByKey(page), c.w.Env.Now()
 	for _, it := range items {
 		switch {

@@ -16,7 +16,8 @@ import (
 type destination struct {
 	s3client.Bucket
 	target   bucket.ReplicationTarget
-	probedAt time.Duration // when its capabilities were probed
+	probedAt time.Duration  // when its capabilities were probed
+	source   sourceFeatures // the source bucket's features at that time
 	// versions is set if both the source and the destination are versioned, and locks if object locks are
 	// replicated too. requiresMD5 is set if the destination has Object Lock enabled, and therefore requires a
 	// Content-MD5 header.
@@ -25,32 +26,36 @@ type destination struct {
 	noTags atomic.Bool
 }
 
+// sourceFeatures holds the settings of the source bucket on which the result of a probe depends.
+type sourceFeatures struct{ versions, locks bool }
+
 // probeInterval is how often the destination's capabilities are probed again.
 const probeInterval = time.Hour
 
 // probeCapabilities determines whether the destination supports versioning and object lock, unless a recent
-// result is cached.
+// result for the same target and source features is cached.
 func (c *bucketReplicator) probeCapabilities(ctx context.Context, b *bucket.Bucket) (err error) {
 	c.lock.Lock()
 	dest := c.dest
 	c.b = *b
 	c.lock.Unlock()
 	now := c.w.Env.Now()
-	if dest != nil && dest.target == *b.Replication && now-dest.probedAt < probeInterval {
+	source := sourceFeatures{versions: b.Versioning != bucket.Unversioned, locks: b.ObjectLock != nil}
+	if dest != nil && dest.target == *b.Replication && dest.source == source && now-dest.probedAt < probeInterval {
 		return nil
 	}
-	dest = &destination{target: *b.Replication, probedAt: now, Bucket: s3client.Bucket{Env: c.w.Env, HTTP: c.w.HTTP,
-		Endpoint: b.Replication.Endpoint, Name: b.Replication.Bucket, Region: b.Replication.Region,
-		Key:    b.Replication.Key,
-		Secret: b.Replication.Secret, RefuseDotSegments: !b.Replication.AllowDotSegments}}
-	if b.Versioning != bucket.Unversioned {
+	to := *b.Replication
+	dest = &destination{target: to, source: source, probedAt: now, Bucket: s3client.Bucket{
+		Env: c.w.Env, HTTP: c.w.HTTP, Endpoint: to.Endpoint, Name: to.Bucket, Region: to.Region,
+		Key: to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments}}
+	if source.versions {
 		var versioning string
 		versioning, err = dest.Versioning(ctx)
 		dest.versions = versioning == s3client.VersioningEnabled
 	}
 	if err == nil {
 		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
-		dest.locks = dest.requiresMD5 && dest.versions && b.ObjectLock != nil
+		dest.locks = dest.requiresMD5 && dest.versions && source.locks
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,52 @@
+package replication
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/sim/sched"
+)
+
+// lockedDestination answers probes like a bucket with versioning and object lock, and counts them.
+type lockedDestination struct{ requests int }
+
+func (d *lockedDestination) Do(*http.Request) (*http.Response, error) {
+	d.requests++
+	const body = "<Configuration><Status>Enabled</Status><ObjectLockEnabled>Enabled</ObjectLockEnabled></Configuration>"
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+// TestCapabilitiesFollowSourceSettings checks that versions and locks are replicated as soon as the source
+// bucket enables them, and that the destination is not probed again while the settings are unchanged.
+func TestCapabilitiesFollowSourceSettings(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env, remote := s.NewEnv(rt.NodeID{1}, "a"), &lockedDestination{}
+	c := &bucketReplicator{w: &Worker{Config: Config{Env: env, HTTP: remote}}, lock: env.NewLock()}
+	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
+	check := func(step string, probed, versions, locks bool) {
+		remote.requests = 0
+		if err := c.probeCapabilities(env.Background(), &b); err != nil {
+			t.Errorf("%s: %v", step, err)
+		} else if remote.requests > 0 != probed || c.dest.versions != versions || c.dest.locks != locks {
+			t.Errorf("%s: probed %v, versions %v, locks %v; want %v, %v, %v", step,
+				remote.requests > 0, c.dest.versions, c.dest.locks, probed, versions, locks)
+		}
+	}
+	env.Go("test", func() {
+		check("unversioned", true, false, false)
+		b.Versioning = bucket.Versioned
+		check("versioning enabled", true, true, false)
+		b.ObjectLock = &bucket.ObjectLock{}
+		check("object lock enabled", true, true, true)
+		check("unchanged", false, true, true)
+	})
+	if err := s.Run(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+}
