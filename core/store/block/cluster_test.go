@@ -50,6 +50,9 @@ type testNode struct {
 	// stale is the outdated view of the node, until it learns the new layout; nil: the cluster's.
 	stale *migration.View
 
+	// failCommit, if not nil, reports whether the current commit of the metadata store fails.
+	failCommit func() bool
+
 	local *memkv.Store
 	store *block.Store
 	rows  *table.Tables
@@ -92,7 +95,13 @@ func (h *testNode) compose() {
 		panic(err)
 	}
 	h.local = memkv.Open(h.Env, h.kv, memkv.Options{
-		Latency: func(int, int64) time.Duration { return h.c.commit }})
+		Latency: func(int, int64) time.Duration { return h.c.commit },
+		Sync: func() error {
+			if h.failCommit != nil && h.failCommit() {
+				return errors.New("injected commit failure")
+			}
+			return nil
+		}})
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: h.Host}, h}
 	refs := block.RegisterTables(reg)
 	h.rows = table.New(table.Config{Env: h.Env, Store: h.local, Clock: h.Clock, Topology: topology,

@@ -64,3 +64,16 @@ func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
 func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref replica.Row, p migration.Plan) error {
 	return s.storeLocal(ctx, h, append(data, 0), func() {}, ref, p)
 }
+
+// RemovalBacklog is the counted length of the delete queue.
+func (s *Store) RemovalBacklog() int64 { return s.removal.len() }
+
+// QueueRepair queues the repair of a block, whether or not it has a reference.
+func (s *Store) QueueRepair(ctx context.Context, h Hash) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		if tx := rows(h[:]); queueRepair(tx.Records(), h, reasonNew) {
+			tx.AfterCommit(s.resync.countEnqueued)
+		}
+		return nil
+	})
+}

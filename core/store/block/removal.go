@@ -71,10 +71,13 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 		}
 		return nil
 	})
+	if err != nil {
+		return 0, err
+	}
 	for range page {
 		q.countDequeued()
 	}
-	return 0, err
+	return 0, nil
 }
 
 // removeBlock removes a block unless it has a live reference, and returns the bytes freed. It takes the hash

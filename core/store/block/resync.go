@@ -153,8 +153,7 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
 	if err != nil {
 		return err
 	}
-	gone := 0
-	err = q.s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+	return q.s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range page {
 			tx := rows(h[:])
 			if copies[i] > 0 && q.s.hasSpaceFor(tx.Records(), h) {
@@ -173,15 +172,11 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
 				q.s.env.Sometimes("every replica lacks a block", true)
 				setRepairRank(tx.Records(), h, rankConfirmedMissing)
 			} else if was, _ := unqueueRepair(tx.Records(), h); was {
-				gone++
+				tx.AfterCommit(q.countDequeued)
 			}
 		}
 		return nil
 	})
-	for range gone {
-		q.countDequeued()
-	}
-	return err
 }
 
 // resyncBlock fetches one block from another replica and stores it. It returns only local errors; if no

@@ -1,0 +1,48 @@
+package block_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"granary/core/store/block"
+	"granary/sim/sched"
+)
+
+// A block stays in the removal backlog if its queue entry could not be deleted.
+func TestRemovalBacklogAfterFailedCommit(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 1})
+	n, data := c.nodes[0], some(1, 3000)[0]
+	hash := block.HashOf(data)
+	if err := n.put(data, 1); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.release(1, hash); err != nil {
+		t.Fatal(err)
+	}
+	n.failCommit = func() bool { return !n.whole(hash) } // the queue entry is deleted after the file
+	c.Run(2 * block.RemoveDelay)
+	if n.whole(hash) {
+		t.Fatal("the block was not removed")
+	}
+	if got := n.store.RemovalBacklog(); got != 1 {
+		t.Errorf("the backlog is %d, want 1", got)
+	}
+}
+
+// An unreferenced block leaves the resync backlog only if the survey's transaction commits.
+func TestResyncBacklogAfterFailedCommit(t *testing.T) {
+	for want, fail := range []bool{false, true} {
+		c := newTestCluster(t, 3, sched.Options{Seed: 1})
+		n := c.nodes[0]
+		n.must(func(ctx context.Context, s *block.Store) error {
+			err := s.QueueRepair(ctx, block.Hash{1})
+			n.failCommit = func() bool { return fail }
+			return err
+		})
+		c.Run(time.Minute)
+		if got := n.store.Backlog(); got != int64(want) {
+			t.Errorf("commit fails: %v: the backlog is %d, want %d", fail, got, want)
+		}
+	}
+}
