@@ -100,23 +100,23 @@ func Load(src Sources) (*Loaded, error) {
 	return l.out, nil
 }
 
+// pathKeys maps each key whose value is a path to the keyword that it accepts instead of a path, if any.
+var pathKeys = map[string]string{
+	"data.folder": "", "data.blocks": "", "encryption.key_file": "", "acme.root": "", "audit.file": Syslog,
+	"s3.tls_cert": ACME, "s3.tls_key": "",
+	"web.tls_cert": ACME, "web.tls_key": "",
+	"admin.tls_cert": ACME, "admin.tls_key": "",
+	"mail.tls_cert": ACME, "mail.tls_key": "", "mail.relay_password_file": "",
+}
+
 // resolvePaths resolves relative paths from the configuration file against that file's directory. Relative
 // paths from other sources become absolute, because init and join may save them to a file elsewhere.
 func (l *loader) resolvePaths() {
-	for _, path := range []struct {
-		key    string
-		target *string
-	}{
-		{"data.folder", &l.out.Data.Folder}, {"data.blocks", &l.out.Data.Blocks},
-		{"s3.tls_cert", &l.out.S3.TLSCert}, {"s3.tls_key", &l.out.S3.TLSKey},
-		{"encryption.key_file", &l.out.Encryption.KeyFile},
-		{"web.tls_cert", &l.out.Web.TLSCert}, {"web.tls_key", &l.out.Web.TLSKey},
-		{"acme.root", &l.out.ACME.Root},
-		{"admin.tls_cert", &l.out.Admin.TLSCert}, {"admin.tls_key", &l.out.Admin.TLSKey},
-		{"audit.file", &l.out.Audit.File},
-	} {
-		if *path.target != "" && *path.target != ACME && *path.target != Syslog {
-			*path.target = l.resolvePath(path.key, *path.target)
+	for _, k := range l.keys {
+		if keyword, isPath := pathKeys[k.name]; isPath {
+			if path := k.target.(*string); *path != "" && *path != keyword {
+				*path = l.resolvePath(k.name, *path)
+			}
 		}
 	}
 	for i, text := range l.out.Data.Disks {

@@ -1,0 +1,34 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestEveryPathIsResolved treats every string setting as a path unless it is listed here, so that a new path
+// setting cannot be left out of resolvePaths.
+func TestEveryPathIsResolved(t *testing.T) {
+	notPaths := strings.Fields(`node.name node.zone peers.advertise s3.region s3.signature_v2 acme.email
+		acme.directory admin.console_url admin.s3_url log.level log.format mail.host mail.relay`)
+	for _, value := range []string{"relative", ACME, Syslog} {
+		l := &loader{out: &Loaded{File: "/etc/granary/granary.toml", origin: map[string]string{}}}
+		l.keys = l.out.keys()
+		for _, k := range l.keys {
+			target, ok := k.target.(*string)
+			if !ok {
+				continue
+			}
+			l.setFromText(l.out.File+":1", k.name, value)
+			l.resolvePaths()
+			want := "/etc/granary/" + value
+			if slices.Contains(notPaths, k.name) || strings.HasSuffix(k.name, "listen") ||
+				value == ACME && k.shortName() == "tls_cert" || value == Syslog && k.name == "audit.file" {
+				want = value
+			}
+			if *target != want {
+				t.Errorf("%s = %q resolves to %q, want %q", k.name, value, *target, want)
+			}
+		}
+	}
+}
