@@ -228,7 +228,10 @@ func (l *loader) validateAdmin(a Admin) {
 // checkTLSPair checks that a section sets its certificate and private key together.
 func (l *loader) checkTLSPair(section, cert, key string) {
 	switch {
-	case cert == ACME && section != "admin":
+	case cert == ACME && section == "admin":
+		l.addError(l.originOf("admin.tls_cert"), "admin.tls_cert: %s is not supported for the admin API: "+
+			"use a certificate file", ACME)
+	case cert == ACME:
 		if l.out.ACME.Email == "" {
 			l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: %s requires acme.email", section, ACME)
 		}
