@@ -26,6 +26,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -173,6 +174,14 @@ func (c *command) runClientCommand(verb string) error {
 	if n, ok := want[verb]; ok && len(c.args) != n {
 		return fmt.Errorf("wan %s takes %d names, not %q", verb, n, c.args)
 	}
+	if verb == "exec" {
+		if len(c.args) > 1 && c.args[1] == "--" {
+			c.args = slices.Delete(c.args, 1, 2)
+		}
+		if len(c.args) < 2 {
+			return errors.New("usage: wan exec NODE -- PROGRAM ARGUMENTS")
+		}
+	}
 	if c.name == "" {
 		var err error
 		if c.name, err = wan.DefaultName(); err != nil {
@@ -197,14 +206,7 @@ func (c *command) runClientCommand(verb string) error {
 	case "set":
 		return setPath(n, c.args)
 	case "exec":
-		node, argv := c.args[0], c.args[1:]
-		if len(argv) > 0 && argv[0] == "--" {
-			argv = argv[1:]
-		}
-		if len(argv) == 0 {
-			return errors.New("wan exec NODE -- PROGRAM ARGUMENTS")
-		}
-		return n.Exec(node, argv)
+		return n.Exec(c.args[0], c.args[1:])
 	}
 	return fmt.Errorf("unknown command %q\n%s%s", verb, usage, strings.Join(netsim.Presets(), " "))
 }
