@@ -242,8 +242,12 @@ func (c *Cluster) Rejoin(ctx context.Context, n *Node) error {
 // if the node printed fewer.
 func (c *Cluster) JoinToken(ctx context.Context, index int) (string, error) {
 	first := c.Nodes[0]
-	if found, err := first.joinTokens(); err != nil || index < len(found) {
-		return found[index], err
+	found, err := first.joinTokens()
+	if err != nil {
+		return "", err
+	}
+	if index < len(found) {
+		return found[index], nil
 	}
 	out, err := first.Run(ctx, "node", "invite")
 	if err != nil {
