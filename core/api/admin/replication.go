@@ -92,6 +92,9 @@ func (h *Handler) disableReplication(r request, _ noBody) (Empty, error) {
 }
 
 func (h *Handler) updateReplication(r request, to *bucket.ReplicationTarget) error {
+	if h.Replicator == nil {
+		return errNotAvailable("does not replicate buckets")
+	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return err

@@ -78,3 +78,14 @@ func TestReplicationStatusHidesKeys(t *testing.T) {
 		}
 	}
 }
+
+// TestReplicationWithoutReplicator checks that a node without a Replicator rejects changes to replication.
+func TestReplicationWithoutReplicator(t *testing.T) {
+	w := newWorld()
+	for method, body := range map[string]string{"PUT": `{"endpoint":"https://a","bucket":"b"}`, "DELETE": ""} {
+		_, text := w.do(t, method, "/v1/buckets/photos/copy", body, nil)
+		if !strings.Contains(text, "does not replicate buckets") {
+			t.Errorf("%s: got %s, want an error that replication is unavailable", method, text)
+		}
+	}
+}
