@@ -142,20 +142,25 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("rpc config: %s is %d, want at least %d", name, value, low))
 		}
 	}
+	atMost := func(name string, value, high int64) {
+		if value > high {
+			errs = append(errs, fmt.Errorf("rpc config: %s is %d, want at most %d", name, value, high))
+		}
+	}
 	if c.Clock == nil {
 		errs = append(errs, errors.New("rpc config: Clock is not set"))
 	}
 	atLeast("MetaWindowBytes", int64(c.MetaWindowBytes), 1)
 	atLeast("BulkWindowBytes", int64(c.BulkWindowBytes), 1)
-	atLeast("-MetaWindowBytes", -int64(c.MetaWindowBytes), -windowMax)
-	atLeast("-BulkWindowBytes", -int64(c.BulkWindowBytes), -windowMax)
+	atMost("MetaWindowBytes", int64(c.MetaWindowBytes), windowMax)
+	atMost("BulkWindowBytes", int64(c.BulkWindowBytes), windowMax)
 	atLeast("QueueMaxBytes", int64(c.QueueMaxBytes), 2*payloadMax)
 	atLeast("RequestsMax", int64(c.RequestsMax), 1)
 	atLeast("InboundMaxBytes", c.InboundMaxBytes, MessageMax+int64(max(c.MetaWindowBytes, c.BulkWindowBytes)))
 	atLeast("BulkConnsMax", int64(c.BulkConnsMax), 1)
-	atLeast("LanesMax", int64(c.ParallelMax), 0)
-	atLeast("LanesTotalMax", int64(c.ParallelTotalMax), 0)
-	atLeast("LaneRest", int64(c.ParallelIdleTimeout), 1)
+	atLeast("ParallelMax", int64(c.ParallelMax), 0)
+	atLeast("ParallelTotalMax", int64(c.ParallelTotalMax), 0)
+	atLeast("ParallelIdleTimeout", int64(c.ParallelIdleTimeout), 1)
 	atLeast("AcceptedMax", int64(c.AcceptedMax), 1)
 	atLeast("PingEvery", int64(c.PingEvery), int64(time.Millisecond))
 	atLeast("SilenceMax", int64(c.SilenceMax), 2*int64(c.PingEvery))
