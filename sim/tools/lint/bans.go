@@ -70,7 +70,7 @@ var bans = []ban{
 	{pkg: "fmt", names: "Print Printf Println Scan Scanf Scanln", instead: insteadOfLog},
 	{pkg: "log", names: "*", instead: insteadOfLog},
 	{pkg: "log/slog", names: "*", instead: insteadOfLog},
-	{pkg: "io", names: "Pipe", instead: "use rt.Pipe: this one waits on a lock outside the Env"},
+	{pkg: "io", names: "Pipe", instead: "use rt.Queue: a pipe waits on a lock outside the Env"},
 	{pkg: "net/http", names: "Client DefaultClient Get Head Post PostForm Transport DefaultTransport " +
 		"Server Serve ServeTLS ListenAndServe ListenAndServeTLS " +
 		"TimeoutHandler DefaultServeMux Handle HandleFunc",

@@ -102,7 +102,7 @@ func (c *walker) checkFile(f *ast.File) {
 const (
 	insteadOfGo   = "start tasks by rt.Group.Go"
 	insteadOfChan = "use rt.Queue, rt.Future or rt.Waiter"
-	insteadOfMap  = "range over rt.Sorted(m), or collect the keys and sort them before anything else"
+	insteadOfMap  = "sort the keys first, for example with slices.Sorted(maps.Keys(m))"
 )
 
 // checkNode reports nondeterminism in n itself; its children are visited separately.

@@ -11,7 +11,7 @@ import (
 func send(...any) {}
 
 func plain(m map[string]int, n *struct{ total int }) {
-	for k := range m { // want `range over a map: range over rt.Sorted`
+	for k := range m { // want `range over a map: sort the keys first`
 		send(k)
 	}
 	for _, v := range m { // want `range over a map`
@@ -162,7 +162,7 @@ func otherMaps(m map[string]int, other map[string]int) {
 	for _, v := range m { // want `range over a map`
 		other["x"] = v
 	}
-	for k := range maps.Values(map[int]string{}) { // want `maps.Values: range over rt.Sorted`
+	for k := range maps.Values(map[int]string{}) { // want `maps.Values: sort the keys first`
 		other[k] = len(k)
 	}
 }

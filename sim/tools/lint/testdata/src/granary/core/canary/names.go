@@ -141,6 +141,6 @@ func printing() {
 	fmt.Scanln()     // want `fmt.Scanln`
 	log.Print()      // want `log.Print`
 	slog.Info("")    // want `slog.Info`
-	_, _ = io.Pipe() // want `io.Pipe: use rt.Pipe`
+	_, _ = io.Pipe() // want `io.Pipe: use rt.Queue`
 	fmt.Fprintln(io.Discard)
 }
