@@ -208,7 +208,7 @@ func TestAssignErrors(t *testing.T) {
 	}{
 		{"no nodes", nil, DefaultParams(), ErrTooFewNodes, "0 storage nodes, 3 needed"},
 		{"gateways do not count", []Role{a, b, role(3, "c", 0)}, DefaultParams(), ErrTooFewNodes,
-			"2 storing"},
+			"2 storage nodes"},
 		{"zones", []Role{a, role(2, "a", 1)}, params(2, 2, 1), ErrTooFewZones, `nodes ["a"], 2 needed`},
 		{"tiny", []Role{a, b}, params(2, 2, 256), ErrCapacity, "check their units"},
 		{"replicas", []Role{a}, params(0, 0, 1), ErrParams, "replicas 0: want 1 to 16"},

@@ -39,7 +39,7 @@ func TestRegions(t *testing.T) {
 	}
 	params.MinRegions = 3
 	_, err := Assign(roles, params, nil)
-	text := `2 regions with storing nodes ["eu" "us"]`
+	text := `2 regions with storage nodes ["eu" "us"]`
 	if !errors.Is(err, ErrTooFewZones) || !strings.Contains(err.Error(), text) {
 		t.Errorf("three regions of two: %v", err)
 	}

@@ -52,7 +52,7 @@ func TestRollingRestart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "report"), []byte(report), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ok(`(?s)1 with 3 copies in 3 zones.*signature is valid`, "verify", "--check", "report")
+	ok(`(?s)1 with 3 replicas in 3 zones.*signature is valid`, "verify", "--check", "report")
 }
 
 func TestInitPromptsForZones(t *testing.T) {

@@ -131,7 +131,7 @@ func TestExplain(t *testing.T) {
 		t.Errorf("the live layout is explained as %d: %s", e.Number, e.Text)
 	}
 	w.must(t, "GET", "/v1/layout/explain/there", "", &e)
-	if !strings.HasPrefix(e.Text, "there, in zone lyon, offers 99 GB") {
+	if !strings.HasPrefix(e.Text, "there, in zone lyon, has a capacity of 99 GB") {
 		t.Errorf("a node is explained: %s", e.Text)
 	}
 	w = newWorld()
