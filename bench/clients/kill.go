@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 )
 
 // The time that a node stays down, and the time until the next one is killed.
@@ -38,17 +39,10 @@ func killOne(ctx context.Context, n *cluster.Node) error {
 	if err := n.Kill(always); err != nil {
 		return err
 	}
-	sleep(ctx, deadFor)
+	harness.Sleep(ctx, deadFor)
 	if _, err := n.Restart(always); err != nil {
 		return fmt.Errorf("after a kill: %w", err)
 	}
-	sleep(ctx, aliveFor)
+	harness.Sleep(ctx, aliveFor)
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
+
+	"granary/bench/harness"
 )
 
 // vault is a backup client that writes to a bucket with object lock. An attacker with the client's access key
@@ -37,7 +39,7 @@ func (v *vault) run(ctx context.Context, s *scene) (cells []string, err error) {
 			return err
 		}
 		at := newestModTime(all)
-		sleep(ctx, time.Until(at.Add(time.Second))) // S3 timestamps have a resolution of one second
+		harness.Sleep(ctx, time.Until(at.Add(time.Second))) // S3 timestamps have a resolution of one second
 		if denied, err = attackBucket(ctx, thief, all); err != nil {
 			return err
 		}

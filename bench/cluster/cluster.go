@@ -10,8 +10,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"time"
+
+	"granary/bench/parallel"
 )
 
 // Region is the S3 region of every test cluster.
@@ -40,9 +41,6 @@ type Cluster struct {
 
 // StartDev starts a single node with --dev, waits until it is ready, and returns the startup time.
 func StartDev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {
-	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
-		return nil, 0, err
-	}
 	n, err := newNode(o, "dev", "")
 	if err != nil {
 		return nil, 0, err
@@ -94,9 +92,6 @@ func StartThree(ctx context.Context, o Options) (*Cluster, error) {
 // Init starts the first node of a new cluster. Unless replicas is 1, the node waits for others to join before
 // it serves requests.
 func Init(ctx context.Context, o Options, replicas int) (*Cluster, error) {
-	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
-		return nil, err
-	}
 	n, err := newNode(o, "node1", "zone1")
 	if err != nil {
 		return nil, err
@@ -263,9 +258,6 @@ func (c *Cluster) JoinToken(ctx context.Context, index int) (string, error) {
 // RunStandalone runs a command to completion on a node that belongs to no cluster, and returns its standard
 // output.
 func RunStandalone(ctx context.Context, o Options, args ...string) (string, error) {
-	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
-		return "", err
-	}
 	n, err := newNode(o, "outsider", "")
 	if err != nil {
 		return "", err
@@ -360,13 +352,7 @@ func (c *Cluster) Usage() (Usage, error) {
 
 // Stop stops all nodes concurrently, and returns an error if any does not exit cleanly.
 func (c *Cluster) Stop(ctx context.Context) error {
-	errs := make([]error, len(c.Nodes))
-	var wait sync.WaitGroup
-	for i, n := range c.Nodes {
-		wait.Go(func() { errs[i] = n.Stop(ctx) })
-	}
-	wait.Wait()
-	return errors.Join(errs...)
+	return parallel.All(len(c.Nodes), func(i int) error { return c.Nodes[i].Stop(ctx) })
 }
 
 // Close kills all processes that are still running.

@@ -43,8 +43,11 @@ type Node struct {
 	proc   *process // nil until the node is first started
 }
 
-// newNode prepares a node on free ports, without starting it.
+// newNode creates o.Folder if necessary and prepares a node on free ports, without starting it.
 func newNode(o Options, name, zone string) (*Node, error) {
+	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
+		return nil, err
+	}
 	ports, err := FreePorts(3)
 	if err != nil {
 		return nil, err
@@ -119,8 +122,7 @@ func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, plain.Path, plain.Args[1:]...)
 	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, DieWithParent()
 	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/content"
+	"granary/bench/harness"
 	"granary/sim/check"
 )
 
@@ -90,7 +91,7 @@ func (c *conditionLoad) measureRaces(ctx context.Context, nodes [2]int, delay, w
 			time.Sleep(c.load.pace)
 		}
 	})
-	err = sleep(ctx, delay+window)
+	err = harness.Sleep(ctx, delay+window)
 	stop() // stop while the fault is still active, so that recovery does not shorten a stall
 	return measured.latency(), len(measured.latencies), err
 }

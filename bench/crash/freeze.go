@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"granary/bench/harness"
 )
 
 // Latency summarizes the latency of successful operations through nodes that stayed up.
@@ -29,7 +31,7 @@ func (l *Load) Freeze(ctx context.Context, node int, d time.Duration) (before, m
 	defer l.avoidDown.Store(false)
 	calm := newProgress()
 	l.progress.Store(calm)
-	if err := sleep(ctx, d); err != nil {
+	if err := harness.Sleep(ctx, d); err != nil {
 		return before, meanwhile, err
 	}
 	frozen := newProgress()
@@ -39,7 +41,7 @@ func (l *Load) Freeze(ctx context.Context, node int, d time.Duration) (before, m
 	if err := n.Signal(syscall.SIGSTOP); err != nil {
 		return before, meanwhile, err
 	}
-	err = sleep(ctx, d)
+	err = harness.Sleep(ctx, d)
 	before, meanwhile = calm.latency(), frozen.latency()
 	if e := n.Signal(syscall.SIGCONT); err == nil {
 		err = e

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"granary/bench/harness"
 )
 
 // Kill describes how to kill a node.
@@ -59,7 +61,7 @@ func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
 			d.Cause = k.Point.String() + ", at the start"
 		}
 	}
-	if err := sleep(ctx, k.DownFor); err != nil {
+	if err := harness.Sleep(ctx, k.DownFor); err != nil {
 		return d, err
 	}
 	began := time.Now()
@@ -72,7 +74,7 @@ func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
 		return d, fmt.Errorf("after %s: %w", d.Cause, err)
 	}
 	l.outages.markUp()
-	err = sleep(ctx, k.UpFor)
+	err = harness.Sleep(ctx, k.UpFor)
 	d.ReadStall, d.WriteStall = p.longestStalls()
 	return d, err
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"granary/bench/harness"
 )
 
 const (
@@ -36,7 +38,7 @@ func Leaks(ctx context.Context, o Options) error {
 		return err
 	}
 	o.Note("%d kills; waiting %v for the nodes to reclaim unreferenced data", leakKills, leakWait)
-	if err := sleep(ctx, leakWait); err != nil {
+	if err := harness.Sleep(ctx, leakWait); err != nil {
 		return err
 	}
 	if err := c.Stop(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/parallel"
 )
 
 // Load is a set of clients that send requests to all nodes of a cluster. Their operations are defined in
@@ -145,28 +146,14 @@ func (l *Load) Verify(ctx context.Context) error {
 
 // readAll reads every key through every node and records the results in the history.
 func (l *Load) readAll(ctx context.Context) error {
-	errs := make([]error, len(l.clients))
-	var wait sync.WaitGroup
-	for i := range l.clients {
-		wait.Go(func() {
-			k := &worker{Load: l, id: workers + i}
-			for key := range keys {
-				if err := k.get(ctx, i, keyName(key)); err != nil {
-					errs[i] = errors.Join(errs[i],
-						fmt.Errorf("%s through %s: %w", keyName(key), l.cluster.Nodes[i].Name, err))
-				}
+	return parallel.All(len(l.clients), func(i int) (failed error) {
+		k := &worker{Load: l, id: workers + i}
+		for key := range keys {
+			if err := k.get(ctx, i, keyName(key)); err != nil {
+				failed = errors.Join(failed,
+					fmt.Errorf("%s through %s: %w", keyName(key), l.cluster.Nodes[i].Name, err))
 			}
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+		}
+		return failed
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 	"granary/netsim"
 	"granary/netsim/wan"
 )
@@ -61,7 +62,7 @@ func setSlow(ctx context.Context, r *networkRun, victim int, on bool) error {
 	if err := delaySyncs(ctx, r.cluster.Nodes[victim], 0); err != nil {
 		return err
 	}
-	return sleep(ctx, slowSync) // wait for the syncs in progress
+	return harness.Sleep(ctx, slowSync) // wait for the syncs in progress
 }
 
 // dropPackets returns a fault that loses packets on links. Each link is a sender and a receiver, as indexes

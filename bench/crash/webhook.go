@@ -2,16 +2,15 @@ package crash
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 	"granary/sim/check"
 )
 
@@ -29,11 +28,11 @@ type webhook struct {
 	server *http.Server
 
 	mu     sync.Mutex
-	events map[string][]check.Event // by bucket, in the order of arrival
+	events check.EventLog // by bucket, in the order of arrival
 }
 
 func newWebhook() *webhook {
-	h := &webhook{events: map[string][]check.Event{}}
+	h := &webhook{events: check.EventLog{}}
 	h.server = &http.Server{Handler: h}
 	return h
 }
@@ -41,30 +40,10 @@ func newWebhook() *webhook {
 // ServeHTTP implements http.Handler. It rejects malformed messages, whose events are then reported as
 // missing.
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var message struct {
-		Records []struct {
-			EventName string
-			S3        struct {
-				Bucket struct{ Name string }
-				Object struct{ Key, VersionID, ETag, Sequencer string }
-			}
-		}
-	}
-	if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, record := range message.Records {
-		bucket, object := record.S3.Bucket.Name, record.S3.Object
-		key, err := url.QueryUnescape(object.Key)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		h.events[bucket] = append(h.events[bucket], check.Event{Name: record.EventName, Key: key,
-			Version: object.VersionID, ETag: object.ETag, Sequencer: object.Sequencer})
+	if err := h.events.Record(r.Body); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
 	}
 }
 
@@ -82,7 +61,7 @@ func (h *webhook) subscribe(ctx context.Context, via *cluster.Node, buckets ...s
 			return err
 		}
 	}
-	return sleep(ctx, subscriptionDelay)
+	return harness.Sleep(ctx, subscriptionDelay)
 }
 
 // awaitMirror waits until replaying the received events in sequencer order reproduces the bucket's contents.

@@ -10,13 +10,13 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/parallel"
 )
 
 // The object size and key counts used with every client.
@@ -215,19 +215,12 @@ func keyName(prefix string, i int) string { return fmt.Sprintf("%sf%02d/key %04d
 // putKeys stores count small objects.
 func putKeys(ctx context.Context, client *minio.Core, bucket, prefix string, count int) error {
 	const workers = 8
-	errs := make([]error, workers)
-	var wait sync.WaitGroup
-	for w := range workers {
-		wait.Go(func() {
-			for i := w; i < count && errs[w] == nil; i += workers {
-				c := content.Content{ID: uint64(i), Size: content.HeaderSize}
-				_, errs[w] = client.PutObject(ctx, bucket, keyName(prefix, i), c.Reader(), c.Size, "", "",
-					minio.PutObjectOptions{DisableContentSha256: true})
-			}
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
+	return parallel.Workers(workers, count, func(i int) error {
+		c := content.Content{ID: uint64(i), Size: content.HeaderSize}
+		_, err := client.PutObject(ctx, bucket, keyName(prefix, i), c.Reader(), c.Size, "", "",
+			minio.PutObjectOptions{DisableContentSha256: true})
+		return err
+	})
 }
 
 // checkListings lists the keys with both API versions and several page sizes and delimiters, and checks the

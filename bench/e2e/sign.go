@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/md5"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -71,12 +73,7 @@ func (r *request) scope() string {
 }
 
 func (r *request) headerNames() []string {
-	var names []string
-	for name := range r.header {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(r.header))
 }
 
 func (r *request) signature(names, payload string) string {
@@ -100,10 +97,7 @@ func (r *request) marshalHTTP() string {
 	if len(r.query) > 0 {
 		target += "?" + strings.ReplaceAll(r.query.Encode(), "+", "%20")
 	}
-	length := r.length
-	if length == 0 {
-		length = len(r.body)
-	}
+	length := cmp.Or(r.length, len(r.body))
 	text := fmt.Sprintf("%s %s HTTP/1.1\r\ncontent-length: %d\r\nconnection: close\r\n", r.method, target,
 		length)
 	for _, name := range r.headerNames() {

@@ -19,37 +19,18 @@ var awsSteps = []toolStep{
 		return err
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.runToolEach(ctx, []string{"s3", "cp", "--no-progress", "big", "s3://" + w.bucket + "/big"},
+		return w.checkRoundTrip(ctx, "big.back",
+			[]string{"s3", "cp", "--no-progress", "big", "s3://" + w.bucket + "/big"},
 			[]string{"s3", "cp", "--no-progress", "s3://" + w.bucket + "/big", "big.back"})
-		if err != nil {
-			return err
-		}
-		return w.compareFiles("big", "big.back")
 	}},
 	{"64 MiB both ways, in one request", func(ctx context.Context, w *session) error {
-		err := w.runToolEach(ctx,
+		return w.checkRoundTrip(ctx, "one.back",
 			[]string{"s3api", "put-object", "--bucket", w.bucket, "--key", "one", "--body", "big"},
 			[]string{"s3api", "get-object", "--bucket", w.bucket, "--key", "one", "one.back"})
-		if err != nil {
-			return err
-		}
-		return w.compareFiles("big", "one.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.putManyKeys(ctx); err != nil {
-			return err
-		}
-		out, err := w.runTool(ctx, "s3", "ls", "--recursive", "s3://"+w.bucket+"/list/")
-		if err != nil {
-			return err
-		}
-		if err := expectLineCount(out, "key ", listedKeys); err != nil {
-			return err
-		}
-		if out, err = w.runTool(ctx, "s3", "ls", "s3://"+w.bucket+"/list/"); err != nil {
-			return err
-		}
-		return expectLineCount(out, "PRE f", 30)
+		return w.checkListings(ctx, []string{"s3", "ls", "--recursive", "s3://" + w.bucket + "/list/"},
+			[]string{"s3", "ls", "s3://" + w.bucket + "/list/"}, "PRE f")
 	}},
 	{"CORS rules", func(ctx context.Context, w *session) error {
 		const rules = `{"CORSRules": [{"AllowedOrigins": ["https://app.example"],
@@ -144,28 +125,13 @@ var rcloneSteps = []toolStep{
 		return w.runToolEach(ctx, []string{"mkdir", "g:" + w.bucket})
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.runToolEach(ctx, []string{"copyto", "--s3-upload-cutoff", "8M", "big", "g:" + w.bucket + "/big"},
+		return w.checkRoundTrip(ctx, "big.back",
+			[]string{"copyto", "--s3-upload-cutoff", "8M", "big", "g:" + w.bucket + "/big"},
 			[]string{"copyto", "g:" + w.bucket + "/big", "big.back"})
-		if err != nil {
-			return err
-		}
-		return w.compareFiles("big", "big.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.putManyKeys(ctx); err != nil {
-			return err
-		}
-		out, err := w.runTool(ctx, "lsf", "-R", "--files-only", "g:"+w.bucket+"/list")
-		if err != nil {
-			return err
-		}
-		if err := expectLineCount(out, "key ", listedKeys); err != nil {
-			return err
-		}
-		if out, err = w.runTool(ctx, "lsf", "g:"+w.bucket+"/list"); err != nil {
-			return err
-		}
-		return expectLineCount(out, "/", 30)
+		return w.checkListings(ctx, []string{"lsf", "-R", "--files-only", "g:" + w.bucket + "/list"},
+			[]string{"lsf", "g:" + w.bucket + "/list"}, "/")
 	}},
 	{"presigned GET", func(ctx context.Context, w *session) error {
 		out, err := w.runTool(ctx, "link", "--expire", "10m", "g:"+w.bucket+"/big")
@@ -205,28 +171,13 @@ var s3cmdSteps = []toolStep{
 		return w.runToolEach(ctx, []string{"mb", "s3://" + w.bucket})
 	}},
 	{"64 MiB both ways", func(ctx context.Context, w *session) error {
-		err := w.runToolEach(ctx, []string{"put", "big", "s3://" + w.bucket + "/big"},
+		return w.checkRoundTrip(ctx, "big.back",
+			[]string{"put", "big", "s3://" + w.bucket + "/big"},
 			[]string{"get", "s3://" + w.bucket + "/big", "big.back"})
-		if err != nil {
-			return err
-		}
-		return w.compareFiles("big", "big.back")
 	}},
 	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
-		if err := w.putManyKeys(ctx); err != nil {
-			return err
-		}
-		out, err := w.runTool(ctx, "ls", "--recursive", "s3://"+w.bucket+"/list/")
-		if err != nil {
-			return err
-		}
-		if err := expectLineCount(out, "key ", listedKeys); err != nil {
-			return err
-		}
-		if out, err = w.runTool(ctx, "ls", "s3://"+w.bucket+"/list/"); err != nil {
-			return err
-		}
-		return expectLineCount(out, "DIR", 30)
+		return w.checkListings(ctx, []string{"ls", "--recursive", "s3://" + w.bucket + "/list/"},
+			[]string{"ls", "s3://" + w.bucket + "/list/"}, "DIR")
 	}},
 	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *session) error {
 		remote := "s3://" + w.bucket + "/tree/"
@@ -276,4 +227,31 @@ var resticSteps = []toolStep{
 	{"forget and prune", func(ctx context.Context, w *session) error {
 		return w.runToolEach(ctx, []string{"forget", "--keep-last", "1", "--prune"}, []string{"check"})
 	}},
+}
+
+// checkListings stores many keys and lists them with the tool. The recursive listing must show every key, and
+// the delimited one must show each folder on a line that contains folderMark.
+func (w *session) checkListings(ctx context.Context, recursive, delimited []string, folderMark string) error {
+	if err := w.putManyKeys(ctx); err != nil {
+		return err
+	}
+	out, err := w.runTool(ctx, recursive...)
+	if err != nil {
+		return err
+	}
+	if err := expectLineCount(out, "key ", listedKeys); err != nil {
+		return err
+	}
+	if out, err = w.runTool(ctx, delimited...); err != nil {
+		return err
+	}
+	return expectLineCount(out, folderMark, 30)
+}
+
+// checkRoundTrip uploads the file "big" and downloads it to the file named back, which must then be identical.
+func (w *session) checkRoundTrip(ctx context.Context, back string, upload, download []string) error {
+	if err := w.runToolEach(ctx, upload, download); err != nil {
+		return err
+	}
+	return w.compareFiles("big", back)
 }

@@ -15,6 +15,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"granary/bench/report"
 )
@@ -150,4 +151,14 @@ func (h *Harness) Report(file, text string) error {
 		return err
 	}
 	return os.WriteFile(filepath.Join(h.ResultsDir, file), []byte(text), 0o644)
+}
+
+// Sleep waits for d. If ctx ends first, it returns the cause.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

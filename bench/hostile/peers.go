@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/harness"
 )
 
 // measurePeerPort compares a member's restart time with and without unauthenticated connections to the peer
@@ -35,10 +36,8 @@ func (b *bench) measurePeerPort(ctx context.Context) (err error) {
 	}
 	crowd := startCrowd(ctx, hostileAddress, strangers)
 	defer crowd.disconnect()
-	select {
-	case <-time.After(b.settle):
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := harness.Sleep(ctx, b.settle); err != nil {
+		return err
 	}
 	beside, err := b.timeRestarts(ctx, c)
 	b.addRestartRow(len(strangers), beside, crowd.disconnect())

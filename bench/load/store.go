@@ -17,6 +17,8 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/harness"
+	"granary/bench/parallel"
 )
 
 const bucket = "load"
@@ -217,13 +219,7 @@ func listKey(i int) string { return fmt.Sprintf("list/folder %02d/object %06d", 
 
 // runParallel runs f in n goroutines, each with the client of one node.
 func (s *store) runParallel(n int, f func(worker int, client *minio.Core) error) error {
-	errs := make([]error, n)
-	var wait sync.WaitGroup
-	for w := range n {
-		wait.Go(func() { errs[w] = f(w, s.clients[w%len(s.clients)]) })
-	}
-	wait.Wait()
-	return errors.Join(errs...)
+	return parallel.All(n, func(w int) error { return f(w, s.clients[w%len(s.clients)]) })
 }
 
 // measureCell has the cell's clients call f repeatedly for the duration of a measurement, with i counting
@@ -290,10 +286,8 @@ func (f *failures) record(err error) {
 
 // settledUsage pauses for the servers' background work to finish, and returns their resource usage.
 func (s *store) settledUsage(ctx context.Context) (cluster.Usage, error) {
-	select {
-	case <-time.After(s.settle):
-		return s.cluster.Usage()
-	case <-ctx.Done():
-		return cluster.Usage{}, context.Cause(ctx)
+	if err := harness.Sleep(ctx, s.settle); err != nil {
+		return cluster.Usage{}, err
 	}
+	return s.cluster.Usage()
 }

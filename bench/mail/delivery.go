@@ -6,27 +6,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"granary/bench/mail/client"
+	"granary/bench/parallel"
 	"granary/bench/report"
 )
 
 // senders is the number of LMTP connections of the load. Postfix opens up to 20.
 const senders = 20
-
-// runParallel runs n jobs at the same time.
-func runParallel(n int, job func(i int) error) error {
-	errs := make([]error, n)
-	var all sync.WaitGroup
-	for i := range n {
-		all.Go(func() { errs[i] = job(i) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
-}
 
 func (b *bench) dialLMTP() (*client.LMTP, error) {
 	conn, err := b.dial(false, lmtp)
@@ -86,7 +75,7 @@ func (b *bench) measureDeliveryRate(context.Context) error {
 	before, errBefore := b.usage()
 	var count atomic.Int64
 	users, began := len(b.users()), time.Now()
-	err := runParallel(senders, func(i int) (err error) {
+	err := parallel.All(senders, func(i int) (err error) {
 		for err == nil && time.Since(began) < b.load {
 			err = connections[i].Deliver(userAddress(i%users), generateMessage(1000+int(count.Add(1))))
 		}

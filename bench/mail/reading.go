@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/bench/mail/client"
+	"granary/bench/parallel"
 )
 
 const (
@@ -24,7 +25,7 @@ func (b *bench) appendAll(mailbox string, n int) error {
 // inSessions runs n jobs in up to ten concurrent sessions of the first user, to set up a measurement.
 func (b *bench) inSessions(n int, job func(c *client.IMAP, i int) error) error {
 	sessions := min(n, 10)
-	return runParallel(sessions, func(first int) error {
+	return parallel.All(sessions, func(first int) error {
 		c, err := b.login(false, userAddress(0))
 		if err != nil {
 			return err

@@ -12,13 +12,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
 	"granary/bench/harness"
+	"granary/bench/parallel"
 )
 
 // Sizes of the written objects, in bytes.
@@ -113,26 +113,21 @@ func (b *bench) writeObjects(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var wg sync.WaitGroup
-	errs := make([]error, clients)
-	for w := range clients {
-		wg.Go(func() {
-			data := make([]byte, largeSize)
-			random := rand.NewChaCha8([32]byte{byte(w)})
-			for i := w; i < b.large+b.small && errs[w] == nil; i += clients {
-				size := smallSize
-				if i < b.large {
-					size = largeSize
-				}
-				random.Read(data[:size])
-				key, body := fmt.Sprintf("%06d", i), bytes.NewReader(data[:size])
-				_, errs[w] = client.PutObject(ctx, "load", key, body, int64(size), "", "",
-					minio.PutObjectOptions{})
+	return parallel.All(clients, func(w int) (err error) {
+		data := make([]byte, largeSize)
+		random := rand.NewChaCha8([32]byte{byte(w)})
+		for i := w; i < b.large+b.small && err == nil; i += clients {
+			size := smallSize
+			if i < b.large {
+				size = largeSize
 			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+			random.Read(data[:size])
+			key, body := fmt.Sprintf("%06d", i), bytes.NewReader(data[:size])
+			_, err = client.PutObject(ctx, "load", key, body, int64(size), "", "",
+				minio.PutObjectOptions{})
+		}
+		return err
+	})
 }
 
 // blockCount returns the number of blocks that fill writes.

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"granary/bench/report"
 )
 
 var columns = []string{"world", "system", "topology", "operation", "size_bytes", "idle_s", "count",
@@ -136,14 +138,13 @@ func Table(rows []Row) string {
 			over = fmt.Sprintf("%.3f", r.OverBound())
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%v\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t%s\t\n",
-			r.World, r.System, r.Operation, sizeText(r.Size), r.Idle, r.Count, millis(r.Mean), millis(r.Min),
-			millis(r.Max), millis(r.P50), millis(r.P99), r.RoundTrips(), millis(r.Bound), over)
+			r.World, r.System, r.Operation, sizeText(r.Size), r.Idle, r.Count, report.Millis(r.Mean),
+			report.Millis(r.Min), report.Millis(r.Max), report.Millis(r.P50), report.Millis(r.P99), r.RoundTrips(),
+			report.Millis(r.Bound), over)
 	}
 	w.Flush()
 	return text.String()
 }
-
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 func sizeText(n int64) string {
 	switch {

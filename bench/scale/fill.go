@@ -12,6 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/parallel"
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/rowkey"
@@ -94,7 +95,7 @@ func (b *bench) fillNodes(ctx context.Context, objects int) error {
 		return err
 	}
 	began := time.Now()
-	err := inParallel(len(b.c.Nodes), func(i int) error {
+	err := parallel.Workers(clients, len(b.c.Nodes), func(i int) error {
 		return withStore(b.c.Nodes[i], func(s kv.Store) error { return b.fillStore(ctx, s, objects) })
 	})
 	if err != nil {
@@ -145,7 +146,7 @@ func (r templateRow) copyTo(ctx context.Context, store kv.Store, s series, first
 func (b *bench) startAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	err := inParallel(len(b.c.Nodes), func(i int) error {
+	err := parallel.Workers(clients, len(b.c.Nodes), func(i int) error {
 		n := b.c.Nodes[i]
 		if err := n.Start(); err != nil {
 			return err

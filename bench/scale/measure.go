@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync"
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/parallel"
 	"granary/bench/report"
 )
 
@@ -61,7 +61,7 @@ func (b *bench) measureSize(ctx context.Context) error {
 func (b *bench) measureLoads(ctx context.Context, loads ...load) error {
 	for _, l := range loads {
 		cpu, err := b.measureCPU(func() error {
-			return inParallel(l.count, func(i int) error { return l.request(ctx, i) })
+			return parallel.Workers(clients, l.count, func(i int) error { return l.request(ctx, i) })
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
@@ -70,21 +70,6 @@ func (b *bench) measureLoads(ctx context.Context, loads ...load) error {
 		fmt.Fprintf(os.Stderr, "  most memory of a node so far: %d MB\n", b.peakMemory/1e6)
 	}
 	return nil
-}
-
-// inParallel calls f for the numbers below count. Each client stops at its first error.
-func inParallel(count int, f func(i int) error) error {
-	var wait sync.WaitGroup
-	errs := make([]error, clients)
-	for c := range clients {
-		wait.Go(func() {
-			for i := c; i < count && errs[c] == nil; i += clients {
-				errs[c] = f(i)
-			}
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
 }
 
 // measureCPU returns the CPU time of all nodes while f runs, and samples their memory.
@@ -125,7 +110,7 @@ func (b *bench) killAndResync(ctx context.Context) error {
 	if err := late.Kill(ctx); err != nil {
 		return err
 	}
-	if err := inParallel(missedPuts, func(i int) error { return b.putRandom(ctx, i) }); err != nil {
+	if err := parallel.Workers(clients, missedPuts, func(i int) error { return b.putRandom(ctx, i) }); err != nil {
 		return err
 	}
 	before, err := b.c.RowsCopiedTo(ctx, late)

@@ -3,13 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"runtime"
 	"slices"
-	"sync"
 	"time"
 
+	"granary/bench/parallel"
 	"granary/experiments/baseline/site"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -51,20 +49,12 @@ const settleTime = 10 * time.Second
 // measureAll performs one run per seed. Runs share no state, so they execute in parallel.
 func measureAll(p params) ([][]sample, error) {
 	runs := make([][]sample, p.seeds)
-	errs := make([]error, p.seeds)
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i := range runs {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			q := p
-			q.seed += uint64(i)
-			runs[i], errs[i] = measureSystems(q)
-		})
-	}
-	wait.Wait()
-	return runs, errors.Join(errs...)
+	return runs, parallel.PerCPU(len(runs), func(i int) (err error) {
+		q := p
+		q.seed += uint64(i)
+		runs[i], err = measureSystems(q)
+		return err
+	})
 }
 
 // measureSystems runs the workload on each system and returns all samples.

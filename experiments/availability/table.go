@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"time"
+
+	"granary/bench/report"
 )
 
 const header = "system,operation,start_s,latency_ms,answered\n"
@@ -13,13 +15,11 @@ func samplesCSV(samples []sample) []byte {
 	var text bytes.Buffer
 	text.WriteString(header)
 	for _, s := range samples {
-		fmt.Fprintf(&text, "%s,%s,%.3f,%.3f,%v\n", s.system, s.operation, s.start.Seconds(), millis(s.latency),
+		fmt.Fprintf(&text, "%s,%s,%.3f,%.3f,%v\n", s.system, s.operation, s.start.Seconds(), report.Millis(s.latency),
 			s.answered)
 	}
 	return text.Bytes()
 }
-
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // outage summarizes the effect of a zone failure on the clients of one system, over several runs.
 type outage struct {
@@ -70,8 +70,8 @@ func outagesCSV(runs [][]sample) []byte {
 	var text bytes.Buffer
 	text.WriteString(outagesHeader)
 	for _, o := range all {
-		fmt.Fprintf(&text, "%s,%d,%.3f,%.3f,%.3f,%d,%d\n", o.system, o.runs, millis(o.peakSum)/float64(o.runs),
-			millis(o.peakMin), millis(o.peakMax), o.slow, o.unanswered)
+		fmt.Fprintf(&text, "%s,%d,%.3f,%.3f,%.3f,%d,%d\n", o.system, o.runs, report.Millis(o.peakSum)/float64(o.runs),
+			report.Millis(o.peakMin), report.Millis(o.peakMax), o.slow, o.unanswered)
 	}
 	return text.Bytes()
 }

@@ -2,13 +2,11 @@ package baseline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"runtime"
 	"slices"
-	"sync"
 	"time"
 
+	"granary/bench/parallel"
 	"granary/bench/s3lat"
 	"granary/experiments/baseline/fourround"
 	"granary/experiments/baseline/lockstore"
@@ -44,21 +42,14 @@ const planTimeout = 24 * time.Hour
 func Measure(seed uint64, t netsim.Topology, plans []s3lat.Plan) ([]s3lat.Row, error) {
 	systems := Systems()
 	rows := make([][]s3lat.Row, len(systems)*len(plans))
-	errs := make([]error, len(rows))
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i := range rows {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			s, p := systems[i/len(plans)], plans[i%len(plans)]
-			if rows[i], errs[i] = s.measurePlan(seed, t, p); errs[i] != nil {
-				errs[i] = fmt.Errorf("%s, %d bytes: %w", s.Name, p.Size, errs[i])
-			}
-		})
-	}
-	wait.Wait()
-	return slices.Concat(rows...), errors.Join(errs...)
+	err := parallel.PerCPU(len(rows), func(i int) (err error) {
+		s, p := systems[i/len(plans)], plans[i%len(plans)]
+		if rows[i], err = s.measurePlan(seed, t, p); err != nil {
+			return fmt.Errorf("%s, %d bytes: %w", s.Name, p.Size, err)
+		}
+		return nil
+	})
+	return slices.Concat(rows...), err
 }
 
 func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3lat.Row, error) {

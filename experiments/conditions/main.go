@@ -1,15 +1,14 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"sync"
 	"time"
+
+	"granary/bench/parallel"
 )
 
 // params holds the parameters of the experiment.
@@ -57,18 +56,10 @@ func writeResults(dir string, p params) error {
 
 // measureAll executes the runs in parallel, each in its own simulation.
 func measureAll(runs []*run) error {
-	errs := make([]error, len(runs))
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i, r := range runs {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			if err := r.measure(); err != nil {
-				errs[i] = fmt.Errorf("%v: %w", r.plan, err)
-			}
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
+	return parallel.PerCPU(len(runs), func(i int) error {
+		if err := runs[i].measure(); err != nil {
+			return fmt.Errorf("%v: %w", runs[i].plan, err)
+		}
+		return nil
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"granary/bench/report"
 )
 
 // contentionRuns returns the runs for data.csv, grouped into cells. In the first cell of a system, each zone
@@ -37,7 +39,7 @@ func contentionCSV(cells [][]*run) []byte {
 		for at := -1; at < zoneCount; at++ {
 			s := summarizeCell(cell, at)
 			fmt.Fprintf(&text, "%s,%s,%d,%s,%.2f,%.1f,%.1f", cell[0].system, cell[0].lockLabel(), cell[0].clients,
-				zoneName(at), s.rate, millis(s.mean), millis(s.max))
+				zoneName(at), s.rate, report.Millis(s.mean), report.Millis(s.max))
 			if at < 0 {
 				fmt.Fprintf(&text, ",%.2f,%d\n", s.attempts, s.ambiguous)
 			} else {
@@ -62,8 +64,6 @@ func zoneName(zone int) string {
 	}
 	return string(rune('a' + zone))
 }
-
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // summary aggregates the results of a cell for one zone or for all zones.
 type summary struct {
@@ -141,8 +141,9 @@ func outagesCSV(cells [][]*run) []byte {
 			}
 		}
 		fmt.Fprintf(&text, "%s,%s,%s,%d,%.1f,%.1f,%.1f,%.1f,%.1f,%.1f,%d\n", cell[0].system,
-			zoneName(cell[0].failedZone), cell[0].lockLabel(), len(cell), millis(mean(calm)), millis(mean(gaps)),
-			millis(slices.Min(gaps)), millis(slices.Max(gaps)), millis(mean(before)), millis(mean(after)), unsure)
+			zoneName(cell[0].failedZone), cell[0].lockLabel(), len(cell), report.Millis(mean(calm)),
+			report.Millis(mean(gaps)), report.Millis(slices.Min(gaps)), report.Millis(slices.Max(gaps)),
+			report.Millis(mean(before)), report.Millis(mean(after)), unsure)
 	}
 	return text.Bytes()
 }

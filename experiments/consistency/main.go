@@ -2,14 +2,12 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"runtime"
-	"sync"
 	"time"
 
+	"granary/bench/parallel"
 	"granary/core/store/table"
 )
 
@@ -52,18 +50,7 @@ func measureAll(p params) ([]cell, error) {
 			cells = append(cells, cell{level: level, writerDelay: slow, trials: p.trials})
 		}
 	}
-	errs := make([]error, len(cells))
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i := range cells {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			errs[i] = cells[i].measure(p.seed + uint64(i))
-		})
-	}
-	wait.Wait()
-	return cells, errors.Join(errs...)
+	return cells, parallel.PerCPU(len(cells), func(i int) error { return cells[i].measure(p.seed + uint64(i)) })
 }
 
 func cellsCSV(cells []cell) []byte {

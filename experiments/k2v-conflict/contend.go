@@ -100,8 +100,7 @@ func (c *cell) readThenWrite(ctx context.Context, k *client.Client, v string, to
 		item.Token = ""
 	}
 	_, err = k.Insert(ctx, "pk", "sk", item.Token, client.Value(v))
-	var refused *client.Error
-	if errors.As(err, &refused) && refused.Code == "ItemFull" {
+	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Code == "ItemFull" {
 		c.rejected++
 		return nil
 	}

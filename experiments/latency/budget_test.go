@@ -104,3 +104,8 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 		}
 	}
 }
+
+// transmissionTime returns the time needed to send the given number of bytes at rate.
+func transmissionTime(rate netsim.Rate, bytes int64) time.Duration {
+	return time.Duration(bytes * 8 * int64(time.Second) / int64(rate))
+}

@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"sync"
 	"time"
 
+	"granary/bench/parallel"
 	"granary/bench/s3lat"
 	"granary/netsim"
 )
@@ -80,26 +80,15 @@ func (r *run) runJobs() error {
 	jobs := []job{{"data.csv", (*run).measureOperations}, {"distance.csv", (*run).measureDistance},
 		{"jitter.csv", (*run).measureJitter},
 		{"large.csv", (*run).measureThroughput}}
-	err := r.runConcurrently(len(jobs), func(i int) error { return jobs[i].make(r) })
+	err := parallel.All(len(jobs), func(i int) error { return jobs[i].make(r) })
 	fmt.Printf("finished in %.1f s\n", time.Since(start).Seconds())
 	return err
-}
-
-// runConcurrently calls f concurrently for 0 to n-1 and joins the errors.
-func (r *run) runConcurrently(n int, f func(i int) error) error {
-	errs := make([]error, n)
-	var wait sync.WaitGroup
-	for i := range n {
-		wait.Go(func() { errs[i] = f(i) })
-	}
-	wait.Wait()
-	return errors.Join(errs...)
 }
 
 // runSimulations calls f for 0 to n-1, with parallelism limited by slots. Each call is an independent
 // simulation, so the order does not affect the results.
 func (r *run) runSimulations(n int, f func(i int) error) error {
-	return r.runConcurrently(n, func(i int) error {
+	return parallel.All(n, func(i int) error {
 		r.slots <- struct{}{}
 		defer func() { <-r.slots }()
 		return f(i)

@@ -50,11 +50,6 @@ func millis(d time.Duration) string {
 	return fmt.Sprintf("%.3f", float64(d)/float64(time.Millisecond))
 }
 
-// transmissionTime returns the time needed to send the given number of bytes at rate.
-func transmissionTime(rate netsim.Rate, bytes int64) time.Duration {
-	return time.Duration(bytes * 8 * int64(time.Second) / int64(rate))
-}
-
 // largeLaps is the number of PUTs and GETs of an object of 64 MiB at each distance.
 const largeLaps = 5
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+
+	"granary/bench/parallel"
 )
 
 // driftSetting describes a random cluster that undergoes a long sequence of changes.
@@ -39,7 +41,7 @@ func measureDrift(drifts []driftSetting, seeds int) ([]byte, error) {
 	b.WriteString(driftHeader)
 	for _, d := range drifts {
 		lives := make([][]history, seeds)
-		err := runParallel(seeds, func(i int) (err error) {
+		err := parallel.PerCPU(seeds, func(i int) (err error) {
 			lives[i], err = d.simulateChanges(uint64(i + 1))
 			return err
 		})

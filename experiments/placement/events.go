@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+
+	"granary/bench/parallel"
 )
 
 // setting generates a kind of cluster, and the changes to apply to it, from a seed.
@@ -47,7 +49,7 @@ type trial struct {
 // runTrials runs all methods in a setting and returns one trial per seed.
 func (s setting) runTrials(methods []method, seeds int) ([]trial, error) {
 	trials := make([]trial, seeds)
-	return trials, runParallel(seeds, func(i int) error {
+	return trials, parallel.PerCPU(seeds, func(i int) error {
 		t := &trials[i]
 		t.first, t.changes = s.make(uint64(i + 1))
 		for _, m := range methods {

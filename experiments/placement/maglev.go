@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // preference is a node's Maglev permutation of the partitions. Maglev specifies a prime number of partitions,
 // but a power of two works equally well with odd steps.
 type preference struct{ next, skip, left int }
@@ -74,12 +76,7 @@ func maglevTurns(c cluster, partitions int) table {
 	t := make(table, partitions)
 	for replica := range replicas {
 		assignMaglev(c, partitions, func(n node, p int) bool {
-			for _, id := range t[p][:replica] {
-				if zones[id] == n.zone {
-					return false
-				}
-			}
-			return true
+			return !slices.ContainsFunc(t[p][:replica], func(id int) bool { return zones[id] == n.zone })
 		}, func(n node, p int) { t[p][replica] = n.id })
 	}
 	return t

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
-	"sync"
 	"time"
 )
 
@@ -61,21 +58,4 @@ func writeResults(folder string, seeds int) error {
 		fmt.Printf("%s: %d seeds in %.1f s\n", name, seeds, time.Since(start).Seconds())
 	}
 	return nil
-}
-
-// runParallel calls f for 0 to n-1, several at a time. Each call must write to its own result, so that the
-// order does not matter.
-func runParallel(n int, f func(i int) error) error {
-	errs := make([]error, n)
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i := range n {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			errs[i] = f(i)
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"granary/bench/parallel"
 	"granary/core/layout"
 )
 
@@ -51,7 +52,7 @@ func measurePartitions(grains []partitionSetting, last, seeds int) ([]byte, erro
 			for log2 := log2PartitionsMin; log2 <= last; log2 += step {
 				partitions := 1 << log2
 				usable := make([]float64, seeds)
-				err := runParallel(seeds, func(i int) (err error) {
+				err := parallel.PerCPU(seeds, func(i int) (err error) {
 					usable[i], err = g.usablePct(uint64(i+1), name, partitions)
 					return err
 				})

@@ -5,11 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
-	"sync"
 	"time"
 
+	"granary/bench/parallel"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
@@ -57,18 +56,7 @@ func measureAll(p params) ([]result, error) {
 			cells = append(cells, result{size: q, jitter: j})
 		}
 	}
-	errs := make([]error, len(cells))
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	var wait sync.WaitGroup
-	for i := range cells {
-		wait.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			errs[i] = cells[i].run(p)
-		})
-	}
-	wait.Wait()
-	return cells, errors.Join(errs...)
+	return cells, parallel.PerCPU(len(cells), func(i int) error { return cells[i].run(p) })
 }
 
 // run simulates one cell.

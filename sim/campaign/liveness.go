@@ -56,7 +56,7 @@ func (r *simulation) configureBackgroundWork() error {
 			return err
 		}
 	}
-	r.webhook = webhook{random: r.w.Sched.Rand("webhook"), events: map[string][]check.Event{}}
+	r.webhook = webhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
 	if !r.plan.Config.Webhook {
 		return nil
 	}

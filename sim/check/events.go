@@ -2,7 +2,10 @@ package check
 
 import (
 	"cmp"
+	"encoding/json"
+	"io"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -164,4 +167,34 @@ func (h *VersionHistory) UncertainKeys() map[string]bool {
 		}
 	}
 	return keys
+}
+
+// EventLog holds the events that a webhook has received, by bucket name.
+type EventLog map[string][]Event
+
+// Record appends the events of one S3 notification message. If the message is malformed, events that precede
+// the fault may already have been appended.
+func (l EventLog) Record(body io.Reader) error {
+	var message struct {
+		Records []struct {
+			EventName string
+			S3        struct {
+				Bucket struct{ Name string }
+				Object struct{ Key, VersionID, ETag, Sequencer string }
+			}
+		}
+	}
+	if err := json.NewDecoder(body).Decode(&message); err != nil {
+		return err
+	}
+	for _, record := range message.Records {
+		bucket, object := record.S3.Bucket.Name, record.S3.Object
+		key, err := url.QueryUnescape(object.Key)
+		if err != nil {
+			return err
+		}
+		l[bucket] = append(l[bucket], Event{Name: record.EventName, Key: key, Version: object.VersionID,
+			ETag: object.ETag, Sequencer: object.Sequencer})
+	}
+	return nil
 }

@@ -134,9 +134,6 @@ func (w *World) Crash(i int) {
 	w.Hosts[i].env.Kill()
 }
 
-// IsDown reports whether the node in zone i is not serving requests.
-func (w *World) IsDown(i int) bool { return w.Hosts[i].store == nil }
-
 // ErrDown is returned by RunOnNode when the zone's node is down.
 var ErrDown = errors.New("the zone's node is down")
 

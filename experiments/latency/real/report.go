@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/bench/report"
 	"granary/bench/s3lat"
 )
 
@@ -147,8 +148,9 @@ func formatReport(rows []s3lat.Row, l loadRange) string {
 			object += ", " + stress
 		}
 		fmt.Fprintf(&text, "| %s | %s | %d | %.1f (%.1f, %.1f to %.1f) | %s | %s | %s |\n", row.Operation,
-			object, row.Count, millis(row.Mean), millis(row.P50), millis(row.Min), millis(row.Max), over,
-			targetFor(row.RowKey).formatFor(row), formatComparison(row.Mean, simulated[row.RowKey]))
+			object, row.Count, report.Millis(row.Mean), report.Millis(row.P50), report.Millis(row.Min),
+			report.Millis(row.Max), over, targetFor(row.RowKey).formatFor(row),
+			formatComparison(row.Mean, simulated[row.RowKey]))
 	}
 	return text.String()
 }
@@ -159,8 +161,6 @@ func formatSize(bytes int64) string {
 	}
 	return fmt.Sprintf("%d B", bytes)
 }
-
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // formatFor returns the target as Markdown, in bold if the row missed it.
 func (a target) formatFor(row s3lat.Row) string {
@@ -184,9 +184,9 @@ func formatComparison(real, simulated time.Duration) string {
 		return "|" // no simulated result: two empty cells
 	}
 	diff := real - simulated
-	text := fmt.Sprintf("%+.1f ms", millis(diff))
+	text := fmt.Sprintf("%+.1f ms", report.Millis(diff))
 	if max(diff, -diff) > max(simulated/10, 5*time.Millisecond) {
 		text = "**" + text + "**"
 	}
-	return fmt.Sprintf("%.1f | %s", millis(simulated), text)
+	return fmt.Sprintf("%.1f | %s", report.Millis(simulated), text)
 }

@@ -4,13 +4,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/parallel"
 	"granary/bench/s3lat"
 )
 
@@ -61,22 +60,16 @@ func (r *run) duringResync(ctx context.Context, w *world, m measurement, f func(
 
 // uploadData uploads at least the given number of bytes through a node.
 func (w *world) uploadData(ctx context.Context, node string, bytes int) error {
-	var wait sync.WaitGroup
-	errs := make([]error, fillClients)
-	for c := range fillClients {
-		wait.Go(func() {
-			store, err := w.dialStore(node, fmt.Sprint("fill-", c))
-			if err == nil {
-				_, err = store.MakeBucket(ctx)
-			}
-			for at := c * fillSize; at < bytes && err == nil; at += fillClients * fillSize {
-				_, err = store.Do(ctx, s3lat.PutObject, fmt.Sprint(at), fillSize)
-			}
-			errs[c] = err
-		})
-	}
-	wait.Wait()
-	return errors.Join(errs...)
+	return parallel.All(fillClients, func(c int) error {
+		store, err := w.dialStore(node, fmt.Sprint("fill-", c))
+		if err == nil {
+			_, err = store.MakeBucket(ctx)
+		}
+		for at := c * fillSize; at < bytes && err == nil; at += fillClients * fillSize {
+			_, err = store.Do(ctx, s3lat.PutObject, fmt.Sprint(at), fillSize)
+		}
+		return err
+	})
 }
 
 // replaceDisk restarts a node with an empty block directory.
