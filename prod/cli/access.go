@@ -29,11 +29,7 @@ func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy
 		return err
 	}
 	in := admin.Policy{Policy: json.RawMessage(p.Document())}
-	var changed admin.Bucket
-	if err := a.callAdmin("PUT", bucketPath(name)+"/policy", in, &changed); err != nil {
-		return err
-	}
-	return a.printResult(changed, func() { a.printBucket(changed) })
+	return callAndPrint(a, "PUT", bucketPath(name)+"/policy", in, a.printBucket)
 }
 
 // changePrefixGrant grants or revokes an access key's permissions on a key prefix by editing the bucket
@@ -167,11 +163,7 @@ func (c accessExplainCmd) Run(a *app) error {
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
-	var d admin.AccessDecision
-	if err := a.callAdmin("POST", bucketPath(name)+"/explain", in, &d); err != nil {
-		return err
-	}
-	return a.printResult(d, func() {
+	return callAndPrint(a, "POST", bucketPath(name)+"/explain", in, func(d admin.AccessDecision) {
 		if d.Allowed {
 			a.printf("allowed by %s\n", escapeLine(d.Rule))
 			return

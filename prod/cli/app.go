@@ -79,8 +79,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 		return 0
 	}
 	a.printError(err)
-	var usage usageError
-	if errors.As(err, &usage) {
+	if _, ok := errors.AsType[usageError](err); ok {
 		return ExitUsage
 	}
 	return ExitFailed

@@ -71,8 +71,7 @@ func readManifest(path string) (d manifest, err error) {
 	}
 	defer f.Close()
 	err = toml.NewDecoder(io.LimitReader(f, maxManifestSize)).DisallowUnknownFields().Decode(&d)
-	var unknown *toml.StrictMissingError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		line, _ := unknown.Errors[0].Position()
 		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
 	}

@@ -106,8 +106,7 @@ func (c *adminClient) call(ctx context.Context, method, path string, in, out any
 		if errors.Is(err, os.ErrPermission) {
 			return fmt.Errorf("the server %s belongs to another user: run this command with sudo", c.location)
 		}
-		var certErr *tls.CertificateVerificationError
-		if errors.As(err, &certErr) {
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			return fmt.Errorf("request to the server %s: %w\nto trust a self-signed certificate, set "+
 				"SSL_CERT_FILE to its path", c.location, err)
 		}
@@ -142,6 +141,25 @@ func (a *app) callAdmin(method, path string, in, out any) error {
 		return err
 	}
 	return c.call(a.ctx, method, path, in, out)
+}
+
+// callAndPrint sends one request to the admin API and prints the response: as JSON if --json is set, and with
+// printText otherwise.
+func callAndPrint[T any](a *app, method, path string, in any, printText func(T)) error {
+	var out T
+	if err := a.callAdmin(method, path, in, &out); err != nil {
+		return err
+	}
+	return a.printResult(out, func() { printText(out) })
+}
+
+// callAndConfirm sends one request whose response carries no data, and prints a confirmation: an empty object
+// if --json is set, and the formatted message otherwise.
+func (a *app) callAndConfirm(method, path string, in any, format string, args ...any) error {
+	if err := a.callAdmin(method, path, in, nil); err != nil {
+		return err
+	}
+	return a.printResult(admin.Empty{}, func() { a.printf(format, args...) })
 }
 
 // loadDevStore returns the credentials and status of the --dev store in the data directory. Commands fall

@@ -17,11 +17,8 @@ type consoleCmd struct {
 // Run prints a sign-in link for the console, or revokes all links and sessions.
 func (c consoleCmd) Run(a *app) error {
 	if c.SignOut {
-		if err := a.callAdmin("DELETE", "/v1/sessions", nil, nil); err != nil {
-			return err
-		}
-		return a.printResult(admin.Empty{},
-			func() { a.printf("revoked all sign-in links and sessions of this node\n") })
+		return a.callAndConfirm("DELETE", "/v1/sessions", nil,
+			"revoked all sign-in links and sessions of this node\n")
 	}
 	server, err := a.newAdminClient()
 	if err != nil {
@@ -45,11 +42,7 @@ type trafficCmd struct{}
 
 // Run shows the node's request counts for each minute of the last hour.
 func (trafficCmd) Run(a *app) error {
-	var list []audit.MinuteStats
-	if err := a.callAdmin("GET", "/v1/traffic", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/traffic", nil, func(list []audit.MinuteStats) {
 		t := a.newTable("MINUTES AGO", "REQUESTS", "DENIED", "FAILED", "RECEIVED", "SENT")
 		for i, m := range list {
 			if m.Requests > 0 {
@@ -65,11 +58,7 @@ type deniedRequestsCmd struct{}
 // Run lists the latest denied requests. Client-supplied strings are quoted, so that they cannot inject
 // terminal escape sequences.
 func (deniedRequestsCmd) Run(a *app) error {
-	var list []audit.DeniedRequest
-	if err := a.callAdmin("GET", "/v1/refusals", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/refusals", nil, func(list []audit.DeniedRequest) {
 		t := a.newTable("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
 		for _, r := range list {
 			if r.Bucket != "" {

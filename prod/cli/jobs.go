@@ -13,11 +13,7 @@ type jobListCmd struct{}
 
 // Run lists the node's background jobs.
 func (jobListCmd) Run(a *app) error {
-	var list []admin.Job
-	if err := a.callAdmin("GET", "/v1/jobs", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() { a.printJobs(list) })
+	return callAndPrint(a, "GET", "/v1/jobs", nil, a.printJobs)
 }
 
 func (a *app) printJobs(list []admin.Job) {
@@ -84,9 +80,7 @@ func (c jobSpeedCmd) Run(a *app) error {
 func (a *app) postJob(name, verb string) error { return a.postJobWith(name, verb, nil) }
 
 func (a *app) postJobWith(name, verb string, in any) error {
-	var j admin.Job
-	if err := a.callAdmin("POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, &j); err != nil {
-		return err
-	}
-	return a.printResult(j, func() { a.printJobs([]admin.Job{j}) })
+	return callAndPrint(a, "POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, func(j admin.Job) {
+		a.printJobs([]admin.Job{j})
+	})
 }

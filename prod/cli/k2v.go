@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -52,9 +53,7 @@ func (a *app) newK2VClient(bucket string, wait time.Duration) (*k2v.Client, erro
 		Key:    auth.KeyID(a.getenv("AWS_ACCESS_KEY_ID")),
 		Secret: auth.Secret(a.getenv("AWS_SECRET_ACCESS_KEY"))}
 	if c.Endpoint != "" && c.Key != "" && c.Secret != "" {
-		if c.Region == "" {
-			c.Region = "us-east-1"
-		}
+		c.Region = cmp.Or(c.Region, "us-east-1")
 		return c, nil
 	}
 	dev, s, err := a.loadDevStore("K2V_ENDPOINT")

@@ -14,11 +14,7 @@ type layoutShowCmd struct{}
 
 // Run shows the live layout and the staged changes.
 func (layoutShowCmd) Run(a *app) error {
-	var l admin.Layout
-	if err := a.callAdmin("GET", "/v1/layout", nil, &l); err != nil {
-		return err
-	}
-	return a.printResult(l, func() { a.printLayout(l) })
+	return callAndPrint(a, "GET", "/v1/layout", nil, a.printLayout)
 }
 
 func (a *app) printLayout(l admin.Layout) {
@@ -103,11 +99,7 @@ func (c layoutAssignCmd) Run(a *app) error {
 
 // stageChange posts a layout change, then prints the layout with all staged changes.
 func (a *app) stageChange(path string, in any) error {
-	var l admin.Layout
-	if err := a.callAdmin("POST", path, in, &l); err != nil {
-		return err
-	}
-	return a.printResult(l, func() {
+	return callAndPrint(a, "POST", path, in, func(l admin.Layout) {
 		a.printLayout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
 			a.printf("\nNo changes are staged.\n")
@@ -176,11 +168,7 @@ type layoutHistoryCmd struct{}
 
 // Run lists the layout versions and their changes.
 func (layoutHistoryCmd) Run(a *app) error {
-	var list []admin.LayoutHistoryEntry
-	if err := a.callAdmin("GET", "/v1/layout/history", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/layout/history", nil, func(list []admin.LayoutHistoryEntry) {
 		for i, v := range list {
 			live := ""
 			if v.Live {
@@ -224,11 +212,7 @@ type layoutApplyCmd struct{ applyFlags }
 
 // Run applies the staged layout changes.
 func (c layoutApplyCmd) Run(a *app) error {
-	var done admin.ApplyResult
-	if err := a.callAdmin("POST", "/v1/layout/apply", c.applyRequest(), &done); err != nil {
-		return err
-	}
-	return a.printResult(done, func() {
+	return callAndPrint(a, "POST", "/v1/layout/apply", c.applyRequest(), func(done admin.ApplyResult) {
 		if done.Unchanged {
 			a.printf("no changes are staged: the layout remains at version %d\n", done.Version)
 			return

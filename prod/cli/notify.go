@@ -20,24 +20,14 @@ type bucketNotifyCmd struct {
 func (c bucketNotifyCmd) Run(a *app) error {
 	path := bucketPath(c.Name) + "/notification"
 	if c.Off {
-		if err := a.callAdmin("DELETE", path, nil, nil); err != nil {
-			return err
-		}
-		return a.printResult(admin.Empty{}, func() { a.printf("disabled event notifications for bucket %s\n", c.Name) })
+		return a.callAndConfirm("DELETE", path, nil, "disabled event notifications for bucket %s\n", c.Name)
 	}
-	var n admin.Notification
 	if c.URL == "" {
-		if err := a.callAdmin("GET", path, nil, &n); err != nil {
-			return err
-		}
-		return a.printResult(n, func() { a.printNotification(c.Name, n) })
+		return callAndPrint(a, "GET", path, nil, func(n admin.Notification) { a.printNotification(c.Name, n) })
 	}
 	in := admin.NewNotification{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
-	if err := a.callAdmin("PUT", path, in, &n); err != nil {
-		return err
-	}
-	return a.printResult(n, func() {
+	return callAndPrint(a, "PUT", path, in, func(n admin.Notification) {
 		a.printNotification(c.Name, n)
 		a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n",
 			n.Secret)

@@ -17,11 +17,7 @@ type lockStatusCmd struct{}
 
 // Run shows the cluster's maximum retention and its delayed admin requests.
 func (lockStatusCmd) Run(a *app) error {
-	var s admin.ObjectLockStatus
-	if err := a.callAdmin("GET", "/v1/object-lock", nil, &s); err != nil {
-		return err
-	}
-	return a.printResult(s, func() {
+	return callAndPrint(a, "GET", "/v1/object-lock", nil, func(s admin.ObjectLockStatus) {
 		a.printf("maximum retention  %s\nwaiting period     %v\n\n", plural(s.MaxRetentionDays, "day"),
 			time.Duration(s.DelaySeconds)*time.Second)
 		t := a.newTable("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
@@ -41,17 +37,11 @@ type maxRetentionCmd struct {
 func (c maxRetentionCmd) Run(a *app) error {
 	in := admin.MaxRetention{Days: &c.Days}
 	if c.Bucket != "" {
-		var b admin.Bucket
-		if err := a.callAdmin("PUT", bucketPath(c.Bucket)+"/max-retention", in, &b); err != nil {
-			return err
-		}
-		return a.printResult(b, func() { a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b)) })
+		return callAndPrint(a, "PUT", bucketPath(c.Bucket)+"/max-retention", in, func(b admin.Bucket) {
+			a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b))
+		})
 	}
-	var s admin.ObjectLockStatus
-	if err := a.callAdmin("PUT", "/v1/object-lock", in, &s); err != nil {
-		return err
-	}
-	return a.printResult(s, func() {
+	return callAndPrint(a, "PUT", "/v1/object-lock", in, func(s admin.ObjectLockStatus) {
 		a.printf("the maximum retention of the cluster is %s\n", plural(s.MaxRetentionDays, "day"))
 	})
 }
@@ -76,10 +66,6 @@ type lockCancelCmd struct {
 
 // Run cancels a delayed admin request.
 func (c lockCancelCmd) Run(a *app) error {
-	if err := a.callAdmin("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() {
-		a.printf("cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
-	})
+	return a.callAndConfirm("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil,
+		"cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
 }

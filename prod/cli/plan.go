@@ -91,11 +91,7 @@ func (c layoutExplainCmd) Run(a *app) error {
 	if c.Node != "" {
 		path += "/" + url.PathEscape(c.Node)
 	}
-	var e admin.LayoutExplanation
-	if err := a.callAdmin("GET", path, nil, &e); err != nil {
-		return err
-	}
-	return a.printResult(e, func() { a.printf("%s", e.Text) })
+	return callAndPrint(a, "GET", path, nil, func(e admin.LayoutExplanation) { a.printf("%s", e.Text) })
 }
 
 type layoutRebalanceCmd struct {
@@ -111,11 +107,7 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--budget: %w", err)}
 	}
 	in := admin.RebalanceRequest{Budget: uint64(budget), DryRun: c.DryRun, ApplyRequest: c.applyRequest()}
-	var done admin.RebalanceResult
-	if err := a.callAdmin("POST", "/v1/layout/rebalance", in, &done); err != nil {
-		return err
-	}
-	return a.printResult(done, func() {
+	return callAndPrint(a, "POST", "/v1/layout/rebalance", in, func(done admin.RebalanceResult) {
 		switch {
 		case done.Unchanged:
 			a.printf("no improvement found: the layout remains at version %d\n", done.Version)

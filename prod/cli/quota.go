@@ -74,11 +74,7 @@ func (c bucketQuotaCmd) Run(a *app) error {
 	if c.Size == nil && c.Objects == nil {
 		method, path, body = "GET", bucketPath(c.Name), nil
 	}
-	var b admin.Bucket
-	if err := a.callAdmin(method, path, body, &b); err != nil {
-		return err
-	}
-	return a.printResult(b, func() {
+	return callAndPrint(a, method, path, body, func(b admin.Bucket) {
 		a.printBucketUsage(b)
 		a.printQuota(b.Quota)
 		if b.Quota == (admin.Quota{}) {
@@ -98,11 +94,7 @@ func (c keyQuotaCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	var k admin.Key
-	if err := a.callAdmin("PUT", keyPath(c.ID)+"/quota", admin.KeyQuota{Bytes: int64(size)}, &k); err != nil {
-		return err
-	}
-	return a.printResult(k, func() {
+	return callAndPrint(a, "PUT", keyPath(c.ID)+"/quota", admin.KeyQuota{Bytes: int64(size)}, func(k admin.Key) {
 		if k.QuotaBytes == 0 {
 			a.printf("key %s has no quota\n", k.ID)
 			return

@@ -25,21 +25,14 @@ type bucketReplicateCmd struct {
 // Run configures or disables bucket replication, or shows its status.
 func (c bucketReplicateCmd) Run(a *app) error {
 	path := bucketPath(c.Name) + "/copy"
-	var to admin.ReplicationTarget
 	switch {
 	case (c.Off || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
 		return usageError{errors.New("these flags configure the destination: to change one, repeat the URL and " +
 			"all other flags")}
 	case c.Off:
-		if err := a.callAdmin("DELETE", path, nil, nil); err != nil {
-			return err
-		}
-		return a.printResult(admin.Empty{}, func() { a.printf("disabled replication of bucket %s\n", c.Name) })
+		return a.callAndConfirm("DELETE", path, nil, "disabled replication of bucket %s\n", c.Name)
 	case c.URL == "":
-		if err := a.callAdmin("GET", path, nil, &to); err != nil {
-			return err
-		}
-		return a.printResult(to, func() { a.printReplication(c.Name, to) })
+		return callAndPrint(a, "GET", path, nil, func(to admin.ReplicationTarget) { a.printReplication(c.Name, to) })
 	}
 	if c.Key == "" {
 		return usageError{errors.New("missing --key: specify an access key for the destination")}
@@ -50,10 +43,7 @@ func (c bucketReplicateCmd) Run(a *app) error {
 	}
 	in := admin.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
 		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
-	if err := a.callAdmin("PUT", path, in, &to); err != nil {
-		return err
-	}
-	return a.printResult(to, func() {
+	return callAndPrint(a, "PUT", path, in, func(to admin.ReplicationTarget) {
 		a.printReplication(c.Name, to)
 		a.printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)
 	})

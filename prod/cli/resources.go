@@ -62,11 +62,7 @@ type bucketListCmd struct{}
 
 // Run lists buckets.
 func (bucketListCmd) Run(a *app) error {
-	var list []admin.Bucket
-	if err := a.callAdmin("GET", "/v1/buckets", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/buckets", nil, func(list []admin.Bucket) {
 		t := a.newTable("BUCKET", "OWNER", "CREATED", "KEYS")
 		for _, b := range list {
 			t.addRow(b.Name, b.Owner, formatTime(b.Created), len(b.Grants))
@@ -82,11 +78,10 @@ type bucketCreateCmd struct {
 
 // Run creates a bucket.
 func (c bucketCreateCmd) Run(a *app) error {
-	var b admin.Bucket
-	if err := a.callAdmin("POST", "/v1/buckets", admin.NewBucket{Name: c.Name, Owner: c.Owner}, &b); err != nil {
-		return err
-	}
-	return a.printResult(b, func() { a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner) })
+	in := admin.NewBucket{Name: c.Name, Owner: c.Owner}
+	return callAndPrint(a, "POST", "/v1/buckets", in, func(b admin.Bucket) {
+		a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner)
+	})
 }
 
 type bucketDeleteCmd struct {
@@ -95,10 +90,7 @@ type bucketDeleteCmd struct {
 
 // Run deletes a bucket.
 func (c bucketDeleteCmd) Run(a *app) error {
-	if err := a.callAdmin("DELETE", bucketPath(c.Name), nil, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() { a.printf("deleted bucket %s\n", c.Name) })
+	return a.callAndConfirm("DELETE", bucketPath(c.Name), nil, "deleted bucket %s\n", c.Name)
 }
 
 type bucketInfoCmd struct {
@@ -107,11 +99,7 @@ type bucketInfoCmd struct {
 
 // Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app) error {
-	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
-		return err
-	}
-	return a.printResult(b, func() { a.printBucket(b) })
+	return callAndPrint(a, "GET", bucketPath(c.Name), nil, a.printBucket)
 }
 
 func (a *app) printBucket(b admin.Bucket) {
@@ -169,12 +157,8 @@ type bucketConsistencyCmd struct {
 
 // Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
-	var b admin.Bucket
-	err := a.callAdmin("PUT", bucketPath(c.Name)+"/consistency", admin.Consistency{Level: c.Level}, &b)
-	if err != nil {
-		return err
-	}
-	return a.printResult(b, func() { a.printBucket(b) })
+	return callAndPrint(a, "PUT", bucketPath(c.Name)+"/consistency", admin.Consistency{Level: c.Level},
+		a.printBucket)
 }
 
 // grantFlags holds the bucket, access key and permissions for bucket allow and bucket deny.
@@ -191,12 +175,8 @@ func (g grantFlags) changeGrant(a *app, action string) error {
 	if g.Prefix != "" {
 		return g.changePrefixGrant(a, action)
 	}
-	var b admin.Bucket
 	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner}
-	if err := a.callAdmin("POST", bucketPath(g.Name)+"/"+action, in, &b); err != nil {
-		return err
-	}
-	return a.printResult(b, func() { a.printBucket(b) })
+	return callAndPrint(a, "POST", bucketPath(g.Name)+"/"+action, in, a.printBucket)
 }
 
 type bucketAllowCmd struct{ grantFlags }
@@ -322,11 +302,7 @@ type keyListCmd struct{}
 
 // Run lists access keys.
 func (keyListCmd) Run(a *app) error {
-	var list []admin.Key
-	if err := a.callAdmin("GET", "/v1/keys", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/keys", nil, func(list []admin.Key) {
 		t := a.newTable("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
 		for _, k := range list {
 			t.addRow(k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires), yesNo(k.CreateBuckets))
@@ -380,13 +356,9 @@ func (c keyImportCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var k admin.Key
 	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock}
-	if err := a.callAdmin("POST", "/v1/keys/import", in, &k); err != nil {
-		return err
-	}
-	return a.printResult(k, func() { a.printf("imported key %s\n", k.ID) })
+	return callAndPrint(a, "POST", "/v1/keys/import", in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
 }
 
 type keyRotateCmd struct {
@@ -422,10 +394,7 @@ type keyDeleteCmd struct {
 
 // Run revokes an access key.
 func (c keyDeleteCmd) Run(a *app) error {
-	if err := a.callAdmin("DELETE", keyPath(c.ID), nil, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() { a.printf("revoked key %s and removed its permissions\n", c.ID) })
+	return a.callAndConfirm("DELETE", keyPath(c.ID), nil, "revoked key %s and removed its permissions\n", c.ID)
 }
 
 type keyInfoCmd struct {
@@ -439,11 +408,7 @@ func (c keyInfoCmd) Run(a *app) error {
 	if c.ShowSecret {
 		path += "/secret"
 	}
-	var k admin.Key
-	if err := a.callAdmin("GET", path, nil, &k); err != nil {
-		return err
-	}
-	return a.printResult(k, func() {
+	return callAndPrint(a, "GET", path, nil, func(k admin.Key) {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires),
 			yesNo(k.CreateBuckets))
@@ -471,11 +436,7 @@ type nodeInviteCmd struct{}
 
 // Run issues a join token.
 func (nodeInviteCmd) Run(a *app) error {
-	var t admin.JoinToken
-	if err := a.callAdmin("POST", "/v1/nodes", nil, &t); err != nil {
-		return err
-	}
-	return a.printResult(t, func() {
+	return callAndPrint(a, "POST", "/v1/nodes", nil, func(t admin.JoinToken) {
 		a.warnIfLoopback(t.Address)
 		a.printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
 			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)

@@ -8,11 +8,7 @@ type scrubStartCmd struct{}
 
 // Run starts a scrub of the node.
 func (scrubStartCmd) Run(a *app) error {
-	var s admin.ScrubStatus
-	if err := a.callAdmin("POST", "/v1/scrub", nil, &s); err != nil {
-		return err
-	}
-	return a.printResult(s, func() {
+	return callAndPrint(a, "POST", "/v1/scrub", nil, func(s admin.ScrubStatus) {
 		a.printf("scrub started; see granary scrub status and granary job list\n")
 	})
 }
@@ -21,11 +17,7 @@ type scrubStatusCmd struct{}
 
 // Run shows the results of the node's current or last scrub.
 func (scrubStatusCmd) Run(a *app) error {
-	var s admin.ScrubStatus
-	if err := a.callAdmin("GET", "/v1/scrub", nil, &s); err != nil {
-		return err
-	}
-	return a.printResult(s, func() { a.printScrubStatus(s) })
+	return callAndPrint(a, "GET", "/v1/scrub", nil, a.printScrubStatus)
 }
 
 func (a *app) printScrubStatus(s admin.ScrubStatus) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -426,9 +427,7 @@ func (s configFlags) checkNoServerFlags() error {
 	}
 	var names []string
 	for _, f := range flags {
-		if f.Flag == "" {
-			f.Flag = "--set " + f.Key
-		}
+		f.Flag = cmp.Or(f.Flag, "--set "+f.Key)
 		names = append(names, f.Flag)
 	}
 	if len(names) == 0 {

@@ -229,11 +229,7 @@ type nodeListCmd struct{}
 
 // Run lists the cluster's nodes.
 func (nodeListCmd) Run(a *app) error {
-	var list []admin.Node
-	if err := a.callAdmin("GET", "/v1/nodes", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() { a.printNodes(list) })
+	return callAndPrint(a, "GET", "/v1/nodes", nil, a.printNodes)
 }
 
 type nodeRemoveCmd struct {
@@ -246,22 +242,15 @@ func (c nodeRemoveCmd) Run(a *app) error {
 	if c.Now {
 		return c.evictNode(a)
 	}
-	if err := a.callAdmin("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() {
-		a.printf("removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
-			c.Node)
-	})
+	return a.callAndConfirm("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil,
+		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
+		c.Node)
 }
 
 // evictNode removes a stolen node immediately, without waiting for its data to migrate.
 func (c nodeRemoveCmd) evictNode(a *app) error {
-	var r admin.RemovalResult
-	if err := a.callAdmin("POST", "/v1/nodes/"+url.PathEscape(c.Node)+"/remove-now", nil, &r); err != nil {
-		return err
-	}
-	return a.printResult(r, func() {
+	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/remove-now"
+	return callAndPrint(a, "POST", path, nil, func(r admin.RemovalResult) {
 		a.printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
 		if len(r.NotNotified) > 0 {
 			a.printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
@@ -285,11 +274,7 @@ type nodeAcceptLossCmd struct {
 // Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
 	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/accept-loss"
-	if err := a.callAdmin("POST", path, admin.AcceptLossRequest{Yes: c.Yes}, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() {
-		a.printf("node %s is marked as lost and is excluded from quorums\n"+
+	return a.callAndConfirm("POST", path, admin.AcceptLossRequest{Yes: c.Yes},
+		"node %s is marked as lost and is excluded from quorums\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
-	})
 }

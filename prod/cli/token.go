@@ -49,12 +49,8 @@ type tokenCreateCmd struct {
 
 // Run creates an admin API token.
 func (c tokenCreateCmd) Run(a *app) error {
-	var t admin.Token
 	in := admin.NewToken{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
-	if err := a.callAdmin("POST", "/v1/tokens", in, &t); err != nil {
-		return err
-	}
-	return a.printResult(t, func() {
+	return callAndPrint(a, "POST", "/v1/tokens", in, func(t admin.Token) {
 		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
 			"granary --admin URL.\n", t.Secret)
 	})
@@ -64,11 +60,7 @@ type tokenListCmd struct{}
 
 // Run lists the admin API tokens.
 func (tokenListCmd) Run(a *app) error {
-	var list []admin.Token
-	if err := a.callAdmin("GET", "/v1/tokens", nil, &list); err != nil {
-		return err
-	}
-	return a.printResult(list, func() {
+	return callAndPrint(a, "GET", "/v1/tokens", nil, func(list []admin.Token) {
 		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES")
 		for _, token := range list {
 			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires))
@@ -83,8 +75,5 @@ type tokenDeleteCmd struct {
 
 // Run revokes an admin API token.
 func (c tokenDeleteCmd) Run(a *app) error {
-	if err := a.callAdmin("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, nil); err != nil {
-		return err
-	}
-	return a.printResult(admin.Empty{}, func() { a.printf("revoked token %s\n", c.Name) })
+	return a.callAndConfirm("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, "revoked token %s\n", c.Name)
 }

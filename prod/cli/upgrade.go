@@ -6,11 +6,7 @@ type upgradeFinishCmd struct{}
 
 // Run raises the feature level of the cluster.
 func (upgradeFinishCmd) Run(a *app) error {
-	var u admin.UpgradeResult
-	if err := a.callAdmin("POST", "/v1/upgrade/finish", nil, &u); err != nil {
-		return err
-	}
-	return a.printResult(u, func() {
+	return callAndPrint(a, "POST", "/v1/upgrade/finish", nil, func(u admin.UpgradeResult) {
 		if u.From == u.To {
 			a.printf("No upgrade to finish: the cluster is already at feature level %d, the level of this "+
 				"node's version.\n", u.To)

@@ -14,11 +14,7 @@ type usageCmd struct {
 
 // Run shows space usage by zone, node, bucket and access key.
 func (c usageCmd) Run(a *app) error {
-	var f admin.UsageReport
-	if err := a.callAdmin("GET", "/v1/usage", nil, &f); err != nil {
-		return err
-	}
-	return a.printResult(f, func() {
+	return callAndPrint(a, "GET", "/v1/usage", nil, func(f admin.UsageReport) {
 		a.printFreeSpace(f.ClusterSpace)
 		t := a.newTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
 		for _, zone := range f.Zones {

@@ -28,10 +28,7 @@ func (c verifyCmd) Run(a *app) error {
 	case c.Last:
 		return a.printLastVerifications()
 	case c.Cancel:
-		if err := a.callAdmin("DELETE", "/v1/verify", nil, nil); err != nil {
-			return err
-		}
-		return a.printResult(admin.Empty{}, func() { a.printf("cancelled all verifications on this node\n") })
+		return a.callAndConfirm("DELETE", "/v1/verify", nil, "cancelled all verifications on this node\n")
 	}
 	r := &verify.Report{}
 	if err := a.callAdmin("POST", "/v1/verify", admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
@@ -83,11 +80,7 @@ var verdictAdvice = map[verify.Verdict]string{
 }
 
 func (a *app) printLastVerifications() error {
-	var now admin.Integrity
-	if err := a.callAdmin("GET", "/v1/verify", nil, &now); err != nil {
-		return err
-	}
-	return a.printResult(now, func() {
+	return callAndPrint(a, "GET", "/v1/verify", nil, func(now admin.Integrity) {
 		a.printIntegrity(&now)
 		shown := map[string]bool{}
 		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/hex"
@@ -285,9 +286,7 @@ func (p *publisher) configureWebsite(ctx context.Context) error {
 	_, header, err := p.bucket.GetSetting(ctx, "website")
 	if s3client.IsNotFound(err) || err == nil && p.Index+p.Error != "" {
 		index, errorDoc := p.Index, p.Error
-		if index == "" {
-			index = "index.html"
-		}
+		index = cmp.Or(index, "index.html")
 		for _, key := range []string{"404.html", "error.html"} {
 			if errorDoc == "" && slices.Contains(p.files, key) {
 				errorDoc = key
