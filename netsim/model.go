@@ -74,7 +74,8 @@ func NewModel(t Topology) (*Model, error) {
 		m.links[[2]string{l.From, l.To}] = l.Path
 	}
 	for _, n := range t.Nodes {
-		m.addHost(n)
+		m.topo.Nodes = append(m.topo.Nodes, n)
+		m.nodes[n.Name] = &host{name: n.Name, zone: m.zones[n.Zone]}
 	}
 	return m, nil
 }
@@ -84,23 +85,6 @@ func newPipe(r Rate) *pipe {
 		return nil
 	}
 	return &pipe{rate: r}
-}
-
-func (m *Model) addHost(n Node) {
-	m.topo.Nodes = append(m.topo.Nodes, n)
-	m.nodes[n.Name] = &host{name: n.Name, zone: m.zones[n.Zone]}
-}
-
-// AddNode adds a node, which inherits the paths of its zone. Errors: ErrTopology, in which case the model is
-// unchanged.
-func (m *Model) AddNode(n Node) error {
-	t := m.topo
-	t.Nodes = append(t.Nodes[:len(t.Nodes):len(t.Nodes)], n)
-	if err := t.Validate(); err != nil {
-		return err
-	}
-	m.addHost(n)
-	return nil
 }
 
 // Topology returns the current topology, including added nodes. The caller must not modify it.

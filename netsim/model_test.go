@@ -225,26 +225,6 @@ func TestNodeReachesItself(t *testing.T) {
 	}
 }
 
-func TestAddNode(t *testing.T) {
-	m := mustModel(t, Regular("x", 2, 1, Path{Delay: ms}, Path{}))
-	if err := m.AddNode(Node{Name: "client", Zone: "b"}); err != nil {
-		t.Fatal(err)
-	}
-	if at, ok, err := m.Send(0, "a1", "client", 1, nil); at != ms || !ok || err != nil {
-		t.Errorf("to the new node: %v, %v, %v", at, ok, err)
-	}
-	for _, bad := range []Node{
-		{Name: "a1", Zone: "b"}, {Name: "x", Zone: "z"}, {Name: "y", Zone: "a", Address: "b1"},
-	} {
-		if err := m.AddNode(bad); !errors.Is(err, ErrTopology) {
-			t.Errorf("%+v: %v, want ErrTopology", bad, err)
-		}
-	}
-	if n := len(m.Topology().Nodes); n != 3 {
-		t.Errorf("%d nodes, want 3", n)
-	}
-}
-
 func TestTimeMustNotGoBack(t *testing.T) {
 	m := mustModel(t, Regular("x", 1, 2, Path{}, Path{}))
 	m.Send(ms, "a1", "a2", 1, nil)

@@ -2,6 +2,7 @@ package plots
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -79,9 +80,7 @@ func (f *Figure) withoutEmptySeries(t *Table) (*Figure, error) {
 		if err != nil {
 			return f, err
 		}
-		if s.Color == 0 {
-			s.Color = i%len(palette) + 1
-		}
+		s.Color = cmp.Or(s.Color, i%len(palette)+1)
 		if len(rows) > 0 || !s.Optional {
 			result.Series = append(result.Series, s)
 		}
@@ -138,9 +137,7 @@ func (l *legend) add(name string, icons ...plot.Thumbnailer) {
 // renderSVG draws the plot, with the legend on its right.
 func (f *Figure) renderSVG(p *plot.Plot, l *legend) ([]byte, error) {
 	side := func(length, otherwise float64) vg.Length {
-		if length == 0 {
-			length = otherwise
-		}
+		length = cmp.Or(length, otherwise)
 		return vg.Points(length)
 	}
 	svg := vgsvg.New(side(f.Width, widthDefault), side(f.Height, heightDefault))

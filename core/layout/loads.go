@@ -21,7 +21,7 @@ func (c *cluster) targetLoads(size uint64) []int {
 	}
 	queue := loadQueue{loads: loads, weight: make([]uint64, len(c.capacity))}
 	for v, capacity := range c.capacity {
-		queue.weight[v] = min(capacity, saturatingMul(uint64(c.partitions), size))
+		queue.weight[v] = min(capacity, SaturatingMul(uint64(c.partitions), size))
 		queue.nodes = append(queue.nodes, v)
 	}
 	heap.Init(&queue)
@@ -51,7 +51,8 @@ func (c *cluster) targetLoads(size uint64) []int {
 	return loads
 }
 
-func saturatingMul(a, b uint64) uint64 {
+// SaturatingMul returns a·b, or the maximum uint64 on overflow.
+func SaturatingMul(a, b uint64) uint64 {
 	hi, lo := bits.Mul64(a, b)
 	if hi > 0 {
 		return math.MaxUint64

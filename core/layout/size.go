@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/bits"
@@ -63,9 +64,7 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 		return nil, fmt.Errorf("layout: %d storage nodes, %d needed for %d replicas: %w; add nodes with "+
 			"capacity, or lower the number of replicas", have, c.replicas, c.replicas, ErrTooFewNodes)
 	}
-	if c.minZones == 0 {
-		c.minZones = min(c.replicas, len(names))
-	}
+	c.minZones = cmp.Or(c.minZones, min(c.replicas, len(names)))
 	c.minZones = max(c.minZones, c.minRegions)
 	if len(regions) < c.minRegions {
 		return nil, fmt.Errorf("layout: %d regions with storage nodes %.200q, %d needed: %w; add a node in "+

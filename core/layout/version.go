@@ -155,7 +155,7 @@ func (v *Version) Loads() []int {
 }
 
 // Usable returns the layout's usable capacity in bytes, not counting replication.
-func (v *Version) Usable() uint64 { return saturatingMul(v.Size, uint64(v.Params.Partitions)) }
+func (v *Version) Usable() uint64 { return SaturatingMul(v.Size, uint64(v.Params.Partitions)) }
 
 // Moves returns the number of partition replicas that a migration from prev to v must copy, counted in
 // partitions of v. If prev is nil, every replica counts.

@@ -463,12 +463,6 @@ func (n *Node) Blocks() *block.Store { return n.blocks }
 // Objects returns the node's object store.
 func (n *Node) Objects() *object.Store { return n.objects }
 
-// Quotas returns the component that tracks bucket usage and enforces quotas.
-func (n *Node) Quotas() *quota.Enforcer { return n.quotas }
-
-// Notifier returns the worker that delivers event notifications.
-func (n *Node) Notifier() *notification.Worker { return n.notifier }
-
 // Replicator returns the worker for bucket replication.
 func (n *Node) Replicator() *replication.Worker { return n.replicator }
 

@@ -3,6 +3,7 @@
 package wan
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -90,9 +91,7 @@ func wrapPrivilegeError(err error) error {
 //
 // Errors: ErrPrivilege, netsim.ErrTopology, or a system error. All resources are released on error.
 func Up(t netsim.Topology, o Options) (_ *Network, err error) {
-	if o.Queue == 0 {
-		o.Queue = 100 * time.Millisecond
-	}
+	o.Queue = cmp.Or(o.Queue, 100*time.Millisecond)
 	if len(t.Nodes) == 0 || len(t.Nodes) > NodesMax {
 		return nil, fmt.Errorf("topology %q: %w: %d nodes, want 1 to %d", t.Name, netsim.ErrTopology,
 			len(t.Nodes), NodesMax)

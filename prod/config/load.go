@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -86,10 +87,7 @@ func Load(src Sources) (*Loaded, error) {
 	}
 	l.loadEnv(src.Env)
 	for _, s := range src.Flags {
-		where := s.Flag
-		if where == "" {
-			where = "--set " + s.Key
-		}
+		where := cmp.Or(s.Flag, "--set "+s.Key)
 		l.setFromText(where, s.Key, s.Value)
 	}
 	l.validateAll()
@@ -190,8 +188,7 @@ func (l *loader) loadFile(path string, raw []byte) {
 	values := map[string]any{}
 	if err := toml.Unmarshal(raw, &values); err != nil {
 		line := 1
-		var at *toml.DecodeError
-		if errors.As(err, &at) {
+		if at, ok := errors.AsType[*toml.DecodeError](err); ok {
 			line, _ = at.Position()
 		}
 		l.addError(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))

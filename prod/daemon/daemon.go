@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -259,9 +260,7 @@ func (d *Daemon) openDisk() (err error) {
 // start, or zero on the first start.
 func (f *dataDir) diskOptions(c config.Data) (diskfs.Options, error) {
 	opts := diskfs.Options{Root: c.Blocks, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
-	if opts.Root == "" {
-		opts.Root = f.filePath(blocksName)
-	}
+	opts.Root = cmp.Or(opts.Root, f.filePath(blocksName))
 	raw, err := os.ReadFile(f.filePath(diskName))
 	if errors.Is(err, os.ErrNotExist) {
 		return opts, nil
@@ -434,10 +433,7 @@ func (d *Daemon) collectFacts(ctx context.Context) admin.ProcessInfo {
 	}
 	f.DiskTotal, f.DiskFree = usage.Total, usage.Free
 	if f.Capacity == 0 {
-		reserve := int64(c.Data.Reserve)
-		if reserve == 0 {
-			reserve = diskfs.DefaultReserve(usage.Total)
-		}
+		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(usage.Total))
 		f.Capacity = uint64(max(usage.Total-reserve, 0))
 	}
 	return f

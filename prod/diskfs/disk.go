@@ -1,6 +1,7 @@
 package diskfs
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -264,9 +265,7 @@ func (d *Disk) usableSpace() (total, free int64, err error) {
 // in bytes. reserve has the same meaning as Options.Reserve.
 func UsableSpace(path string, reserve int64) (total, free int64, err error) {
 	total, free, err = statSpace(path)
-	if reserve == 0 {
-		reserve = DefaultReserve(total)
-	}
+	reserve = cmp.Or(reserve, DefaultReserve(total))
 	return total, max(0, free-max(0, reserve)), err
 }
 

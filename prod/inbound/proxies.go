@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -11,12 +12,8 @@ import (
 type Proxies []netip.Prefix
 
 func (p Proxies) isTrusted(a netip.Addr) bool {
-	for _, network := range p {
-		if network.Contains(a.Unmap().WithZone("")) {
-			return true
-		}
-	}
-	return false
+	a = a.Unmap().WithZone("")
+	return slices.ContainsFunc(p, func(network netip.Prefix) bool { return network.Contains(a) })
 }
 
 // IsLocalOrTrusted reports whether a request's connection comes from this machine or from a trusted proxy.

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -105,9 +104,6 @@ func runCancelable(ctx context.Context, setDeadline func(time.Time) error, trans
 	}
 	return nil
 }
-
-// Remote implements imap.Conn.
-func (c *imapConn) Remote() netip.Addr { return remoteIP(c.conn) }
 
 // Secure implements imap.Conn.
 func (c *imapConn) Secure() bool { return isSecureConn(c.conn) }

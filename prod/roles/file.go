@@ -68,8 +68,7 @@ func Parse(path string, raw []byte) (*File, error) {
 	values := map[string]any{}
 	if err := toml.Unmarshal(raw, &values); err != nil {
 		at := position{1, 1}
-		var where *toml.DecodeError
-		if errors.As(err, &where) {
+		if where, ok := errors.AsType[*toml.DecodeError](err); ok {
 			at.line, at.column = where.Position()
 		}
 		p.addError(at, "invalid TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
@@ -109,11 +108,7 @@ func (p *parser) addError(at position, format string, args ...any) {
 // joinErrors returns all errors, joined in file order.
 func (p *parser) joinErrors() error {
 	var lines []error
-	sorted := make([]position, 0, len(p.errs))
-	for at := range p.errs {
-		sorted = append(sorted, at)
-	}
-	slices.SortFunc(sorted, func(a, b position) int {
+	sorted := slices.SortedFunc(maps.Keys(p.errs), func(a, b position) int {
 		return cmp.Or(cmp.Compare(a.line, b.line), cmp.Compare(a.column, b.column))
 	})
 	for _, at := range sorted {

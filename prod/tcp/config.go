@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"time"
 
 	"granary/core/lib/rpc"
@@ -23,19 +24,11 @@ type Config struct {
 	// Log and Meter receive reports of evicted and refused handshakes. Either may be nil.
 	Log   rt.Logger
 	Meter rt.Meter
-	// BufferBytes sets the kernel's send and receive buffer size for each connection. With 0, the kernel
-	// tunes them within the limits of tcp_rmem and tcp_wmem. A path with 100 ms latency at 1 Gbit/s needs
-	// 12.5 MB.
-	BufferBytes int
 }
 
 func (c Config) withDefaults() Config {
-	if c.HandshakeTimeout == 0 {
-		c.HandshakeTimeout = 5 * time.Second
-	}
-	if c.HandshakesMax == 0 {
-		c.HandshakesMax = 256
-	}
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
+	c.HandshakesMax = cmp.Or(c.HandshakesMax, 256)
 	return c
 }
 

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -149,10 +151,6 @@ func (t *Transport) handshake(
 ) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
 	defer cancel()
-	if tc, ok := raw.(*net.TCPConn); ok && t.cfg.BufferBytes > 0 {
-		tc.SetReadBuffer(t.cfg.BufferBytes)
-		tc.SetWriteBuffer(t.cfg.BufferBytes)
-	}
 	c := &conn{t: t, raw: &corkedConn{Conn: socket.Wrap(raw)}}
 	c.tls = side(c.raw, cfg)
 	err := c.tls.HandshakeContext(ctx)
@@ -285,10 +283,7 @@ func (t *Transport) untrackConn(c *conn) bool {
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true
-	conns := make([]*conn, 0, len(t.conns))
-	for c := range t.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(t.conns))
 	t.mu.Unlock()
 	t.cancel()
 	var err error

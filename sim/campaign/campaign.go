@@ -13,7 +13,6 @@ type Summary struct {
 	Seeds     int
 	Failed    []uint64
 	Ops       int
-	Events    uint64
 	Virtual   time.Duration
 	Faults    map[fault.Kind]int
 	Sometimes map[string]int // number of seeds that reached each state
@@ -35,7 +34,6 @@ func (t *Summary) Add(r *Result) {
 	t.Seeds++
 	t.Mail = r.Plan.Config.Mail
 	t.Ops += r.Ops
-	t.Events += r.Events
 	t.Virtual += r.Virtual
 	t.Unknown += r.Unknown
 	t.Hashes[r.Hash] = true

@@ -80,12 +80,5 @@ func (r *simulation) pauseUntil(until time.Duration) error {
 	if until <= r.w.Sched.Now() {
 		return nil
 	}
-	for _, m := range r.w.Machines {
-		m.SetPaused(true)
-	}
-	err := r.w.Sched.Run(until - r.w.Sched.Now())
-	for _, m := range r.w.Machines {
-		m.SetPaused(false)
-	}
-	return err
+	return r.skipTime(until - r.w.Sched.Now())
 }

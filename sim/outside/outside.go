@@ -2,6 +2,7 @@
 package outside
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,9 +61,7 @@ func (c client) Do(r *http.Request) (*http.Response, error) {
 func Serve(ctx context.Context, h http.Handler, r *http.Request) (resp *http.Response, err error) {
 	in := r.Clone(ctx) // convert to a server-side request
 	in.RequestURI, in.RemoteAddr = r.URL.RequestURI(), "192.0.2.1:1"
-	if in.Host == "" {
-		in.Host = r.URL.Host
-	}
+	in.Host = cmp.Or(in.Host, r.URL.Host)
 	if in.Body == nil {
 		in.Body = http.NoBody
 	}

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -73,9 +74,7 @@ func New(opts Options) *Sched {
 	if !Mutated && strings.Join(opts.Mutants, "") != "" {
 		panic("sched: this build has no mutants; sim/cmd/mutants makes one that has")
 	}
-	if opts.StepsMax == 0 {
-		opts.StepsMax = 10_000_000
-	}
+	opts.StepsMax = cmp.Or(opts.StepsMax, 10_000_000)
 	if opts.Epoch.IsZero() {
 		opts.Epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	}

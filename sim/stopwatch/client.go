@@ -1,7 +1,6 @@
 package stopwatch
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -82,9 +81,6 @@ func (c *Client) Do(method, target string, size int64) (Lap, error) {
 	}
 	return lap, nil
 }
-
-// Pause sleeps for d of virtual time.
-func (c *Client) Pause(ctx context.Context, d time.Duration) error { return c.world.Env.Sleep(ctx, d) }
 
 // randomBody is a request body of random bytes. It calls onEOF after the last byte has been read.
 type randomBody struct {

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -108,25 +109,13 @@ func Conditional(r *rand.Rand, nodes int, span time.Duration, client int, first 
 const copyPrefix = "copy/"
 
 func (o Options) withDefaults(r *rand.Rand) Options {
-	set := func(v *int, d int) {
-		if *v == 0 {
-			*v = d
-		}
-	}
-	clients := 4 + r.IntN(7)
-	set(&o.Clients, clients)
-	set(&o.Ops, 400)
-	set(&o.Nodes, 1)
-	set(&o.Large, 5)
-	if o.Span == 0 {
-		o.Span = time.Minute
-	}
-	if o.Inline == 0 {
-		o.Inline = 32 << 10
-	}
-	if o.Block == 0 {
-		o.Block = 1 << 20
-	}
+	o.Clients = cmp.Or(o.Clients, 4+r.IntN(7))
+	o.Ops = cmp.Or(o.Ops, 400)
+	o.Nodes = cmp.Or(o.Nodes, 1)
+	o.Large = cmp.Or(o.Large, 5)
+	o.Span = cmp.Or(o.Span, time.Minute)
+	o.Inline = cmp.Or(o.Inline, 32<<10)
+	o.Block = cmp.Or(o.Block, 1<<20)
 	return o
 }
 

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,9 +108,7 @@ type runner struct {
 }
 
 func newRunner(c Config) *runner {
-	if c.Timeout == 0 {
-		c.Timeout = 30 * time.Second
-	}
+	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
 	c.Nodes = max(c.Nodes, 1)
 	if c.Reachable == nil {
 		for i := range c.Nodes {

@@ -384,12 +384,7 @@ func (w *World) initialRole(m *Machine) layout.Role {
 }
 
 func (w *World) allUp() bool {
-	for _, m := range w.Machines {
-		if m.Down() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(w.Machines, (*Machine).Down)
 }
 
 // Settled reports whether all machines are up and in sync with the same layout, with no migration in

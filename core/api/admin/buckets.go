@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"granary/core/store/bucket"
@@ -181,17 +182,8 @@ func checkKey(in NewKey) error {
 
 // isVisibleASCII reports whether s consists of visible ASCII characters that are not in forbidden.
 func isVisibleASCII(s, forbidden string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] >= 0x7f {
-			return false
-		}
-		for j := range len(forbidden) {
-			if s[i] == forbidden[j] {
-				return false
-			}
-		}
-	}
-	return true
+	return !strings.ContainsAny(s, forbidden) &&
+		!strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 func (h *Handler) keyOf(k bucket.Key) Key {

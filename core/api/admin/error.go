@@ -109,8 +109,7 @@ var errorKinds = []struct {
 
 // toError converts any error to an API error, using errorKinds. Unknown errors become status 500.
 func toError(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	for _, k := range errorKinds {

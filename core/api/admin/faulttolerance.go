@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -122,9 +121,4 @@ func nodeNamer(c membership.Status) func(rt.NodeID) string {
 	}
 }
 
-func listNames(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
-}
+func listNames(names []string) string { return outage.JoinList(names, " and ") }

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
@@ -86,9 +88,7 @@ func (h *Handler) assignRole(r request, in AssignRequest) (Layout, error) {
 	if !in.Gateway && in.Capacity == 0 {
 		return Layout{}, badRequest("no capacity specified, and the node has no current capacity")
 	}
-	if in.Zone == "" {
-		in.Zone = string(n.Zone)
-	}
+	in.Zone = cmp.Or(in.Zone, string(n.Zone))
 	if err := checkZone(in.Zone); err != nil {
 		return Layout{}, err
 	}
@@ -155,11 +155,7 @@ func (h *Handler) statusForStaging(r request) (membership.Status, error) {
 	if h.ProcessInfo(r.ctx).Dev {
 		return membership.Status{}, errDevStore()
 	}
-	c := h.Cluster.Status()
-	if len(c.ID) == 0 {
-		return c, membership.ErrNoCluster
-	}
-	return c, nil
+	return h.statusForPlanning(r)
 }
 
 func (h *Handler) layoutHistory(request, noBody) ([]LayoutHistoryEntry, error) {

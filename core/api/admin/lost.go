@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"net/http"
@@ -80,10 +81,7 @@ func (h *Handler) lostBlocks(r request, _ noBody) (LostBlocks, error) {
 	for _, l := range list {
 		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, Objects: []LostObject{}}
 		for _, ref := range l.Refs {
-			name := names[bucket.BucketID(ref.Bucket)]
-			if name == "" {
-				name = hex.EncodeToString(ref.Bucket[:])
-			}
+			name := cmp.Or(names[bucket.BucketID(ref.Bucket)], hex.EncodeToString(ref.Bucket[:]))
 			b.Objects = append(b.Objects, LostObject{Bucket: name, Key: ref.Key, Part: ref.Part})
 		}
 		out.Blocks = append(out.Blocks, b)

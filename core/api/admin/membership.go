@@ -165,9 +165,7 @@ func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
 	case o.Gateway && o.Capacity > 0:
 		return layout.Role{}, badRequest("a gateway node cannot have a capacity")
 	}
-	if o.Zone == "" {
-		o.Zone = f.Zone
-	}
+	o.Zone = cmp.Or(o.Zone, f.Zone)
 	if o.Zone == "" {
 		e := badRequest("no zone specified")
 		e.Hint = "set this node's failure domain with --zone ZONE, or with node.zone in the configuration"

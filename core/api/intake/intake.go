@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"strings"
 
 	"granary/core/lib/limit"
 	"granary/core/rt"
@@ -105,4 +107,13 @@ func (d *Document) Size() int64 { return d.size }
 func (d *Document) Release() {
 	d.budget.documents.Release(d.client, d.reserved)
 	d.reserved = 0
+}
+
+// RequestLine returns the raw path and query from the HTTP request line.
+func RequestLine(r *http.Request) (path, query string) {
+	if strings.HasPrefix(r.RequestURI, "/") {
+		path, query, _ = strings.Cut(r.RequestURI, "?")
+		return path, query
+	}
+	return r.URL.EscapedPath(), r.URL.RawQuery // absolute form from a proxy, or an in-process request
 }

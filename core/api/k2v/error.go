@@ -94,8 +94,7 @@ func toAPIError(err error, writes bool) *apiError {
 	if errors.As(err, &f) {
 		return f
 	}
-	var a *auth.Error
-	if errors.As(err, &a) {
+	if a, ok := errors.AsType[*auth.Error](err); ok {
 		message := a.Kind.Error()
 		if a.Subject != "" {
 			message += ": " + a.Subject
@@ -155,7 +154,7 @@ func (c *call) sendError(err error) error {
 		}
 		c.w.Header().Set("Retry-After", strconv.Itoa(wait))
 	}
-	path, _ := requestLine(c.http)
+	path, _ := intake.RequestLine(c.http)
 	return c.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": c.Region,
 		"path": path})
 }

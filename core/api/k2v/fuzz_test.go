@@ -169,7 +169,7 @@ func (w *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	}
 	req := &http.Request{Method: method, URL: u, Host: "h", Header: http.Header{}, RequestURI: u.RequestURI(),
 		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
-	rawPath, rawQuery := requestLine(req)
+	rawPath, rawQuery := intake.RequestLine(req)
 	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: Service, PathTwice: true}
 	_, err = signer.Sign(&auth.Request{Method: method, Path: rawPath, Query: rawQuery, Host: "h",
 		Header: req.Header, ContentLength: req.ContentLength}, time.Unix(1e9, 0),

@@ -249,7 +249,7 @@ func (c *call) run() error {
 
 // authRequest returns the parts of the request that the signature covers.
 func (c *call) authRequest() auth.Request {
-	path, query := requestLine(c.http)
+	path, query := intake.RequestLine(c.http)
 	return auth.Request{Method: c.http.Method, Path: path, Query: query, Host: c.http.Host,
 		Header:        c.http.Header,
 		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding}

@@ -62,18 +62,9 @@ func (r *request) opName() string {
 
 func (r *request) isLongPoll() bool { return r.op != nil && r.op.longPoll }
 
-// requestLine returns the raw path and query from the HTTP request line.
-func requestLine(r *http.Request) (path, query string) {
-	if strings.HasPrefix(r.RequestURI, "/") {
-		path, query, _ = strings.Cut(r.RequestURI, "?")
-		return path, query
-	}
-	return r.URL.EscapedPath(), r.URL.RawQuery
-}
-
 // parseRequest parses the bucket, partition key, parameters and operation of an HTTP request.
 func parseRequest(h *http.Request) (r request, err error) {
-	path, query := requestLine(h)
+	path, query := intake.RequestLine(h)
 	name, pk, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if r.bucketName, err = url.PathUnescape(name); err != nil {
 		return r, badRequest("path: malformed percent escape")

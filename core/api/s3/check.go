@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -81,10 +82,7 @@ func (r *rule) rejectsValues(values []string) bool {
 // errRejectedByRule returns the error for a header or parameter that a rule rejects.
 func (c *call) errRejectedByRule(r *rule, kind, element, name string, values []string) error {
 	name = sanitizeForMessage(name)
-	code := r.code
-	if code == "" {
-		code = "NotImplemented"
-	}
+	code := cmp.Or(r.code, "NotImplemented")
 	var message string
 	if r.handling == fixed {
 		value := ""

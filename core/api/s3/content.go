@@ -87,16 +87,14 @@ func (b *contentReader) preferReadError(err error) error {
 
 // bodyReadError converts an error from reading a request body to an S3 error.
 func bodyReadError(err error) error {
-	var a *auth.Error
-	if errors.As(err, &a) {
+	if _, ok := errors.AsType[*auth.Error](err); ok {
 		return err
 	}
 	var t interface{ Timeout() bool }
 	if errors.As(err, &t) && t.Timeout() {
 		return wrapError("RequestTimeout", "", err)
 	}
-	var tooLarge *http.MaxBytesError
-	if errors.As(err, &tooLarge) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return wrapError("EntityTooLarge", "", err)
 	}
 	return wrapError("IncompleteBody", "", err)

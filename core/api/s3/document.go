@@ -82,8 +82,7 @@ func firstElement(d *xml.Decoder) (xml.StartElement, error) {
 
 // errMalformedXML wraps cause in a MalformedXML error, unless it is already an S3 error.
 func errMalformedXML(cause error) error {
-	var refused *apiError
-	if errors.As(cause, &refused) {
+	if _, ok := errors.AsType[*apiError](cause); ok {
 		return cause
 	}
 	return wrapError("MalformedXML", "", cause)

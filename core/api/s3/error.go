@@ -248,8 +248,7 @@ func toAPIError(err error, writes bool) *apiError {
 	if errors.As(err, &f) {
 		return f
 	}
-	var a *auth.Error
-	if errors.As(err, &a) {
+	if a, ok := errors.AsType[*auth.Error](err); ok {
 		return fromAuthError(a)
 	}
 	if quorum.BlockedBy(err, block.ErrDiskFull) {

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"math"
@@ -186,10 +187,7 @@ func (c *call) postObject() error {
 // writePostResponse responds to PostObject with a redirect, an XML document or an empty body, as the form's
 // fields request.
 func (c *call) writePostResponse(info *object.Info) error {
-	target := c.form.get("success_action_redirect")
-	if target == "" {
-		target = c.form.get("redirect")
-	}
+	target := cmp.Or(c.form.get("success_action_redirect"), c.form.get("redirect"))
 	u, err := url.Parse(target)
 	if err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
 		q := u.Query()

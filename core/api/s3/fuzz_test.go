@@ -12,6 +12,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"granary/core/api/intake"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -228,7 +229,7 @@ func FuzzRoute(f *testing.F) {
 			r.Header.Set(header, "1")
 		}
 		c := &call{h: w.h, http: r, w: httptest.NewRecorder()}
-		c.path, c.query = requestLine(r)
+		c.path, c.query = intake.RequestLine(r)
 		if err := c.parseTarget(); err == nil && method != "OPTIONS" && c.selectOperation() == nil {
 			if c.op == nil || c.op.method != method || c.op.at != c.at {
 				t.Fatalf("%s %s: %+v", method, target, c.op)

@@ -181,7 +181,7 @@ var errAborted = errors.New("the response was truncated")
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{h: h, ctx: limit.RequestContext(r), id: h.newRequestID(), start: h.env.Now(), opName: "Unknown"}
 	c.w, c.http = h.rates.Throttle(w, r, &c.ctx)
-	c.path, c.query = requestLine(r)
+	c.path, c.query = intake.RequestLine(r)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{c.id}
 	header["X-Amz-Id-2"] = []string{h.host}

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"net/url"
 	"strings"
 )
 
@@ -57,42 +58,12 @@ func (p params) lookup(name string) (string, bool) {
 // percentDecode decodes percent escapes; ok is false if an escape is malformed. If query is set, + decodes to
 // a space.
 func percentDecode(s string, query bool) (out string, ok bool) {
-	if strings.IndexByte(s, '%') < 0 && !(query && strings.IndexByte(s, '+') >= 0) {
-		return s, true
+	unescape := url.PathUnescape
+	if query {
+		unescape = url.QueryUnescape
 	}
-	b := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		c := s[i]
-		switch {
-		case c == '%':
-			if i+2 >= len(s) {
-				return "", false
-			}
-			hi, lo := hexDigitValue(s[i+1]), hexDigitValue(s[i+2])
-			if hi > 15 || lo > 15 {
-				return "", false
-			}
-			c = hi<<4 | lo
-			i += 2
-		case c == '+' && query:
-			c = ' '
-		}
-		b = append(b, c)
-	}
-	return string(b), true
-}
-
-// hexDigitValue returns the value of a hexadecimal digit, or 255 for any other byte.
-func hexDigitValue(c byte) byte {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0'
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10
-	case 'A' <= c && c <= 'F':
-		return c - 'A' + 10
-	}
-	return 255
+	out, err := unescape(s)
+	return out, err == nil
 }
 
 // appendEscaped appends s percent-encoded as for encoding-type=url, which leaves unreserved characters and

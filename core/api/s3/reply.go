@@ -143,8 +143,7 @@ func (c *call) logFailure(f *apiError, err error, truncated bool) {
 
 // logText returns the text of an error without any signature material.
 func logText(err error) string {
-	var a *auth.Error
-	if errors.As(err, &a) {
+	if a, ok := errors.AsType[*auth.Error](err); ok {
 		return a.Error()
 	}
 	return err.Error()

@@ -449,11 +449,6 @@ func TestEscapes(t *testing.T) {
 		if back, err := url.PathUnescape(escaped); err != nil || back != s {
 			t.Fatalf("%q escaped is %q, which is %q: %v", s, escaped, back, err)
 		}
-		want, err := url.QueryUnescape(s)
-		got, ok := percentDecode(s, true)
-		if ok != (err == nil) || ok && got != want {
-			t.Fatalf("unescape %q: %q %v, net/url says %q %v", s, got, ok, want, err)
-		}
 	})
 }
 

@@ -24,15 +24,6 @@ func (c *call) parseTarget() error {
 	return c.parseBucketAndKey()
 }
 
-// requestLine returns the raw path and query from the HTTP request line.
-func requestLine(r *http.Request) (path, query string) {
-	if strings.HasPrefix(r.RequestURI, "/") {
-		path, query, _ = strings.Cut(r.RequestURI, "?")
-		return path, query
-	}
-	return r.URL.EscapedPath(), r.URL.RawQuery // absolute form from a proxy, or an in-process request
-}
-
 // isPresignParam reports whether a query parameter is part of a presigned URL's signature.
 func isPresignParam(name string) bool {
 	switch name {

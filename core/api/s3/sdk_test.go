@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/intake"
 	"granary/core/s3/auth"
 )
 
@@ -81,7 +82,7 @@ func (r *replay) send(record string) {
 	}
 	req := r.request(a)
 	c := &call{h: r.h, http: req, w: httptest.NewRecorder()}
-	c.path, c.query = requestLine(req)
+	c.path, c.query = intake.RequestLine(req)
 	if err := c.parseTarget(); err != nil {
 		r.t.Fatal(lines[0], err)
 	}

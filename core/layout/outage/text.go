@@ -71,7 +71,7 @@ func (e Effect) Text(partitions int) string {
 	if e.Changes {
 		list = append(list, "changes of buckets and keys")
 	}
-	return joinList(list, " and ")
+	return JoinList(list, " and ")
 }
 
 // joinAlternatives joins names with "or", abbreviating a long list to the first namesMax.
@@ -79,11 +79,11 @@ func joinAlternatives(names []string) string {
 	if more := len(names) - namesMax; more > 1 {
 		names = append(names[:namesMax:namesMax], fmt.Sprintf("%d others", more))
 	}
-	return joinList(names, " or ")
+	return JoinList(names, " or ")
 }
 
-// joinList joins list with commas, using last as the final separator.
-func joinList(list []string, last string) string {
+// JoinList joins list with commas, using last as the final separator.
+func JoinList(list []string, last string) string {
 	if len(list) < 2 {
 		return strings.Join(list, "")
 	}

@@ -140,9 +140,7 @@ func newPurchase(in Purchase) (*purchaseSolver, error) {
 	if in.Unit > layout.CapacityMax {
 		return nil, fmt.Errorf("plan: unit of %d bytes: want at most %d", in.Unit, uint64(layout.CapacityMax))
 	}
-	if in.Unit == 0 {
-		in.Unit = defaultUnit
-	}
+	in.Unit = cmp.Or(in.Unit, defaultUnit)
 	s := &purchaseSolver{Purchase: in, roles: slices.Clone(in.Roles)}
 	s.Names = map[rt.NodeID]string{}
 	maps.Copy(s.Names, in.Names)

@@ -32,12 +32,6 @@ type Input struct {
 	Down []rt.NodeID
 	// Encrypted lists the nodes that encrypt data at rest.
 	Encrypted []rt.NodeID
-	// TransfersMax is the number of replicas that a node may send, and receive, per transfer round. Zero
-	// means DefaultTransfersMax.
-	TransfersMax int
-	// Step is the capacity in bytes that the what-if analysis adds to limiting nodes. Zero means the largest
-	// power of ten that is at most a fifth of the largest limiting node.
-	Step uint64
 	// Interrupt is polled between the layouts and variants that Make computes, and Make fails with its error.
 	// Once it has returned an error it must keep doing so, like the Err method of a context. If nil, Make is
 	// never interrupted.
@@ -52,9 +46,6 @@ func (in *Input) checkInterrupt() error {
 	return in.Interrupt()
 }
 
-// DefaultTransfersMax is the default limit on a node's concurrent transfers in each direction.
-const DefaultTransfersMax = layout.TransfersPerNode
-
 func (in *Input) nodeName(node rt.NodeID) string {
 	if name := in.Names[node]; name != "" {
 		return name
@@ -63,10 +54,3 @@ func (in *Input) nodeName(node rt.NodeID) string {
 }
 
 func (in *Input) isDown(node rt.NodeID) bool { return slices.Contains(in.Down, node) }
-
-func (in *Input) transfersMax() int {
-	if in.TransfersMax > 0 {
-		return in.TransfersMax
-	}
-	return DefaultTransfersMax
-}

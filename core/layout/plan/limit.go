@@ -146,9 +146,6 @@ func (m *reportBuilder) addSpreadVariants() {
 
 // capacityStep returns the capacity that the what-if analysis adds to a node.
 func (m *reportBuilder) capacityStep() uint64 {
-	if m.in.Step > 0 {
-		return m.in.Step
-	}
 	largest := uint64(1)
 	for _, n := range m.Nodes {
 		if n.Limits {

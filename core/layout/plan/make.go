@@ -142,7 +142,7 @@ func optimalUsable(roles []layout.Role, p layout.Params) uint64 {
 	if err != nil {
 		return 0
 	}
-	return saturatingMul(size, uint64(p.Partitions))
+	return layout.SaturatingMul(size, uint64(p.Partitions))
 }
 
 func (m *reportBuilder) fillUsable() {

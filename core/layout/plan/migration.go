@@ -16,7 +16,7 @@ type move struct {
 // fillMigration sets Report.Migration from the replicas to copy.
 func (m *reportBuilder) fillMigration() {
 	g := &m.Migration
-	g.TransfersMax = m.in.transfersMax()
+	g.TransfersMax = layout.TransfersPerNode
 	if m.in.Previous == nil {
 		return
 	}

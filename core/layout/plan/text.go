@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -244,9 +245,7 @@ func (w *textWriter) writeLosses(r *Report) {
 	rows := []string{"without\tusable\t"}
 	for _, l := range r.Losses {
 		name, usable := l.Node, formatBytes(l.Usable)
-		if name == "" {
-			name = "zone " + l.Zone
-		}
+		name = cmp.Or(name, "zone "+l.Zone)
 		zones := ""
 		switch {
 		case l.Refused != "":

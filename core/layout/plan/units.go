@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"math"
-	"math/bits"
 	"strconv"
 	"strings"
 	"time"
@@ -91,15 +90,6 @@ func plural(n int, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// saturatingMul returns a·b, or the maximum uint64 on overflow.
-func saturatingMul(a, b uint64) uint64 {
-	hi, lo := bits.Mul64(a, b)
-	if hi > 0 {
-		return math.MaxUint64
-	}
-	return lo
 }
 
 // saturatingDiff returns a−b, clamped to the range of int64.

@@ -95,7 +95,7 @@ func (m *reportBuilder) evaluateLoss(l Loss, lost func(layout.Role) bool) Loss {
 	rest := slices.DeleteFunc(slices.Clone(m.in.Roles), lost)
 	size, err := layout.Optimum(rest, m.in.Params)
 	l.MinZones = minZones(rest, m.in.Params)
-	l.Usable = saturatingMul(size, uint64(m.in.Params.Partitions))
+	l.Usable = layout.SaturatingMul(size, uint64(m.in.Params.Partitions))
 	if err == nil && size == 0 {
 		err = layout.ErrCapacity
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/netip"
 	"testing"
 	"time"
 
@@ -156,9 +155,8 @@ func (c *client) Write(ctx context.Context, p []byte) error {
 	return ctx.Err()
 }
 
-func (c *client) Remote() netip.Addr { return netip.Addr{} }
-func (c *client) Secure() bool       { return c.secure }
-func (c *client) CanStartTLS() bool  { return c.canTLS }
+func (c *client) Secure() bool      { return c.secure }
+func (c *client) CanStartTLS() bool { return c.canTLS }
 
 func (c *client) StartTLS(context.Context) error {
 	if !c.canTLS {

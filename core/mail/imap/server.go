@@ -2,7 +2,6 @@ package imap
 
 import (
 	"context"
-	"net/netip"
 
 	"granary/core/lib/limit"
 	"granary/core/mail"
@@ -17,8 +16,6 @@ type Conn interface {
 	Read(ctx context.Context, p []byte) (int, error)
 	// Write sends all of p immediately, flushing the compressor if there is one. It fails when ctx is done.
 	Write(ctx context.Context, p []byte) error
-	// Remote returns the client's IP address, or the zero Addr if it has none.
-	Remote() netip.Addr
 	// Secure reports whether passwords may be sent, which requires TLS or a client on the same machine.
 	Secure() bool
 	// CanStartTLS reports whether a certificate is configured and TLS is not active yet.

@@ -109,12 +109,7 @@ func (c *authClaim) setCredential(s string) error {
 
 // isPrintable reports whether s consists of visible ASCII characters.
 func isPrintable(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 // setSignedHeaders parses SignedHeaders. An unsorted list is sorted, because all signers sort it before

@@ -45,9 +45,6 @@ type Verified struct {
 	// At is the signing time. It is zero for anonymous requests and for Version 2 presigned URLs, which do
 	// not include it.
 	At time.Time
-	// SignedHeaders lists the sorted, lower-case names of the headers that a Version 4 signature covers. It
-	// is nil for other requests.
-	SignedHeaders []string
 	// PresignedSignature is the signature of a presigned URL or POST form, which the signer may have shared
 	// with others. It is empty for other requests.
 	PresignedSignature string
@@ -99,7 +96,6 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, e
 	}
 	verified := Verified{
 		Mechanism: c.mechanism, Key: c.key, Secret: secret, Payload: payload, At: c.signedAt,
-		SignedHeaders: c.signedHeaders,
 	}
 	if c.mechanism == ByQuery {
 		verified.PresignedSignature = string(c.signature[:])

@@ -6,6 +6,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -199,10 +200,7 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 		r.Body = http.NoBody
 		body.Close()
 	}
-	region := b.Region
-	if region == "" {
-		region = "us-east-1"
-	}
+	region := cmp.Or(b.Region, "us-east-1")
 	signer := auth.Signer{Key: auth.KeyID(b.Key), Secret: auth.Secret(b.Secret), Region: region,
 		Service: "s3"}
 	_, err = signer.Sign(&auth.Request{Method: q.method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,

@@ -147,12 +147,7 @@ func (f *validator) checkWildcards(element, pattern string) {
 
 // isVisibleASCII reports whether s consists only of visible ASCII characters.
 func isVisibleASCII(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] >= 0x7f {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 // isToken reports whether s is an HTTP token, and therefore a valid header name.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -59,9 +60,7 @@ func FolderStatement(bucket, prefix, key string, access Access) Statement {
 
 // FolderSid returns the Sid of the statement that FolderStatement generates.
 func FolderSid(prefix, key string, access Access) string {
-	if key == "" {
-		key = "everybody"
-	}
+	key = cmp.Or(key, "everybody")
 	return strings.TrimSpace(key + " " + string(access) + " " + prefix)
 }
 

@@ -1,6 +1,7 @@
 package website
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -87,9 +88,7 @@ func (s *Config) Redirect(r Request, status int) (to Redirect, ok bool) {
 	for i := range s.Rules {
 		if rule := &s.Rules[i]; rule.Error == status && strings.HasPrefix(r.Key, rule.Prefix) {
 			to = Redirect{rule.Status, rule.Target.redirectURL(r, rule.rewriteKey(r.Key))}
-			if to.Status == 0 {
-				to.Status = 301
-			}
+			to.Status = cmp.Or(to.Status, 301)
 			return to, true
 		}
 	}
@@ -114,9 +113,7 @@ func (t *Target) redirectURL(r Request, key string) string {
 	if host == "" && protocol == "" {
 		return Path(key)
 	}
-	if host == "" {
-		host = r.Host
-	}
+	host = cmp.Or(host, r.Host)
 	if protocol == "" && r.TLS {
 		protocol = "https"
 	} else if protocol == "" {

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
+	"slices"
 
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
@@ -52,12 +53,7 @@ func (c *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
 
 // metadataChanged reports whether any of the changes modified tags or the object lock.
 func (it keyChanges) metadataChanged() bool {
-	for _, change := range it.changes {
-		if change.Kind == object.MetadataChanged {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(it.changes, func(c object.Change) bool { return c.Kind == object.MetadataChanged })
 }
 
 // putObject writes an object to the destination with its headers, tags and lock. sourceID is the value of

@@ -72,10 +72,5 @@ func (k Key) Validate() error {
 
 // isPrintable reports whether s is non-empty and consists only of visible ASCII characters and spaces.
 func isPrintable(s string) bool {
-	for i := range len(s) {
-		if s[i] < ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return s != ""
+	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }

@@ -3,6 +3,7 @@ package k2v
 import (
 	"cmp"
 	"encoding/base64"
+	"maps"
 	"slices"
 
 	"granary/core/lib/codec"
@@ -158,10 +159,5 @@ func (m marker) isCanonical() bool {
 }
 
 func sortedKeys(m map[string]crdt.DVVS) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
+	return slices.Sorted(maps.Keys(m))
 }

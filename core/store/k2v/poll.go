@@ -1,6 +1,7 @@
 package k2v
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,9 +52,7 @@ func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit ti
 // in the last call.
 func (s *Store) runPoll(ctx context.Context, pk []byte, p *poll, timeout time.Duration,
 	check func(context.Context) (done bool, err error)) error {
-	if timeout == 0 {
-		timeout = PollDefault
-	}
+	timeout = cmp.Or(timeout, PollDefault)
 	if timeout < PollMin || timeout > PollMax {
 		return invalidf("timeout: %v; want %v to %v", timeout, PollMin, PollMax)
 	}

@@ -1,6 +1,7 @@
 package k2v
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 
@@ -53,9 +54,7 @@ func New(c Config) *Store {
 	s := &Store{env: c.Env, store: c.KV, tables: c.Tables, rows: c.Rows, clock: c.Clock, topology: c.Topology,
 		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
 		actor: actorOf(c.Env.Self(), c.StoreID)}
-	if s.valueMax == 0 {
-		s.valueMax = ValueMax
-	}
+	s.valueMax = cmp.Or(s.valueMax, ValueMax)
 	s.watchers, s.subscriptions, s.journal = newWatchers(c.Env), newSubscriptions(c.Env), newJournal(c.Env)
 	s.rows.store = s
 	s.registerFetch()

@@ -3,6 +3,7 @@ package k2v
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -72,12 +73,7 @@ type Item struct {
 
 // Live reports whether the item has a value other than a deletion.
 func (i Item) Live() bool {
-	for _, v := range i.Values {
-		if !v.Deleted {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(i.Values, func(v Value) bool { return !v.Deleted })
 }
 
 // Key identifies an item.

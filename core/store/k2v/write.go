@@ -279,8 +279,7 @@ func (r *storeRequest) subject() string {
 
 // remoteCause unwraps an RPC error and returns the replica's own error.
 func remoteCause(err error) error {
-	var remote *rpc.Error
-	if errors.As(err, &remote) && remote.Cause != nil {
+	if remote, ok := errors.AsType[*rpc.Error](err); ok && remote.Cause != nil {
 		return remote.Cause
 	}
 	return err

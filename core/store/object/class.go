@@ -10,14 +10,6 @@ const HeaderClass = "X-Amz-Storage-Class"
 const ClassStandard = "STANDARD"
 
 // ClassOf returns the storage class of an object with these headers.
-func ClassOf(headers []Header) string { return cmp.Or(classHeader(headers), ClassStandard) }
-
-// classHeader returns the value of HeaderClass in headers, or "" if the header is absent.
-func classHeader(headers []Header) string {
-	for i := range headers {
-		if headers[i].Name == HeaderClass {
-			return headers[i].Value
-		}
-	}
-	return ""
+func ClassOf(headers []Header) string {
+	return cmp.Or(headerValue(headers, HeaderClass), ClassStandard)
 }

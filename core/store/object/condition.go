@@ -124,8 +124,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	} else {
 		head, durable, err = s.tables.WriteLasting(ctx, write)
 	}
-	var applied alreadyAppliedError
-	if errors.As(err, &applied) {
+	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
 		s.env.Sometimes("a conditional write was repeated", true)
 		// the version has been amended, so its row is already stored
 		if v = applied.version; v.Amended != (replica.Head{}) {

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -161,10 +162,7 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	if err := src.Check(o.Info()); err != nil {
 		return PartInfo{}, err
 	}
-	end := src.End
-	if end == 0 {
-		end = o.version.Size
-	}
+	end := cmp.Or(src.End, o.version.Size)
 	if src.Start < 0 || src.Start > end || end > o.version.Size {
 		return PartInfo{}, fmt.Errorf("bytes %d to %d of %d: %w", src.Start, end, o.version.Size,
 			ErrInvalidRange)

@@ -148,9 +148,12 @@ func (s *Store) fetchedContent(f *table.Fetched, v version) (rows []replica.Row,
 const HeaderTagging = "X-Amz-Tagging"
 
 // TaggingOf returns the value of HeaderTagging in headers, or "" if the header is absent.
-func TaggingOf(headers []Header) string {
+func TaggingOf(headers []Header) string { return headerValue(headers, HeaderTagging) }
+
+// headerValue returns the value of the named header, or "" if the header is absent.
+func headerValue(headers []Header, name string) string {
 	for i := range headers {
-		if headers[i].Name == HeaderTagging {
+		if headers[i].Name == name {
 			return headers[i].Value
 		}
 	}

@@ -85,9 +85,7 @@ func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
 		copies: limit.NewSemaphore(c.Env, copiesMax).WithReserve(1), blockSize: c.BlockSize,
 		lifecycleDay: c.LifecycleDay}
-	if s.blockSize == 0 {
-		s.blockSize = block.SizeMax
-	}
+	s.blockSize = cmp.Or(s.blockSize, block.SizeMax)
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.releases, s.orphans = newReleaseQueue(s, c.Jobs), newOrphanScanner(s, c.Jobs)
@@ -153,7 +151,7 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, wit
 // version.
 func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	speculative *table.Speculative, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
-	v.Class = classHeader(v.Headers)
+	v.Class = headerValue(v.Headers, HeaderClass)
 	if v.Lock, err = s.resolveLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err
 	}

@@ -17,6 +17,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -109,9 +110,7 @@ func (c *command) startNetwork() error {
 	if err != nil {
 		return err
 	}
-	if c.name == "" {
-		c.name = topology.Name
-	}
+	c.name = cmp.Or(c.name, topology.Name)
 	if !c.wait {
 		return c.startInBackground()
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -97,10 +98,5 @@ func isUnder(path, dir string) bool { return path == dir || strings.HasPrefix(pa
 
 // isUnderAny reports whether path is under any of dirs; "*" matches every path.
 func isUnderAny(path string, dirs []string) bool {
-	for _, f := range dirs {
-		if f == "*" || isUnder(path, f) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(dirs, func(dir string) bool { return dir == "*" || isUnder(path, dir) })
 }

@@ -3,6 +3,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -115,9 +116,7 @@ func (r *Run) Work(day int) error {
 
 // runStep has a client execute a step. The step may fail, but not permanently.
 func (r *Run) runStep(step Step) {
-	if step.Limit == 0 {
-		step.Limit = stepTimeout
-	}
+	step.Limit = cmp.Or(step.Limit, stepTimeout)
 	_ = r.callServer(r.clients[step.Client], r.serverAt(step.Node), step.Limit, func(s *session) error {
 		err := s.execute(step)
 		s.server.env.Debug("mail step", "id", step.ID, "kind", step.Kind, "who", s.who, "error", err)

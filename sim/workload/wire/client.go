@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,9 +136,7 @@ type exchange struct {
 }
 
 func (c *Client) newExchange(server *sched.Env, req Request, timeout time.Duration) *exchange {
-	if c.Link.Window == 0 {
-		c.Link.Window = 64 << 10
-	}
+	c.Link.Window = cmp.Or(c.Link.Window, 64<<10)
 	parent := server.Background()
 	if c.Link.Silent {
 		parent = c.Env.Background()
@@ -228,8 +227,7 @@ func (x *exchange) close() {
 	x.proceed.Set(false, nil)
 	x.cancel()
 	err := x.sender.Wait()
-	var p *rt.PanicError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*rt.PanicError](err); ok {
 		rt.Break("wire: %v\n%s", p, p.Stack)
 	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -197,9 +198,7 @@ func (c *Client) Read(ctx context.Context, pk, sk string) (Item, error) {
 //
 // Errors: ErrNotModified on timeout; *Error.
 func (c *Client) Poll(ctx context.Context, pk, sk string, token Token, wait time.Duration) (Item, error) {
-	if token == "" {
-		token = emptyToken
-	}
+	token = cmp.Or(token, emptyToken)
 	return c.getItem(ctx, pk, url.Values{"sort_key": {sk}, "causality_token": {string(token)},
 		"timeout": {formatSeconds(wait)}})
 }

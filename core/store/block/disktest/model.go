@@ -3,6 +3,7 @@ package disktest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -45,11 +46,7 @@ func drawPlan(t *rapid.T, n int, kinds ...string) []op {
 type diskModel map[block.Hash][]byte
 
 func (w diskModel) list(after block.Hash, limit int) []block.Hash {
-	var all []block.Hash
-	for h := range w {
-		all = append(all, h)
-	}
-	slices.SortFunc(all, block.Hash.Compare)
+	all := slices.SortedFunc(maps.Keys(w), block.Hash.Compare)
 	all = slices.DeleteFunc(all, func(h block.Hash) bool { return h.Compare(after) <= 0 })
 	return all[:min(limit, len(all))]
 }

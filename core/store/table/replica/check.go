@@ -119,9 +119,6 @@ func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	}
 }
 
-// RowPrefix is the first byte of every row's local key. All other records of a node sort below it.
-const RowPrefix = rowkey.First
-
 // Name returns the name of a registered table.
 func (r *Registry) Name(id ID) string {
 	s, err := r.Schema(id)

@@ -132,16 +132,6 @@ func (r *Registry) Schema(id ID) (Schema, error) {
 	return nil, fmt.Errorf("table %d: %w", id, ErrUnknownTable)
 }
 
-// CollectableTables returns the tables that have tombstones for garbage collection to remove.
-func (r *Registry) CollectableTables() (all []Schema) {
-	for _, s := range r.tables {
-		if s != nil && s.Collectable() {
-			all = append(all, s)
-		}
-	}
-	return all
-}
-
 // Locate parses a local key into the row's table and address. The address aliases key.
 //
 // Errors: ErrMalformedRow, ErrUnknownTable.
