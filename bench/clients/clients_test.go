@@ -52,7 +52,7 @@ test aws::tests::tagging ... FAILED
 func TestCheckResults(t *testing.T) {
 	known := map[string]string{"tags": "tags", "versions": "versions", "gone": "tags"}
 	err := checkResults(map[string]bool{"tags": false, "versions": true, "put": true, "get": false}, known)
-	want := "get fails\ngone did not run, but known.txt has it\nversions passes, but known.txt has it"
+	want := "get fails\ngone did not run, but is listed in known.txt\nversions passes, but is listed in known.txt"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -68,7 +68,7 @@ func TestDifferences(t *testing.T) {
 		{"named", "> list\na\nb\n> count\n3\n", named, ""},
 		{"not named", "> list\na\nb\n> count\n3\n", "", "> mutt: count\n- 2\n+ 3\n"},
 		{"named otherwise", "> list\na\nb\n> count\n4\n", named, "> mutt: count\n- 2\n+ 4\n"},
-		{"gone", dovecot, named, "is gone:\n> mutt: count"},
+		{"gone", dovecot, named, "no longer occurs:\n> mutt: count"},
 		{"no reason", dovecot, "> curl: list\n- a\n", "no reason"},
 		{"twice", "> list\na\na\nb\n> count\n2\n", "", "> mutt: list\n+ a\n"},
 		{"order", "> list\nb\na\n> count\n2\n", "", "> mutt: list\n- a\n- b\n+ b\n+ a\n"},

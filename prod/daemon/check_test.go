@@ -98,7 +98,7 @@ func TestCheck(t *testing.T) {
 		t.Errorf("put back in order: %q", faults)
 	}
 	forget(t, opts, "large")
-	want := `is gone, of object "large"`
+	want := `of object "large" no longer exists`
 	if text := strings.Join(faultsOf(t, opts.Config), "\n"); !strings.Contains(text, want) {
 		t.Errorf("an object's rows are gone: want %q in %q", want, text)
 	}

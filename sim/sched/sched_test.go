@@ -128,7 +128,7 @@ func TestSameHashAcrossProcesses(t *testing.T) {
 	}
 	var outs []string
 	for _, e := range [][]string{{"GOMAXPROCS=1", "GOGC=off"}, {"GOMAXPROCS=2", "GOGC=10"}} {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestTwoProcesses$", "-test.v")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestSameHashAcrossProcesses$", "-test.v")
 		cmd.Env = append(append(os.Environ(), childVar+"=1"), e...)
 		out, err := cmd.Output()
 		if err != nil {

@@ -318,19 +318,19 @@ func TestErrorText(t *testing.T) {
 		unknown bool
 	}{
 		{"nobody answers", nil, `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
-			`node 1: no answer; node 2: no answer); the write may have happened, or may yet`, true},
+			`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`, true},
 		{"nothing was sent", []Answer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
 			{Vote: Refused, Err: cause}},
 			`write object "k": 2 of 3 replicas needed, 0 answered ` +
 				`(node 0: down; node 1: down; node 2: down)`, false},
 		{"one stored it", []Answer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
 			`write object "k": 2 of 3 replicas needed, 1 answered (node 1: down; node 2: down);` +
-				` the write may have happened, or may yet`, true},
+				` the write may have happened, or may still happen`, true},
 		{"none can tell", []Answer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
 			`write object "k": 2 of 3 replicas needed, 0 answered (` +
 				`node 0: stored it, but cannot tell whether it is the newest; ` +
 				`node 1: stored it, but cannot tell whether it is the newest; ` +
-				`node 2: stored it, but has a newer one); the write may have happened, or may yet`, true},
+				`node 2: stored it, but has a newer one); the write may have happened, or may still happen`, true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

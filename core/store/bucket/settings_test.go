@@ -12,7 +12,7 @@ import (
 // for the row's timestamp, is visible in Bucket, and is restored from a backup unless it is exempt.
 func TestEverySettingIsDeclared(t *testing.T) {
 	const stamp = hlc.Stamp(7)
-	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Notification": true, "CopyTo": true,
+	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Notification": true, "Replication": true,
 		"Source": true}
 	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: 1,
 		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))}}}
@@ -34,7 +34,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 				t.Errorf("counts for the row's timestamp: %v, want %v", got, want)
 			}
 			if b, _ := row.toBucket("name", nil); reflect.DeepEqual(b, defaults) {
-				t.Error("bucketRow.bucket does not copy the setting")
+				t.Error("bucketRow.toBucket does not copy the setting")
 			}
 			restored := empty
 			row.restoreInto(&restored, stamp)

@@ -112,7 +112,7 @@ func checkValueLimits(s *runner) {
 		again[i] = client.Search{PK: "limits", Start: "big", SingleItem: true}
 	}
 	_, err = c.ReadBatch(ctx, again)
-	s.expectError("searches that find 65 MiB", 400, "InvalidRequest", "more than 67108864 bytes", err)
+	s.expectError("searches that find 65 MiB", 400, "InvalidRequest", "exceed 67108864 bytes", err)
 	s.coverage.markCovered("limit/answer")
 	var many []client.Insertion
 	for i := range 1001 {
